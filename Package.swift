@@ -1,8 +1,8 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// The manifest draws the architecture: `pure` targets know no NIO, no Foundation, no clock and no randomness, and
-// `shell` targets give a core its sockets, disks and clock. `Tests/TidyTests` checks the import rules.
+// The manifest reflects the architecture: `pure` targets use no NIO, no Foundation, no clock and no randomness, and
+// `shell` targets give a core its sockets, disks and clock. `TidyTests` checks the import rules.
 
 let warningsAsErrors = Context.environment["VENCEJO_WARNINGS_AS_ERRORS"] != nil
 // Leaves the Redis adapter out: the program then has cluster and standalone mode only.
@@ -24,24 +24,27 @@ let common: [SwiftSetting] =
     // Exclusivity is checked in debug builds, where the tests run; in release it costs 2 to 3 % of a publish.
     // Optimizing across modules saves a fifth of the time of GET and XADD.
     + unsafe(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .release)
-    // Lets the linker drop the functions that nobody calls, and keep one of those that have the same machine code.
+    // Lets the linker drop unused functions and fold identical ones.
     + unsafe(["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"], .release)
     + (warningsAsErrors ? [.treatAllWarnings(as: .error)] : [])
 
-// The program that is shipped needs no Swift on its machine, and calls into the language's runtime directly, which
-// saves a little of the time of each command.
+// The shipped binary needs no Swift installation, and calls the runtime directly, which makes each command slightly
+// faster.
 let withRuntime = unsafe(["-static-stdlib"], .release)
 
-// Debug builds compile in two thirds of the time of a release build, and again in seconds after a change. Their cores
-// are several times slower, which a few clients do not notice, but the tests do: they compute for most of their time.
-// With VENCEJO_OPTIMIZES, debug builds optimize the cores, and keep their assertions. Not for the thread sanitizer,
-// which does not see how the language's runtime counts references: once reads of an array are inlined, it takes its
-// copies for races.
+// Debug builds compile in two thirds of the time of a release build, and rebuild in seconds after a change. Their cores
+// are several times slower, which a few clients do not notice, but the tests do: they are mostly CPU-bound. With
+// VENCEJO_OPTIMIZES, debug builds optimize the cores, and keep their assertions. Not for the thread sanitizer, which
+// does not see the Swift runtime's reference counting: once reads of an array are inlined, it reports its copies as
+// races.
 let isSanitized = Context.environment["VENCEJO_SANITIZED"] != nil
 let optimizedInDebug =
     isSanitized
     ? [] : unsafe(["-O", "-whole-module-optimization", "-num-threads", "2", "-assert-config", "Debug"], .debug)
 let optimized = Context.environment["VENCEJO_OPTIMIZES"] == nil ? [] : optimizedInDebug
+
+// For code that runs once or mostly waits, where optimizing would only lengthen the build.
+let unoptimized = unsafe(["-Onone"], .release)
 
 func pure(
     _ name: String,
@@ -59,8 +62,8 @@ func shell(_ name: String, _ dependencies: [Target.Dependency], _ more: [SwiftSe
     .target(name: name, dependencies: dependencies, swiftSettings: common + more)
 }
 
-// Whoever runs all tests compiles each suite in one piece. That is quicker, because the compiler then
-// expands the macros of the tests once instead of twice. After a change of one file, it takes longer.
+// A full test run compiles each suite as a whole module. That is faster, because test macros are expanded once instead
+// of twice, but it slows down incremental builds.
 let inOnePiece =
     optimized.isEmpty
     ? [] : unsafe(["-whole-module-optimization", "-num-threads", "2", "-no-emit-module-separately-wmo"], .debug)
@@ -75,245 +78,51 @@ let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let collections: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
 let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhistogram-swift")
 
-let package = Package(
-    name: "vencejo",
-    products: [
-        .executable(name: "vencejo", targets: ["vencejo"]),
-        .executable(name: "bench", targets: ["bench"]),
-        .library(name: "VencejoClient", targets: ["VencejoClient"]),
-    ],
-    dependencies: [
-        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
-    ],
-    targets: [
-        // System libraries and the C that Swift cannot say.
+/// Places targets in `Sources/<name>` and their tests in `Tests/<name>`.
+func folder(_ name: String, _ targets: [Target]) -> [Target] {
+    for target in targets where target.path == nil {
+        target.path = "\(target.isTest ? "Tests" : "Sources")/\(name)/\(target.name)"
+    }
+    return targets
+}
+
+var targets: [Target] = []
+
+// System libraries, bytes, locks, event loops and TLS.
+targets += folder(
+    "Foundations",
+    [
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CZLib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CPosixShims"),
         .target(name: "CFileBirth"),
-
-        // Basics.
         pure("Primitives", ["CPosixShims"]),
         shell("Locks", []),
-        pure("FanOut"),
-
-        // Codecs.
-        pure("WebSocket", ["Primitives", "CZLib"], []),
-        pure("ClientProtocol", ["Primitives"], []),
-        pure("LogFormat", ["Primitives", "CLZ4"]),
-        pure("BackupFormat", ["Primitives"]),
-        pure("RESP", ["Primitives"]),
         pure("TOML"),
+        shell("SystemOpenSSL", ["COpenSSL"]),
+        shell("EventLoops", ["Locks", "Primitives", "CPosixShims", nioCore, collections], optimized),
+        shell("ChannelTLS", ["Primitives", "SystemOpenSSL", nioCore]),
+        tests("PrimitivesTests", ["Primitives"]),
+        tests("TOMLTests", ["Checkout", "Effort", "TOML", "Primitives"]),
+        tests("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
+        tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
+    ]
+)
 
-        // Interpreters.
-        // Always optimized: the calls of a deep script would not fit on the stack.
-        pure("Lua", ["Primitives"], optimizedInDebug),
-
-        // Protocols and state machines.
+// How nodes find each other, talk and agree.
+targets += folder(
+    "Consensus",
+    [
         pure("Raft", ["Primitives"]),
         pure("Placement", ["Primitives"]),
         pure("SWIM", ["Primitives"]),
-        pure("Rooms", ["Primitives"]),
-        pure("Keys", ["Primitives", "RESP", "Lua"]),
-        pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
         pure("PeerProtocol", ["Primitives", "Raft", "Placement", "Rooms", "Keys"]),
-        pure("Access", ["Primitives", "Rooms"]),
-        pure("Hubs", ["Primitives", "PeerProtocol", "Rooms", "Keys"]),
-        pure(
-            "Broker",
-            [
-                "Primitives", "BackupFormat", "PeerProtocol", "Raft", "Placement", "Rooms", "Keys", "RESP",
-                "ClientProtocol", "Hubs",
-            ]
-        ),
-
-        pure("Sessions", ["Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
-        // Pure but for the lock around what a node's shards share.
-        shell(
-            "RESPServer",
-            ["FanOut", "Locks", "Primitives", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms", collections],
-            optimized
-        ),
-        pure(
-            "RedisBackplane",
-            ["Primitives", "RESP", "ClientProtocol", "PeerProtocol", "Rooms", "Hubs"],
-            []
-        ),
-
-        // I/O shells.
-        shell("SystemOpenSSL", ["COpenSSL"]),
-        shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
-        shell("EventLoops", ["Locks", "Primitives", "CPosixShims", nioCore, collections], optimized),
-
-        shell("Tokens", ["Locks", "Primitives", "ClientProtocol", "Rooms", "Access", "SystemOpenSSL"]),
-
-        shell("ChannelTLS", ["Primitives", "SystemOpenSSL", nioCore]),
-        shell(
-            "HTTPClient",
-            ["Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore, collections]
-        ),
-
-        // Services.
-        // Runs once, at the start. Its table of settings would take the optimizer a minute.
-        shell(
-            "ClusterConfiguration",
-            ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
-            unsafe(["-Onone"], .release)
-        ),
         shell(
             "Cluster",
             ["Primitives", "PeerProtocol", "SWIM", "EventLoops", "SystemOpenSSL", nioCore, nioPosix, logging]
         ),
-        shell(
-            "Gateway",
-            [
-                "Access", "ClientProtocol", "EventLoops", "HTTPClient", "Hubs", "Locks", "Primitives", "RESPServer",
-                "Sessions", "SystemOpenSSL", "Tokens", "WebSocket",
-                nioCore,
-            ]
-        ),
-        shell(
-            "RedisAdapter",
-            [
-                "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
-            ]
-        ),
-        shell(
-            "Admin",
-            [
-                "Access", "ChannelTLS", "Locks", "Primitives", "PeerProtocol", "Rooms", "SystemOpenSSL", "WebSocket",
-                logging, nioCore, nioPosix,
-                .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
-            ]
-        ),
-        shell(
-            "VencejoClient",
-            [
-                "ChannelTLS", "Primitives", "WebSocket", "ClientProtocol", "Rooms", "SystemOpenSSL", nioCore, nioPosix,
-                collections,
-            ]
-        ),
-
-        // Composition.
-        shell(
-            "Node",
-            [
-                "Locks", "Primitives", "BackupFormat", "PeerProtocol", "SWIM", "LogFormat", "Raft", "Placement",
-                "Rooms",
-                "Hubs", "Broker",
-                "LogStorage", "Access", "Tokens", "HTTPClient", "ClientProtocol", "WebSocket",
-                "EventLoops", "ClusterConfiguration", "Cluster", "Sessions", "Gateway", "Admin", "SystemOpenSSL",
-                "CFileBirth", "CPosixShims",
-                "RESP", "Keys", "RESPServer", "RedisBackplane", "RedisAdapter",
-                nioCore, nioPosix, logging,
-            ]
-        ),
-        .executableTarget(
-            name: "vencejo",
-            dependencies: [
-                "Locks", "CPosixShims", "Primitives", "Admin", "ChannelTLS", "ClusterConfiguration", "ClientProtocol",
-                "SystemOpenSSL", "WebSocket", "BackupFormat", "Broker", "Rooms",
-                "Node", "VencejoClient", "LogStorage", "EventLoops", "RESP", "RedisImport", "Tokens",
-                nioCore, nioPosix, logging,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            // What works for long is in other modules. The declarations of options and arguments would take the
-            // optimizer as long as a whole protocol.
-            swiftSettings: common + withRuntime + unsafe(["-Onone"], .release),
-            // Nobody loads symbols from the program: without their names it is 2.4 MB smaller. Functions with the same
-            // machine code are linked once, which saves another 0.5 MB.
-            linkerSettings: isDependency
-                ? []
-                : [
-                    .unsafeFlags(
-                        ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
-                        .when(configuration: .release)
-                    )
-                ]
-        ),
-        .executableTarget(
-            name: "bench",
-            dependencies: [
-                "Locks", "Primitives", "WebSocket", "CPosixShims", "HistoryChecker", histogram,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "bench",
-            swiftSettings: common
-        ),
-
-        // Proof.
-        .target(name: "Certificates", path: "Tests/Certificates", swiftSettings: common),
-        .target(name: "Effort", path: "Tests/Effort", swiftSettings: common),
-        .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/OwnThread", swiftSettings: common),
-        .target(name: "Sandbox", path: "Tests/Sandbox", swiftSettings: common),
-        .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/RedisProcess", swiftSettings: common),
-        pure("HistoryChecker", ["Primitives"]),
-        .target(
-            name: "DiskSimulation",
-            dependencies: ["Locks", "LogStorage", "Primitives"],
-            path: "Tests/DiskSimulation",
-            swiftSettings: common + optimized
-        ),
-        .target(
-            name: "SimulationKit",
-            dependencies: [
-                "Primitives", "LogStorage", "LogFormat", "DiskSimulation", "PeerProtocol", "Placement", "Raft", "Rooms",
-                "RESP", "Keys", "Hubs", "Broker", "Sessions", "RESPServer", "ClientProtocol", "WebSocket",
-                "HistoryChecker",
-                collections,
-            ],
-            path: "Tests/SimulationKit",
-            swiftSettings: common + optimized
-        ),
-        .executableTarget(
-            name: "simulate",
-            dependencies: [
-                "SimulationKit", .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Simulate",
-            swiftSettings: common
-        ),
-        .target(
-            name: "LocalRESP",
-            dependencies: [
-                "Gateway", "Hubs", "EventLoops", "Keys", "Primitives", "RESPServer", "Rooms", "SystemOpenSSL", nioCore,
-            ],
-            path: "Tests/LocalRESP",
-            swiftSettings: common
-        ),
-        .executableTarget(
-            name: "resp-test-server",
-            dependencies: ["LocalRESP", "RESPServer"],
-            path: "Tests/RESPTestServer",
-            swiftSettings: common
-        ),
-        tests("PrimitivesTests", ["Primitives"]),
-        tests("FanOutTests", ["FanOut", "Primitives"]),
-        tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
-        tests("RESPTests", ["RESP", "Primitives"]),
-        tests("TOMLTests", ["Effort", "TOML", "Primitives"]),
-        tests(
-            "LuaTests",
-            ["Lua", "OwnThread", "RedisProcess", "Primitives"],
-            resources: [.copy("Answers")]
-        ),
-        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
-        tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
-        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
-        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
         tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
-        tests(
-            "LogStorageTests",
-            [
-                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
-                "Primitives",
-            ]
-        ),
         tests("PeerProtocolTests", ["PeerProtocol", "Raft", "Rooms", "Keys", "Primitives"]),
         tests(
             "MeshTests",
@@ -326,9 +135,202 @@ let package = Package(
             "GossipTests",
             [
                 "Locks", "OwnThread", "Admin", "Cluster", "ClusterConfiguration", "EventLoops", "Node", "Primitives",
-                "SWIM", "vencejo", nioCore, logging,
+                "SWIM", "AdminClient", "vencejo", nioCore, logging,
             ]
         ),
+        tests("PlacementTests", ["Placement", "Primitives"]),
+        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
+    ]
+)
+
+// The log on disk, and backups.
+targets += folder(
+    "Storage",
+    [
+        pure("LogFormat", ["Primitives", "CLZ4"]),
+        pure("BackupFormat", ["Primitives"]),
+        shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
+        shell(
+            "BackupEngine",
+            [
+                "Admin", "BackupFormat", "Broker", "ClusterConfiguration", "Console", "EventLoops", "Hubs", "Keys",
+                "Locks", "LogFormat", "LogStorage", "PeerProtocol", "Primitives", "Rooms", "SystemOpenSSL", logging,
+            ]
+        ),
+        shell(
+            "Backup",
+            [
+                "Admin", "AdminClient", "BackupEngine", "BackupFormat", "CPosixShims", "ClusterConfiguration",
+                "Console", "EventLoops", "Locks", "LogStorage", "Primitives", "SystemOpenSSL",
+            ],
+            unoptimized
+        ),
+        shell(
+            "Restore",
+            [
+                "Admin", "AdminClient", "Backup", "BackupEngine", "ClientProtocol", "ClusterConfiguration", "Console",
+                "EventLoops", "Import", "Locks", "LogStorage", "Primitives", "RESP", "Rooms", "SystemOpenSSL",
+                "VencejoClient",
+            ],
+            unoptimized
+        ),
+        tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
+        tests(
+            "LogStorageTests",
+            [
+                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
+                "Primitives",
+            ]
+        ),
+    ]
+)
+
+// Rooms: their state, their subscribers, and the broker that replicates them.
+targets += folder(
+    "Messaging",
+    [
+        pure("FanOut"),
+        pure("Rooms", ["Primitives"]),
+        pure("Hubs", ["Primitives", "PeerProtocol", "Rooms", "Keys"]),
+        pure(
+            "Broker",
+            [
+                "Primitives", "BackupFormat", "PeerProtocol", "Raft", "Placement", "Rooms", "Keys", "RESP",
+                "ClientProtocol", "Hubs",
+            ]
+        ),
+        pure("HistoryChecker", ["Primitives"]),
+        tests("FanOutTests", ["FanOut", "Primitives"]),
+        tests("RoomsTests", ["Rooms", "Primitives"]),
+        tests(
+            "BrokerTests",
+            [
+                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
+                "Keys",
+                "Primitives",
+            ]
+        ),
+        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
+    ]
+)
+
+// Serving Redis clients, running on an external Redis, and migrating from one.
+targets += folder(
+    "Redis",
+    [
+        pure("RESP", ["Primitives"]),
+        // Always optimized: the calls of a deep script would not fit on the stack.
+        pure("Lua", ["Primitives"], optimizedInDebug),
+        pure("Keys", ["Primitives", "RESP", "Lua"]),
+        pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
+        // Pure except for the lock around what a node's shards share.
+        shell(
+            "RESPServer",
+            ["FanOut", "Locks", "Primitives", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms", collections],
+            optimized
+        ),
+        pure(
+            "RedisBackplane",
+            ["Primitives", "RESP", "ClientProtocol", "PeerProtocol", "Rooms", "Hubs"],
+            []
+        ),
+        shell(
+            "RedisAdapter",
+            [
+                "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
+            ]
+        ),
+        shell(
+            "RedisTakeover",
+            [
+                "Admin", "Broker", "ClusterConfiguration", "EventLoops", "Hubs", "Locks", "PeerProtocol", "Primitives",
+                "RESP", "RedisBackplane", "Rooms",
+            ]
+        ),
+        shell(
+            "Import",
+            [
+                "AdminClient", "ClusterConfiguration", "Console", "EventLoops", "Locks", "LogStorage", "Primitives",
+                "RESP", "RedisImport", "SystemOpenSSL",
+            ],
+            unoptimized
+        ),
+        .target(name: "RedisProcess", dependencies: ["Locks"], path: "Tests/Redis/RedisProcess", swiftSettings: common),
+        .target(
+            name: "LocalRESP",
+            dependencies: [
+                "Gateway", "Hubs", "EventLoops", "Keys", "Primitives", "RESPServer", "Rooms", "SystemOpenSSL", nioCore,
+            ],
+            path: "Tests/Redis/LocalRESP",
+            swiftSettings: common
+        ),
+        .executableTarget(
+            name: "resp-test-server",
+            dependencies: ["LocalRESP", "RESPServer"],
+            path: "Tests/Redis/RESPTestServer",
+            swiftSettings: common
+        ),
+        tests("RESPTests", ["RESP", "Primitives"]),
+        tests(
+            "LuaTests",
+            ["Lua", "OwnThread", "RedisProcess", "Primitives"],
+            resources: [.copy("Answers")]
+        ),
+        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
+        tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
+        tests(
+            "RedisAdapterTests",
+            [
+                "Locks", "OwnThread", "Certificates", "RedisProcess", "RedisAdapter", "RedisBackplane", "RESP",
+                "Hubs", "SystemOpenSSL", "PeerProtocol",
+                "Rooms", "EventLoops", "Primitives", "vencejo", nioCore,
+            ]
+        ),
+        tests(
+            "RESPServerTests",
+            [
+                "Checkout", "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys",
+                "Rooms",
+                "Primitives",
+            ]
+        ),
+        tests(
+            "RedisBackplaneTests",
+            ["RedisBackplane", "RESP", "Hubs", "Keys", "PeerProtocol", "Rooms", "Primitives"]
+        ),
+    ]
+)
+
+// Serving browsers and backends.
+targets += folder(
+    "Web",
+    [
+        pure("WebSocket", ["Primitives", "CZLib"], []),
+        pure("ClientProtocol", ["Primitives"], []),
+        pure("Access", ["Primitives", "Rooms"]),
+        pure("Sessions", ["Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"], []),
+        shell("Tokens", ["Locks", "Primitives", "ClientProtocol", "Rooms", "Access", "SystemOpenSSL"]),
+        shell(
+            "HTTPClient",
+            ["Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore, collections]
+        ),
+        shell(
+            "Gateway",
+            [
+                "Access", "ClientProtocol", "EventLoops", "HTTPClient", "Hubs", "Locks", "Primitives", "RESPServer",
+                "Sessions", "SystemOpenSSL", "Tokens", "WebSocket",
+                nioCore,
+            ]
+        ),
+        shell(
+            "VencejoClient",
+            [
+                "ChannelTLS", "Primitives", "WebSocket", "ClientProtocol", "Rooms", "SystemOpenSSL", nioCore, nioPosix,
+                collections,
+            ]
+        ),
+        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
+        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
         tests(
             "TokensTests",
             ["Tokens", "Access", "ClientProtocol", "Rooms", "SystemOpenSSL", "Primitives"],
@@ -344,20 +346,72 @@ let package = Package(
                 nioCore, nioPosix,
             ]
         ),
-        tests(
-            "RedisAdapterTests",
+    ]
+)
+
+// The node and its command line.
+targets += folder(
+    "Server",
+    [
+        // Runs once, at startup. Its list of settings would take the optimizer a minute.
+        shell(
+            "ClusterConfiguration",
+            ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
+            unoptimized
+        ),
+        shell(
+            "Admin",
             [
-                "Locks", "OwnThread", "Certificates", "RedisProcess", "RedisAdapter", "RedisBackplane", "RESP",
-                "Hubs", "SystemOpenSSL", "PeerProtocol",
-                "Rooms", "EventLoops", "Primitives", "vencejo", nioCore,
+                "Access", "ChannelTLS", "Locks", "Primitives", "PeerProtocol", "Rooms", "SystemOpenSSL", "WebSocket",
+                logging, nioCore, nioPosix,
+                .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
             ]
         ),
-        tests(
-            "RESPServerTests",
+        shell("Console", ["ClientProtocol", "Locks", "LogStorage", "Primitives"], unoptimized),
+        shell(
+            "AdminClient",
             [
-                "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys", "Rooms",
-                "Primitives",
+                "Admin", "ChannelTLS", "ClusterConfiguration", "Primitives", "SystemOpenSSL", "VencejoClient",
+                "WebSocket", nioCore, nioPosix,
+            ],
+            unoptimized
+        ),
+        shell(
+            "Node",
+            [
+                "Locks", "Primitives", "BackupFormat", "PeerProtocol", "SWIM", "LogFormat", "Raft", "Placement",
+                "Rooms",
+                "Hubs", "Broker",
+                "LogStorage", "Access", "Tokens", "HTTPClient", "ClientProtocol", "WebSocket",
+                "EventLoops", "ClusterConfiguration", "Cluster", "Sessions", "Gateway", "Admin", "SystemOpenSSL",
+                "CFileBirth", "CPosixShims",
+                "RESP", "Keys", "RESPServer", "RedisBackplane", "RedisAdapter", "RedisTakeover", "BackupEngine",
+                nioCore, nioPosix, logging,
             ]
+        ),
+        .executableTarget(
+            name: "vencejo",
+            dependencies: [
+                "Locks", "CPosixShims", "Primitives", "Admin", "ChannelTLS", "ClusterConfiguration", "ClientProtocol",
+                "SystemOpenSSL", "WebSocket", "BackupFormat", "Broker", "Rooms",
+                "Node", "VencejoClient", "LogStorage", "EventLoops", "RESP", "Tokens",
+                "AdminClient", "Backup", "BackupEngine", "Console", "Import", "Restore",
+                nioCore, nioPosix, logging,
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
+            // The heavy work happens in other modules. Optimizing the option and argument declarations would take as
+            // long as a whole protocol.
+            swiftSettings: common + withRuntime + unoptimized,
+            // Nothing loads symbols from the binary, and omitting their names saves 2.4 MB. Folding identical functions
+            // saves another 0.5 MB.
+            linkerSettings: isDependency
+                ? []
+                : [
+                    .unsafeFlags(
+                        ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
+                        .when(configuration: .release)
+                    )
+                ]
         ),
         tests(
             "AdminTests",
@@ -367,58 +421,119 @@ let package = Package(
                 logging,
             ]
         ),
-        tests("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
-        tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
-        tests("RoomsTests", ["Rooms", "Primitives"]),
-        tests("PlacementTests", ["Placement", "Primitives"]),
-        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
-        tests(
-            "BrokerTests",
-            [
-                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
-                "Keys",
-                "Primitives",
-            ]
-        ),
-        tests(
-            "RedisBackplaneTests",
-            ["RedisBackplane", "RESP", "Hubs", "Keys", "PeerProtocol", "Rooms", "Primitives"]
-        ),
-        tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
-        tests("ClusterConfigurationTests", ["ClusterConfiguration", "SWIM", "Primitives"]),
-        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
-        tests(
-            "SimulationTests",
-            ["Effort", "OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]
-        ),
+        tests("ClusterConfigurationTests", ["Checkout", "ClusterConfiguration", "SWIM", "Primitives"]),
         tests(
             "ClusterTests",
             [
-                "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient", "WebSocket",
+                "Checkout", "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient",
+                "WebSocket",
                 "HistoryChecker", "LogFormat",
                 "ClusterConfiguration", "Admin", logging,
                 "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",
                 "SystemOpenSSL",
-                "bench", "vencejo",
+                "AdminClient", "Backup", "BackupEngine", "Console", "Import", "Restore", "bench", "vencejo",
                 nioCore, nioPosix,
             ],
             resources: [.copy("Clients"), .copy("Releases")]
         ),
-        tests("TidyTests", []),
     ]
 )
 
-let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisBackplaneTests", "RedisAdapterTests"]
+// A whole cluster in virtual time.
+targets += folder(
+    "Simulation",
+    [
+        .target(
+            name: "DiskSimulation",
+            dependencies: ["Locks", "LogStorage", "Primitives"],
+            path: "Tests/Simulation/DiskSimulation",
+            swiftSettings: common + optimized
+        ),
+        .target(
+            name: "SimulationKit",
+            dependencies: [
+                "Primitives", "LogStorage", "LogFormat", "DiskSimulation", "PeerProtocol", "Placement", "Raft", "Rooms",
+                "RESP", "Keys", "Hubs", "Broker", "Sessions", "RESPServer", "ClientProtocol", "WebSocket",
+                "HistoryChecker",
+                collections,
+            ],
+            path: "Tests/Simulation/SimulationKit",
+            swiftSettings: common + optimized
+        ),
+        .executableTarget(
+            name: "simulate",
+            dependencies: [
+                "SimulationKit", .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
+            path: "Tests/Simulation/Simulate",
+            swiftSettings: common
+        ),
+        tests(
+            "SimulationTests",
+            ["Effort", "OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]
+        ),
+    ]
+)
+
+// What several test suites need.
+targets += folder(
+    "Support",
+    [
+        .target(name: "Certificates", path: "Tests/Support/Certificates", swiftSettings: common),
+        .target(name: "Checkout", path: "Tests/Support/Checkout", swiftSettings: common),
+        .target(name: "Effort", path: "Tests/Support/Effort", swiftSettings: common),
+        .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/Support/OwnThread", swiftSettings: common),
+        .target(name: "Sandbox", path: "Tests/Support/Sandbox", swiftSettings: common),
+    ]
+)
+
+// The benchmarks, and checks of the repository itself.
+targets += folder(
+    "Project",
+    [
+        .executableTarget(
+            name: "bench",
+            dependencies: [
+                "Locks", "Primitives", "WebSocket", "CPosixShims", "HistoryChecker", histogram,
+                .product(name: "ArgumentParser", package: "swift-argument-parser"),
+            ],
+            path: "bench",
+            swiftSettings: common
+        ),
+        tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
+        tests("TidyTests", ["Checkout"]),
+    ]
+)
+
+let package = Package(
+    name: "vencejo",
+    products: [
+        .executable(name: "vencejo", targets: ["vencejo"]),
+        .executable(name: "bench", targets: ["bench"]),
+        .library(name: "VencejoClient", targets: ["VencejoClient"]),
+    ],
+    dependencies: [
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
+    ],
+    targets: targets
+)
+
+let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests"]
 if withoutRedis { package.targets.removeAll { redisTargets.contains($0.name) } }
 for target in package.targets where target.name == "Node" {
-    target.exclude = [withoutRedis ? "Redis" : "WithoutRedis"]
+    target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"]
     guard withoutRedis else { continue }
     target.dependencies.removeAll {
         if case .byNameItem(let name, _) = $0 { redisTargets.contains(name) } else { false }
     }
 }
 
-// Only these suites and what they need: "MeshTests,GatewayTests" for .ci/thread-sanitizer, which builds all of it anew.
+// Restricts the package to these suites and their dependencies, such as "MeshTests,GatewayTests". Used by
+// .ci/thread-sanitizer, which has to rebuild everything.
 if let suites = Context.environment["VENCEJO_SUITES"] {
     var needed = Set(suites.split(separator: ",").map(String.init))
     var waiting = Array(needed)

@@ -1,0 +1,483 @@
+import EventLoops
+import Logging
+import NIOCore
+import PeerProtocol
+import Primitives
+import SystemOpenSSL
+
+/// The links to the other nodes of the cluster: one TCP connection per pair of nodes, all on one event loop.
+///
+/// The node with the smaller name (by bytes) dials until it succeeds, and the other one accepts. A link is up when both
+/// sides have proven that they know the cluster's secret, and have admitted each other. It delivers messages in order
+/// until it is reset. After that, both sides continue from their last known positions, so nothing is stored for an
+/// absent peer.
+///
+/// Everything except `init`, `start` and `stop` must be called on the shard's loop. The closures are called there, too.
+package final class Mesh: @unchecked Sendable {
+    /// The state of one peer. Rows are kept when a peer leaves, because links refer to them by index.
+    private struct PeerState {
+        var peer: MeshPeer
+        var isGone = false
+        /// When to close the link to a node that has left the cluster.
+        var endsAt = Instant.zero
+        var link: MeshLink?
+        var isDialling = false
+        var nextDial = Instant.zero
+        var failures: UInt64 = 0
+        var statistics: LinkStatistics
+    }
+
+    private(set) var identity: MeshIdentity
+    private(set) var settings: MeshSettings
+    private let shard: Shard
+    private let host: String
+    private let port: Int
+    private let logger: Logger
+    private let admit: (Hello) -> String?
+    private let dismiss: (Hello) -> String?
+    private let onEvent: (MeshEvent) -> Void
+    let witness: (any MeshWitness)?
+    /// The watermark that this node announced last.
+    private var ownWatermark: [UInt8] = []
+
+    private var peers: [PeerState]
+    private var duplicates = DuplicateCheck()
+    /// Connections whose handshake is not complete, oldest first.
+    private var handshakes: [MeshLink] = []
+    private var unflushed: [MeshLink] = []
+    private var listener: Listener?
+    private var isStopped = false
+    /// The time of the last tick, which is precise enough for intervals of seconds.
+    private(set) var now = Instant.zero
+    /// Peer silence is measured from this time, because until then the loop was blocked and could not receive anything.
+    private var listeningSince = Instant.zero
+    private var random: Xoshiro256
+    private var refusalBudget = Mesh.refusalsPerSecond
+    private var refusalRefill = Instant.zero
+
+    private static let refusalsPerSecond = 10
+    /// When this node starts dialling all peers. If nil, it dials only those with a larger name.
+    private var dialsAllFrom: Instant?
+    /// How long the other nodes get to dial first.
+    private static let dialAllDelay = Interval.milliseconds(300)
+
+    /// Set in `Hello.features` by a node that dials all peers.
+    package static let asking: UInt64 = 1 << 8
+    /// Set by a node that may dial out of turn, only to find out whether it was removed by force.
+    private static let inquiring: UInt64 = 1 << 10
+    /// When this node starts dialling out of turn. If nil, it never does.
+    private var inquiresFrom: Instant?
+    private static let outOfTurn = "the smaller name dials"
+
+    /// Handshakes that ended with a refusal, a timeout or invalid data.
+    package private(set) var failedHandshakes: UInt64 = 0
+    /// Messages that were dropped because there was no link to the peer. Their senders expect that.
+    package private(set) var unsent: UInt64 = 0
+
+    /// - Parameters:
+    ///   - host, port: the address to listen on. With port 0, the system chooses a port; see `start`.
+    ///   - peers: the other nodes. An element with this node's own name is ignored.
+    ///   - admit: called with the hello of a peer that has proven that it knows the secret. Returns a reason to refuse
+    ///     it, or nil. May be called more than once per link.
+    ///   - dismiss: returns the reason if the cluster has removed this peer by force. It overrides all other refusals.
+    ///   - witness: stores the watermarks of other nodes, and checks the ones that they have stored for this node.
+    ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
+    package init(
+        shard: Shard,
+        identity: MeshIdentity,
+        host: String,
+        port: Int,
+        peers: [MeshPeer],
+        settings: MeshSettings = MeshSettings(),
+        logger: Logger,
+        admit: @escaping (Hello) -> String? = { _ in nil },
+        dismiss: @escaping (Hello) -> String? = { _ in nil },
+        witness: (any MeshWitness)? = nil,
+        onEvent: @escaping (MeshEvent) -> Void
+    ) {
+        self.shard = shard
+        self.identity = identity
+        self.host = host
+        self.port = port
+        self.settings = settings
+        self.logger = logger
+        self.admit = admit
+        self.dismiss = dismiss
+        self.witness = witness
+        self.onEvent = onEvent
+        self.peers = peers.filter { $0.name != identity.name }
+            .map { PeerState(peer: $0, statistics: LinkStatistics(name: $0.name)) }
+        var system = SystemRandomNumberGenerator()
+        random = Xoshiro256(seed: system.next())
+    }
+
+    // MARK: Lifecycle
+
+    /// Starts to listen and to dial, and returns the bound port. Throws if the address cannot be bound. Also starts the
+    /// shard's ticker if it is not running. Must not be called on the loop.
+    package func start() async throws -> Int {
+        var settings = ListenerSettings(host: host, port: port)
+        settings.mode = .single
+        settings.backlog = 256
+        settings.stream = streamSettings
+        let listener = try await Listener.open(settings, on: [shard]) { _, stream in
+            self.accepted(stream)
+        }
+        try await shard.loop.submit {
+            self.listener = listener
+            self.shard.startTicking()
+            self.shard.atEndOfTurn(.flush) { self.flush() }
+            self.shard.atEveryTick { now, _ in self.tick(now) }
+        }.get()
+        return listener.port
+    }
+
+    /// Closes all links, and stops listening and dialling. Peers notice it immediately. There are no events after it
+    /// returns.
+    package func stop() async {
+        let listener = try? await shard.loop.submit { () -> Listener? in
+            self.isStopped = true
+            for link in self.handshakes { link.reset("this node stops") }
+            for index in self.peers.indices { self.peers[index].link?.reset("this node stops") }
+            return self.listener
+        }.get()
+        await listener?.close()
+    }
+
+    private var streamSettings: StreamSettings {
+        var stream = StreamSettings()
+        // Before the proof, a peer can only make this node buffer one handshake frame. `MeshLink` raises the limit
+        // afterwards.
+        stream.maxTail = HandshakeFrame.prefixBytes + HandshakeFrame.limit
+        stream.notSentLowWater = settings.notSentLowWater
+        stream.highWater = settings.bulkAhead
+        stream.lowWater = settings.bulkAhead / 2
+        return stream
+    }
+
+    private func tick(_ now: Instant) {
+        guard !isStopped else { return }
+        if now - self.now > .seconds(1) { listeningSince = now }
+        self.now = now
+        if let bound = settings.maxSilence { resetSilent(bound) }
+        if now - refusalRefill >= .seconds(1) {
+            refusalRefill = now
+            refusalBudget = Mesh.refusalsPerSecond
+        }
+        while let oldest = handshakes.first(where: { $0.deadline <= now }) {
+            oldest.reset("no handshake within \(settings.handshakeTimeout.milliseconds) ms")
+        }
+        for index in peers.indices where peers[index].isGone && peers[index].endsAt <= now {
+            peers[index].link?.reset("the node does not belong to the cluster any more")
+        }
+        for index in peers.indices where !peers[index].isGone {
+            if peers[index].link == nil && !peers[index].isDialling && peers[index].nextDial <= now && mayDial(index) {
+                dial(index)
+            }
+        }
+    }
+
+    /// Replaces the list of other nodes. Dials new nodes or waits for them, and closes links to missing nodes after
+    /// `settings.farewell`. Must be called on the shard's loop.
+    package func setPeers(_ list: [MeshPeer]) {
+        let list = list.filter { $0.name != identity.name }
+        for index in peers.indices where !list.contains(where: { $0.name == peers[index].peer.name }) {
+            if peers[index].isGone { continue }
+            peers[index].isGone = true
+            peers[index].endsAt = MonotonicClock.now() + settings.farewell
+        }
+        for peer in list {
+            if let index = peers.firstIndex(where: { $0.peer.name == peer.name }) {
+                if peers[index].peer != peer {
+                    peers[index].failures = 0
+                    peers[index].nextDial = .zero
+                }
+                peers[index].peer = peer
+                peers[index].isGone = false
+                if let node = peer.node, let link = peers[index].link, link.node != node {
+                    link.reset("the name \(peer.name) belongs to \(node) now")
+                }
+            } else {
+                peers.append(PeerState(peer: peer, statistics: LinkStatistics(name: peer.name)))
+            }
+        }
+    }
+
+    /// Changes what this node says about itself in the handshakes of new links. Must be called on the shard's loop.
+    ///
+    /// - Parameter dialsAll: this node waits for others that may not know it, or have an outdated address for it. It
+    ///   also dials those that would normally dial it, a moment later.
+    package func introduce(_ features: UInt64, dialsAll: Bool) {
+        identity.features = features
+        dialsAllFrom = dialsAll ? dialsAllFrom ?? MonotonicClock.now() + Mesh.dialAllDelay : nil
+    }
+
+    /// Also dials the peers that should dial this node but never have. A peer that has removed this node by force would
+    /// not dial it, but reports the removal when dialled. Must be called on the shard's loop.
+    package func inquire(after delay: Interval) { inquiresFrom = MonotonicClock.now() + delay }
+
+    /// Changes the certificates for new links. Must be called on the shard's loop.
+    package func use(_ tls: TLSContext?) { settings.tls = tls }
+
+    private func resetSilent(_ bound: Interval) {
+        for index in peers.indices {
+            guard let link = peers[index].link, let heard = link.lastMessage else { continue }
+            if now - max(heard, listeningSince) > bound { link.reset("nothing was heard for \(bound.milliseconds) ms") }
+        }
+    }
+
+    // MARK: Sending
+
+    /// Queues a message, which is sent with all others at the end of this turn. Without a link, it is dropped and
+    /// counted. Returns false if the message is larger than a frame may be, and can never be sent.
+    @discardableResult
+    package func send(to node: NodeID, _ message: PeerMessage) -> Bool {
+        // Iterate by index. An iterator would retain the array, so that every update of a counter would copy it.
+        for index in peers.indices {
+            if let link = peers[index].link, link.node == node { return link.send(message) }
+        }
+        unsent += 1
+        return true
+    }
+
+    /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
+    package func announce(_ watermark: [UInt8]) {
+        guard watermark != ownWatermark else { return }
+        ownWatermark = watermark
+        for index in peers.indices { peers[index].link?.send(watermark: watermark) }
+    }
+
+    /// The bytes of live messages that wait for the peer's socket.
+    package func queuedBytes(to node: NodeID) -> Int { peers.first { $0.link?.node == node }?.link?.queuedBytes ?? 0 }
+
+    package func isUp(_ node: NodeID) -> Bool { peers.contains { $0.link?.node == node } }
+
+    /// One row per peer, in the order in which they were added.
+    package var linkStatistics: [LinkStatistics] {
+        peers.filter { !$0.isGone }.map { state in
+            var row = state.statistics
+            row.node = state.link?.node
+            row.queuedBytes = state.link?.queuedBytes ?? 0
+            row.bulkQueuedBytes = state.link?.bulk.bytes ?? 0
+            row.bulkQueuedMessages = state.link?.bulk.count ?? 0
+            return row
+        }
+    }
+
+    func listForFlush(_ link: MeshLink) {
+        unflushed.append(link)
+        shard.setNeeds(.flush)
+    }
+
+    /// Sends the queued messages now, instead of at the end of the turn.
+    package func flush() {
+        // A failed write may end a link, and the handler of that event may add other links to the list.
+        var index = 0
+        while index < unflushed.count {
+            unflushed[index].flush()
+            index += 1
+        }
+        unflushed.removeAll(keepingCapacity: true)
+    }
+
+    /// Lets a link send more bulk messages in another turn of the loop, after the sockets were read.
+    func feedSoon(_ link: MeshLink) {
+        let bound = NIOLoopBound(link, eventLoop: shard.loop)
+        shard.loop.execute { bound.value.feedBulk() }
+    }
+
+    func deliver(_ message: PeerMessage, from link: MeshLink) { onEvent(.message(from: link.node, message)) }
+
+    func count(_ link: MeshLink, _ change: (inout LinkStatistics) -> Void) {
+        // The peer of an accepted connection is unknown before its proof, so these few bytes are not counted.
+        guard let index = link.expected else { return }
+        change(&peers[index].statistics)
+    }
+
+    // MARK: Connections
+
+    private func isDialler(to name: String) -> Bool {
+        identity.name.utf8.lexicographicallyPrecedes(name.utf8)
+    }
+
+    private func mayDial(_ index: Int) -> Bool {
+        guard peers[index].peer.port != 0 else { return false }
+        if isDialler(to: peers[index].peer.name) || dialsAllFrom ?? .distantFuture <= now { return true }
+        // A node that dials all peers learns of its removal anyway.
+        return dialsAllFrom == nil && peers[index].statistics.connects == 0 && inquiresFrom ?? .distantFuture <= now
+    }
+
+    func peerIndex(named name: String) -> Int? { peers.firstIndex { $0.peer.name == name && !$0.isGone } }
+
+    private func dial(_ index: Int) {
+        let peer = peers[index].peer
+        peers[index].isDialling = true
+        Dialer.connect(
+            from: shard,
+            host: peer.host,
+            port: peer.port,
+            settings: streamSettings,
+            timeout: .nanoseconds(Int64(clamping: settings.handshakeTimeout.nanoseconds))
+        ) { stream in
+            guard !self.isStopped else { return nil }
+            let link = self.opened(
+                stream,
+                .dialler,
+                expected: index,
+                address: "\(peer.name) (\(peer.host):\(peer.port))"
+            )
+            stream.handler = link
+            link.begin()
+            return link
+        } failed: { why in
+            self.logger.debug("dial failed", metadata: ["peer": "\(peer.name)", "reason": "\(why)"])
+            self.dialEnded(index)
+        }
+    }
+
+    private func accepted(_ stream: ByteStream) -> (any ByteStreamHandler)? {
+        guard !isStopped else { return nil }
+        let address = stream.remoteAddress.map { "\($0.ipAddress ?? "?"):\($0.port ?? 0)" } ?? "unknown address"
+        let link = opened(stream, .acceptor, expected: nil, address: address)
+        link.begin()
+        return link
+    }
+
+    private func opened(_ stream: ByteStream, _ role: LinkRole, expected: Int?, address: String) -> MeshLink {
+        // Close the oldest accepted connection. In a flood of silent connections, it is most likely one of them,
+        // because a normal handshake only takes a few round trips.
+        if handshakes.count >= settings.maxHandshakes, let oldest = handshakes.first(where: { $0.role == .acceptor }) {
+            oldest.reset("too many handshakes at once")
+        }
+        let link = MeshLink(
+            mesh: self,
+            stream: stream,
+            role: role,
+            expected: expected,
+            address: address,
+            deadline: MonotonicClock.now() + settings.handshakeTimeout
+        )
+        handshakes.append(link)
+        return link
+    }
+
+    /// Schedules the next attempt to dial. The pause grows with the number of failures, and half of it is random, so
+    /// that nodes that have lost each other at the same time do not retry in lockstep.
+    private func dialEnded(_ index: Int) {
+        peers[index].isDialling = false
+        let doubled = settings.minRetry.nanoseconds << min(peers[index].failures, 10)
+        let pause = max(1, min(settings.maxRetry.nanoseconds, doubled))
+        peers[index].failures += 1
+        let part = pause / 2 + random.below(pause / 2 + 1)
+        peers[index].nextDial = MonotonicClock.now() + Interval(nanoseconds: part)
+    }
+
+    // MARK: Admission
+
+    func makeHello() -> Hello? {
+        guard let nonce = try? SecureRandom.bytes(count: Hello.nonceBytes) else { return nil }
+        return Hello(
+            protocolVersion: identity.protocolVersion,
+            cluster: identity.clusterName,
+            name: identity.name,
+            node: identity.node,
+            incarnation: identity.incarnation,
+            features: identity.features | (witness == nil ? 0 : WatermarkFrame.feature)
+                | (inquiresFrom == nil ? 0 : Mesh.inquiring),
+            nonce: nonce
+        )
+    }
+
+    /// Returns why a hello is refused, before anything is proven, or nil if it is accepted.
+    func objection(to hello: Hello, on link: MeshLink) -> String? {
+        if hello.protocolVersion != identity.protocolVersion {
+            return "protocol version \(hello.protocolVersion), this node speaks \(identity.protocolVersion)"
+        }
+        if hello.cluster != identity.clusterName {
+            return "cluster '\(hello.cluster)', this node belongs to '\(identity.clusterName)'"
+        }
+        if hello.name == identity.name { return "the name '\(hello.name)' is this node's own" }
+        if let expected = link.expected, expected != peerIndex(named: hello.name) {
+            return "expected '\(peers[expected].peer.name)' at this address, found '\(hello.name)'"
+        }
+        if hello.node == identity.node {
+            return "identity \(hello.node) is this node's own: a data directory was copied"
+        }
+        // A peer that is waiting for this node gets an answer, even if this node cannot dial it.
+        if link.role == .acceptor && isDialler(to: hello.name) && hello.features & Mesh.asking == 0
+            && dismiss(hello) == nil
+        {
+            return "of '\(hello.name)' and '\(identity.name)' \(Mesh.outOfTurn)"
+        }
+        return nil
+    }
+
+    /// Returns why a peer that has proven the secret is refused, or nil if its link may replace an older one.
+    func objectionToProven(_ link: MeshLink) -> String? {
+        guard let hello = link.peer else { return "no hello" }
+        if let dismissal = dismiss(hello) { return dismissal }
+        let linked = peers.lazy.compactMap(\.link).map { (process: $0.process, heard: $0.lastMessage) }
+        let objection = duplicates.objection(
+            to: DuplicateCheck.Process(
+                name: hello.name,
+                node: hello.node,
+                incarnation: hello.incarnation,
+                isAsking: hello.features & Mesh.asking != 0
+            ),
+            linked: linked,
+            at: now,
+            aliveWithin: settings.aliveWithin
+        )
+        if let objection { return objection }
+        if let why = admit(hello) { return why }
+        return peerIndex(named: hello.name) == nil ? "no node '\(hello.name)' is known here" : nil
+    }
+
+    // MARK: Link events
+
+    func linkEstablished(_ link: MeshLink) {
+        guard let index = link.expected else { return }
+        handshakes.removeAll { $0 === link }
+        peers[index].link?.reset("replaced by a newer link")
+        duplicates.accept(link.process)
+        peers[index].link = link
+        peers[index].isDialling = false
+        peers[index].statistics.connects += 1
+        logger.info(
+            "link up",
+            metadata: ["peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")"]
+        )
+        if !ownWatermark.isEmpty { link.send(watermark: ownWatermark) }
+        onEvent(.up(link.node, name: link.name))
+    }
+
+    func linkEnded(_ link: MeshLink, _ reason: String) {
+        guard let index = link.expected, peers[index].link === link else { return }
+        peers[index].link = nil
+        // A link that ends immediately counts as a failure, so that two nodes that replace each other's links do not do
+        // so in an endless loop.
+        if MonotonicClock.now() - link.since > settings.maxRetry { peers[index].failures = 0 }
+        if link.role == .dialler { dialEnded(index) }
+        logger.info("link down", metadata: ["peer": "\(link.name)", "reason": "\(reason)"])
+        onEvent(.down(link.node, name: link.name, reason: reason))
+    }
+
+    func handshakeEnded(_ link: MeshLink) {
+        handshakes.removeAll { $0 === link }
+        if link.role == .dialler, let index = link.expected { dialEnded(index) }
+        guard !isStopped else { return }
+        let reason = link.reason ?? "no reason"
+        let isInquiry = link.role == .dialler ? inquiresFrom != nil : (link.peer?.features ?? 0) & Mesh.inquiring != 0
+        if isInquiry, reason.hasSuffix(Mesh.outOfTurn) { return }
+        failedHandshakes += 1
+        guard link.isRefusal, refusalBudget > 0 else {
+            logger.debug("handshake failed", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
+            return
+        }
+        refusalBudget -= 1
+        logger.warning("handshake refused", metadata: ["address": "\(link.address)", "reason": "\(reason)"])
+        // A refusal by a node that was removed by force must not stop this node.
+        let isVoid = link.peer.flatMap(dismiss).map { $0 != reason } ?? false
+        onEvent(.refused(address: link.address, reason: reason, isUnauthenticated: link.isUnauthenticated || isVoid))
+    }
+}

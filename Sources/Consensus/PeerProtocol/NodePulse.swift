@@ -1,0 +1,62 @@
+import Primitives
+
+/// A message that each node sends once a second, with its time and whether its disk has free space. Understood since
+/// feature level 2.
+///
+/// `sent` and `echo` are readings of monotonic clocks. Only the node that made a reading can compare it with others.
+package struct NodePulse: Equatable, Sendable {
+    package var sent: Instant
+    /// The sender's wall clock.
+    package var wall: Timestamp
+    /// The value of `sent` in the last pulse that the sender has received from the receiver, and the time since then.
+    /// Zero if there was none.
+    package var echo: Instant
+    package var held: Interval
+    /// Whether the sender's disk has space for guaranteed messages.
+    package var hasDiskSpace: Bool
+    /// Whether the sender's memory is almost full. False below feature level 3.
+    package var isShortOfMemory: Bool
+
+    package init(
+        sent: Instant,
+        wall: Timestamp,
+        echo: Instant = .zero,
+        held: Interval = .zero,
+        hasDiskSpace: Bool = true,
+        isShortOfMemory: Bool = false
+    ) {
+        self.sent = sent
+        self.wall = wall
+        self.echo = echo
+        self.held = held
+        self.hasDiskSpace = hasDiskSpace
+        self.isShortOfMemory = isShortOfMemory
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(sent.nanoseconds)
+        writer.writeVarint(wall)
+        writer.writeVarint(echo.nanoseconds)
+        writer.writeVarint(held.nanoseconds)
+        writer.write(UInt8(hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0))
+    }
+}
+
+extension PeerDecoder {
+    mutating func nodePulse() throws(DecodeError) -> NodePulse {
+        let sent = Instant(nanoseconds: try reader.readVarint())
+        let wall = try reader.readVarint()
+        let echo = Instant(nanoseconds: try reader.readVarint())
+        let held = Interval(nanoseconds: try reader.readVarint())
+        let flags = try reader.readByte()
+        guard flags < 4 else { throw .malformed("room") }
+        return NodePulse(
+            sent: sent,
+            wall: wall,
+            echo: echo,
+            held: held,
+            hasDiskSpace: flags & 1 != 0,
+            isShortOfMemory: flags & 2 != 0
+        )
+    }
+}

@@ -1,0 +1,108 @@
+import Primitives
+
+/// The frame around a peer message: a little-endian u32 length, followed by that many bytes: a tag and the message's
+/// fields.
+///
+/// Integers are varints where small values are common. Identifiers and epochs are fixed-size little-endian.
+package enum PeerFrame {
+    /// Increased whenever existing bytes change their meaning. Nodes with different versions refuse to connect.
+    package static let version: UInt16 = 2
+    /// Size of the length field in bytes.
+    package static let prefixBytes = 4
+    /// Default size limit of a frame, including the length field.
+    package static let defaultLimit = 32 << 20
+    /// Maximum bytes of the replies to one batch of key commands, so that they fit into a frame.
+    package static let repliesLimit = defaultLimit - (1 << 20)
+
+    /// Returns the size of the frame at `start`, including the length field, or nil if the length field is incomplete.
+    /// Throws if the frame is empty or larger than `limit`, so that nothing is buffered for a frame that will not be
+    /// read.
+    package static func size(at start: UnsafeRawBufferPointer, limit: Int) throws(DecodeError) -> Int? {
+        guard start.count >= prefixBytes else { return nil }
+        let length = Int(UInt32(littleEndian: start.loadUnaligned(as: UInt32.self)))
+        guard length > 0 else { throw .malformed("frame length") }
+        guard length + prefixBytes <= limit else {
+            throw .tooLong(field: "frame", length: length + prefixBytes, limit: limit)
+        }
+        return length + prefixBytes
+    }
+}
+
+/// Limits for the parts of a message, in addition to the frame's size. Senders split larger messages.
+package enum PeerLimits {
+    /// Maximum number of elements in any list: publications, entries, commands, results, cursors, ownerships.
+    package static let elements = 1 << 18
+    /// Maximum bytes of a room's name.
+    package static let roomName = 65_535
+    /// Maximum bytes of a consumer's name.
+    package static let consumer = 65_535
+}
+
+/// The first byte of a frame's content. Numbers are never reused.
+enum PeerTag: UInt8 {
+    case raft = 1
+    case publish = 2
+    case published = 3
+    case publishRefused = 4
+    case announce = 5
+    case fetch = 6
+    case fetched = 7
+    case uninterested = 8
+    case publications = 9
+    case acknowledge = 10
+    /// The same with `CursorDetails`. Since feature level 4.
+    case detailedAcknowledge = 85
+    case owners = 11
+    case keepalive = 12
+    case snapshotChunk = 13
+    case snapshotProgress = 14
+    case snapshotRequest = 15
+    case keyResults = 16
+    case keyRead = 17
+    case keyReadReply = 18
+    case keyServed = 19
+    case subscribers = 20
+    case patterns = 21
+    case noted = 22
+    case announceCounted = 23
+    case received = 24
+    case channelQuery = 25
+    case channelReply = 26
+    case retireRequest = 27
+    case retire = 28
+    case controlRequest = 29
+    case controlReply = 30
+    case standing = 31
+    case loads = 32
+    case adminRequest = 40
+    case adminReply = 41
+    case quotaUsage = 100
+    case pulse = 42
+    case trackKeys = 43
+    case keysChanged = 44
+    case copies = 50
+    case replaying = 80
+    case digestRequest = 51
+    case digest = 52
+    case outvoted = 53
+    case settings = 54
+    case patternChanges = 60
+    case presence = 70
+
+    /// Whether the decoded message keeps slices of the frame's bytes.
+    var keepsSlices: Bool {
+        switch self {
+        case .publish, .announce, .fetch, .fetched, .uninterested, .publications, .acknowledge, .detailedAcknowledge,
+            .snapshotChunk,
+            .keyRead,
+            .subscribers, .announceCounted, .channelQuery, .channelReply:
+            true
+        case .raft, .published, .publishRefused, .owners, .keepalive, .snapshotProgress, .snapshotRequest,
+            .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
+            .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
+            .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
+            .presence, .quotaUsage:
+            false
+        }
+    }
+}

@@ -1,0 +1,331 @@
+import Primitives
+import Raft
+import Rooms
+
+/// All messages between nodes over a mesh link. Links use TCP: they deliver messages in order until they are reset.
+/// After a reset, both sides continue from their last known positions.
+package enum PeerMessage: Equatable, Sendable {
+    case raft(GroupID, RaftMessage)
+
+    /// A relay's publishes to stored rooms, for the owner.
+    case publish(PublishStream)
+    /// The owner's results for the publishes of a stream.
+    case published(PublishedResults)
+    /// The receiver does not own the partition, or the stream has a gap. The relay must start a new attempt.
+    case publishRefused(PublishRefusal)
+
+    /// A best-effort publish for the owner. There is no reply.
+    case announce(PartitionID, RoomName, body: ArraySlice<UInt8>)
+
+    /// Asks the owner for a room's position, messages and cursors, and can register the sender for later messages.
+    case fetch(FetchRequest)
+    case fetched(FetchReply)
+    /// The sender has no more subscribers in the room.
+    case uninterested(PartitionID, RoomName)
+    /// New messages of a room, from the owner to the nodes with subscribers.
+    case publications(PartitionID, RoomName, epoch: UInt64, [Publication])
+
+    /// Cursors of consumers, for the owner.
+    case acknowledge(PartitionID, [CursorUpdate])
+
+    /// The partitions that the sender owns, and the terms of these ownerships.
+    case owners([Ownership])
+    /// The number of missing replicas in the groups that the sender leads. A new link gets all of these groups, and
+    /// later only those whose number changes. Only sent if the cluster's feature level is 3 or higher.
+    case copies([MissingReplicas])
+    /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
+    case replaying(GroupID, isOn: Bool)
+    /// From the leader of an idle group: asks for a digest of the replica at this index, with the log from `from` on.
+    /// Only sent if the cluster's feature level is 3 or higher, like the two messages that follow.
+    case digestRequest(GroupID, at: LogIndex, from: LogIndex)
+    /// The reply to a leader's `digestRequest` or barrier entry. Its index is 0 if the replica is not at the requested
+    /// index.
+    case digest(ReplicaDigest)
+    /// From the leader: the digest of the receiver's replica at this index differs from those of a majority.
+    case outvoted(GroupID, at: LogIndex)
+    /// Shows that the sender is alive.
+    case keepalive
+    /// Whether the sender accepts leaderships. It does not while it drains. The default is true.
+    case standing(mayLead: Bool)
+    /// Only sent if the cluster's feature level is 2 or higher.
+    case pulse(NodePulse)
+    /// The load of each partition that the sender owns, for the leader of the control group. Sent every second.
+    case loads([PartitionLoad])
+
+    /// The shared settings in the sender's configuration file, for the leader of the control group. Since feature level
+    /// 3.
+    case settings(SharedSettings)
+
+    /// Part of a snapshot transfer from the leader to a follower.
+    case snapshotChunk(SnapshotChunk)
+    /// How much of a transfer the follower has received. Also asks for the next part.
+    case snapshotProgress(GroupID, index: LogIndex, received: UInt64)
+    /// The sender's replica is damaged or empty, and needs a snapshot.
+    case snapshotRequest(GroupID)
+    /// The sender has a replica that is not in the placement table, and asks whether it is still needed.
+    case retireRequest(GroupID)
+    /// The replica is no longer needed. The sender is the group's leader in `term`, and knows this version of the
+    /// placement table.
+    case retire(GroupID, version: UInt64, term: Term)
+
+    /// For the leader of the control group, which answers with `controlReply`.
+    case controlRequest(token: UInt64, ControlRequest)
+    case controlReply(token: UInt64, ControlReply)
+
+    /// An operator's request that another node's admin port has received. The receiver answers with `adminReply`. Since
+    /// feature level 2, and only sent to nodes that are known to support it.
+    case adminRequest(token: UInt64, AdminRequest)
+    case adminReply(token: UInt64, AdminReply)
+    /// Since feature level 4, and only from nodes that have cluster-wide quotas.
+    case quotaUsage(QuotaUsage)
+
+    /// The owner's results for batches of a key partition, which are sent as `publish`.
+    case keyResults(KeyResults)
+    case keyRead(KeyRead)
+    case keyReadReply(KeyReadReply)
+    case keyServed(KeyServed)
+    /// Whether clients of the sender cache keys of the partition, for the owner. Both messages about this are only sent
+    /// if the cluster's feature level is 2 or higher.
+    case trackKeys(PartitionID, isOn: Bool)
+    /// Changed keys, from the owner to the nodes whose clients cache keys.
+    case keysChanged(KeysChanged)
+
+    /// The number of subscribers that the sender has in rooms of the partition, for the owner. Answered by `noted`,
+    /// unless the token is 0.
+    case subscribers(PartitionID, token: UInt64, [SubscriberCount])
+    /// All patterns that clients of the sender are subscribed to, for every owner. Answered by `noted`.
+    case patterns(PartitionID, token: UInt64, [PatternCount])
+    /// The same, but only what has changed. Since feature level 3.
+    case patternChanges(PartitionID, token: UInt64, PatternChanges)
+    case noted(PartitionID, token: UInt64)
+    /// A best-effort publish whose sender wants to know the number of receivers. Answered by `received`.
+    case announceCounted(PartitionID, token: UInt64, RoomName, body: ArraySlice<UInt8>)
+    case received(PartitionID, token: UInt64, UInt32)
+    case channelQuery(PartitionID, token: UInt64, ChannelQuery)
+    case channelReply(PartitionID, token: UInt64, ChannelReply)
+
+    /// About the members of the partition's rooms, between its owner and a relay. Since feature level 3.
+    case presence(PartitionID, PresenceMessage)
+
+    /// An owned partition, and the term in which the sender became its owner.
+    package struct Ownership: Equatable, Sendable {
+        package var partition: PartitionID
+        package var term: Term
+
+        package init(partition: PartitionID, term: Term) {
+            self.partition = partition
+            self.term = term
+        }
+    }
+}
+
+/// How many up-to-date replicas a group lacks, as its leader counts them.
+package struct MissingReplicas: Equatable, Sendable {
+    package var group: GroupID
+    /// The leader's term. A count from a later term takes precedence.
+    package var term: Term
+    package var count: Int
+
+    package init(group: GroupID, term: Term, count: Int) {
+        self.group = group
+        self.term = term
+        self.count = count
+    }
+}
+
+/// Consecutive publishes of one relay to one partition, numbered from `first`.
+package struct PublishStream: Equatable, Sendable {
+    package var partition: PartitionID
+    package var relay: RelayID
+    /// Increased by the relay when it sends the unanswered commands again (go-back-N). The owner only accepts the
+    /// newest attempt, without gaps.
+    package var attempt: UInt32
+    package var first: UInt64
+    package var acknowledgedBelow: UInt64
+    /// Encoded `PublishCommand`s, or `KeyBatch` values for a key partition.
+    package var commands: [ArraySlice<UInt8>]
+
+    package init(
+        partition: PartitionID,
+        relay: RelayID,
+        attempt: UInt32,
+        first: UInt64,
+        acknowledgedBelow: UInt64,
+        commands: [ArraySlice<UInt8>]
+    ) {
+        self.partition = partition
+        self.relay = relay
+        self.attempt = attempt
+        self.first = first
+        self.acknowledgedBelow = acknowledgedBelow
+        self.commands = commands
+    }
+}
+
+package struct PublishedResults: Equatable, Sendable {
+    package var partition: PartitionID
+    package var relay: RelayID
+    package var results: [Result]
+
+    package struct Result: Equatable, Sendable {
+        package var sequence: UInt64
+        package var outcome: PublishOutcome
+        /// The number of subscribers in the cluster that the message was sent to.
+        package var receivers: UInt32
+
+        package init(sequence: UInt64, outcome: PublishOutcome, receivers: UInt32 = 0) {
+            self.sequence = sequence
+            self.outcome = outcome
+            self.receivers = receivers
+        }
+    }
+
+    package init(partition: PartitionID, relay: RelayID, results: [Result]) {
+        self.partition = partition
+        self.relay = relay
+        self.results = results
+    }
+}
+
+package struct PublishRefusal: Equatable, Sendable {
+    package var partition: PartitionID
+    package var relay: RelayID
+    package var attempt: UInt32
+    /// The probable owner, if the sender knows it.
+    package var owner: NodeID?
+
+    package init(partition: PartitionID, relay: RelayID, attempt: UInt32, owner: NodeID?) {
+        self.partition = partition
+        self.relay = relay
+        self.attempt = attempt
+        self.owner = owner
+    }
+}
+
+/// Asks the owner for a room's position and for messages from `from` on.
+package struct FetchRequest: Equatable, Sendable {
+    package var partition: PartitionID
+    /// Repeated in the reply. Unique per sender and partition, even if the sender restarts.
+    package var token: UInt64
+    package var room: RoomName
+    /// Also registers the sender, so that the owner sends it all later messages.
+    package var register: Bool
+    /// The reply must include everything that was acknowledged before the request (ReadIndex).
+    package var linearizable: Bool
+    /// The epoch of `from`. If the room has another epoch, the reply contains its head but no messages.
+    package var epoch: UInt64
+    /// The first offset to read, or 0 for only the head.
+    package var from: UInt64
+    package var limit: UInt32
+    /// A consumer whose cursor is requested, too, or empty.
+    package var consumer: [UInt8]
+    /// The user who would create the cursor. Since feature level 4.
+    package var author = Author.unknown
+    /// With `register`: the number of subscribers that the sender has in the room.
+    package var subscribers: UInt32
+
+    package init(
+        partition: PartitionID,
+        token: UInt64,
+        room: RoomName,
+        register: Bool,
+        linearizable: Bool = false,
+        epoch: UInt64 = 0,
+        from: UInt64 = 0,
+        limit: UInt32 = 0,
+        consumer: [UInt8] = [],
+        subscribers: UInt32 = 0
+    ) {
+        self.subscribers = subscribers
+        self.partition = partition
+        self.token = token
+        self.room = room
+        self.register = register
+        self.linearizable = linearizable
+        self.epoch = epoch
+        self.from = from
+        self.limit = limit
+        self.consumer = consumer
+    }
+}
+
+package struct FetchReply: Equatable, Sendable {
+    package enum Status: Equatable, Sendable {
+        case ok
+        case notOwner(NodeID?)
+        /// Too many reads are in progress, or the log could not be read. Try again.
+        case busy
+        /// The room has reached its limit of cursors. Since feature level 3.
+        case tooManyCursors
+    }
+
+    package var partition: PartitionID
+    package var token: UInt64
+    package var room: RoomName
+    package var status: Status
+    package var head: RoomHead
+    /// Messages from `from` on (or from the first retained one), in order.
+    package var publications: [Publication]
+    package var cursor: UInt64?
+    /// Whether live messages may overtake this reply. True if it registers no subscriber. Determines the lane on the
+    /// sender's side, and is not transmitted.
+    package var mayBeOvertaken = false
+    /// The room has begun a new epoch since the cursor last moved.
+    package var isCursorOfFormerEpoch = false
+    /// The failed attempts stored with the requested cursor. Since feature level 4, like `lineage`.
+    package var failures = FailedAttempts.zero
+    package var lineage = EpochLineage()
+
+    package init(
+        partition: PartitionID,
+        token: UInt64,
+        room: RoomName,
+        status: Status,
+        head: RoomHead = RoomHead(epoch: 0, first: 1, next: 1),
+        publications: [Publication] = [],
+        cursor: UInt64? = nil
+    ) {
+        self.partition = partition
+        self.token = token
+        self.room = room
+        self.status = status
+        self.head = head
+        self.publications = publications
+        self.cursor = cursor
+    }
+}
+
+/// Part of a snapshot transfer. A transfer consists of the bytes of the state, followed by the retained entries.
+package struct SnapshotChunk: Equatable, Sendable {
+    package var group: GroupID
+    package var term: Term
+    package var descriptor: SnapshotDescriptor
+    /// Size of the whole state in bytes.
+    package var stateBytes: UInt64
+    /// The first entry of the transfer, or `descriptor.index + 1` if there are no entries.
+    package var firstEntry: LogIndex
+    /// The position of this chunk in the transfer. Each byte of the state and each entry counts as 1.
+    package var offset: UInt64
+    package var state: ArraySlice<UInt8>
+    package var entries: [Entry]
+
+    package init(
+        group: GroupID,
+        term: Term,
+        descriptor: SnapshotDescriptor,
+        stateBytes: UInt64,
+        firstEntry: LogIndex,
+        offset: UInt64,
+        state: ArraySlice<UInt8>,
+        entries: [Entry]
+    ) {
+        self.group = group
+        self.term = term
+        self.descriptor = descriptor
+        self.stateBytes = stateBytes
+        self.firstEntry = firstEntry
+        self.offset = offset
+        self.state = state
+        self.entries = entries
+    }
+}

@@ -1,0 +1,177 @@
+import CPosixShims
+import Glibc
+import NIOCore
+import Primitives
+
+package struct ListenerSettings: Sendable {
+    package enum Mode: Sendable {
+        /// One listening socket per shard (SO_REUSEPORT). Connections stay on the shard whose socket accepted them.
+        case perShard
+        /// One socket on the first shard, whose connections are assigned to the shards in turn. This suits few,
+        /// long-lived connections, which the kernel's hashing would distribute unevenly.
+        case single
+    }
+
+    package var host: String
+    /// 0 selects any free port.
+    package var port: Int
+    /// The most connections that can wait to be accepted.
+    package var backlog = 4096
+    package var mode = Mode.perShard
+    package var stream = StreamSettings()
+
+    package init(host: String, port: Int) {
+        self.host = host
+        self.port = port
+    }
+}
+
+/// Accepts TCP connections for one or more shards, and makes each a `ByteStream`.
+///
+/// When there are no more descriptors, accepting pauses for 100 ms at a time. Open connections are not affected.
+package final class Listener: Sendable {
+    /// The bound port.
+    package let port: Int
+    /// How often accepting paused because the process or the machine had no more descriptors or socket memory.
+    package let acceptPauses: SharedCounter
+    /// The number of accepted connections.
+    package let accepted: SharedCounter
+    private let sockets: [ListeningSocket]
+
+    private init(port: Int, sockets: [ListeningSocket], pauses: SharedCounter, accepted: SharedCounter) {
+        self.port = port
+        self.sockets = sockets
+        self.acceptPauses = pauses
+        self.accepted = accepted
+    }
+
+    /// Binds and listens. `accept` is called on a shard's loop for each new connection. It returns the connection's
+    /// handler, or nil to close it at once. Throws an `IOError` if the address cannot be bound, and NIO's error if the
+    /// host is unknown.
+    package static func open(
+        _ settings: ListenerSettings,
+        on shards: [Shard],
+        accept: @escaping @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
+    ) async throws -> Listener {
+        precondition(!shards.isEmpty)
+        let pauses = SharedCounter()
+        let accepted = SharedCounter()
+        var sockets: [ListeningSocket] = []
+        var address = try SocketAddress.makeAddressResolvingHost(settings.host, port: settings.port)
+        do {
+            // With SO_REUSEPORT, a second process could use the same port unnoticed, and each would get some of the
+            // connections. Binding without the option first detects this.
+            if settings.mode == .perShard && settings.port != 0 {
+                Glibc.close(try bind(address, settings, isShared: false))
+            }
+            for shard in settings.mode == .single ? shards.prefix(1) : shards[...] {
+                let descriptor = try bind(address, settings, isShared: settings.mode == .perShard)
+                if let bound = SocketAddress(localOf: descriptor) { address = bound }
+                let takers = settings.mode == .single ? shards : [shard]
+                let socket = ListeningSocket(takers, settings.stream, pauses, accepted, accept)
+                sockets.append(socket)
+                try await shard.loop.submit { try socket.listen(descriptor, settings.backlog, on: shard.loop) }.get()
+            }
+        } catch {
+            for socket in sockets { await socket.end() }
+            throw error
+        }
+        return Listener(port: address.port ?? settings.port, sockets: sockets, pauses: pauses, accepted: accepted)
+    }
+
+    /// Stops listening. Accepted connections stay open.
+    package func close() async { for socket in sockets { await socket.end() } }
+
+    private static func bind(_ address: SocketAddress, _ settings: ListenerSettings, isShared: Bool) throws -> Int32 {
+        let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
+        let descriptor = socket(Int32(address.protocol.rawValue), kind, 0)
+        guard descriptor >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
+        var yes: Int32 = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size))
+        if isShared { setsockopt(descriptor, SOL_SOCKET, SO_REUSEPORT, &yes, socklen_t(MemoryLayout<Int32>.size)) }
+        settings.stream.apply(to: descriptor)
+        guard address.withSockAddr({ Glibc.bind(descriptor, $0, socklen_t($1)) }) == 0 else {
+            let code = errno
+            Glibc.close(descriptor)
+            throw IOError(errnoCode: code, reason: "bind \(settings.host):\(settings.port)")
+        }
+        return descriptor
+    }
+}
+
+/// A listening socket. Confined to its loop, except for `end`.
+private final class ListeningSocket: PollHandle, @unchecked Sendable {
+    private let takers: [Shard]
+    private let settings: StreamSettings
+    private let pauses: SharedCounter
+    private let accepted: SharedCounter
+    private let accept: @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
+    private var loop: EpollLoop?
+    private var next = 0
+
+    init(
+        _ takers: [Shard],
+        _ settings: StreamSettings,
+        _ pauses: SharedCounter,
+        _ accepted: SharedCounter,
+        _ accept: @escaping @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
+    ) {
+        self.takers = takers
+        self.settings = settings
+        self.pauses = pauses
+        self.accepted = accepted
+        self.accept = accept
+    }
+
+    func listen(_ socket: Int32, _ backlog: Int, on loop: EpollLoop) throws {
+        self.loop = loop
+        var error = Glibc.listen(socket, Int32(clamping: backlog)) == 0 ? 0 : errno
+        if error == 0 { error = loop.watch(self, socket, VENCEJO_EPOLL_READ) }
+        guard error == 0 else {
+            Glibc.close(socket)
+            throw IOError(errnoCode: error, reason: "listen")
+        }
+    }
+
+    func end() async {
+        // The socket is on the loop of the first shard that it serves.
+        try? await takers[0].loop.submit { if self.descriptor >= 0 { self.loop?.close(self) } }.get()
+    }
+
+    override func ready(_ events: UInt32) {
+        // Further connections are accepted in the next turn.
+        for _ in 0..<16 {
+            let socket = vencejo_accept(descriptor)
+            guard socket >= 0 else {
+                switch errno {
+                case EMFILE, ENFILE, ENOBUFS, ENOMEM: return pause()
+                // The client gave up while it waited. The listener itself is fine.
+                case ECONNABORTED, EINTR: continue
+                default: return
+                }
+            }
+            accepted.increment()
+            let taker = takers[next]
+            next = (next + 1) % takers.count
+            if taker.loop === loop {
+                begin(socket, on: taker)
+            } else {
+                taker.loop.execute { self.begin(socket, on: taker) }
+            }
+        }
+    }
+
+    private func begin(_ socket: Int32, on shard: Shard) {
+        ByteStream(shard: shard, settings: settings).begin(socket) { accept(shard, $0) }
+    }
+
+    /// Pauses accepting. The waiting connection stays in the kernel's queue, so epoll would report it again and again.
+    private func pause() {
+        guard let loop else { return }
+        pauses.increment()
+        loop.change(self, 0)
+        loop.scheduleTask(in: .milliseconds(100)) {
+            if self.descriptor >= 0 { loop.change(self, VENCEJO_EPOLL_READ) }
+        }
+    }
+}

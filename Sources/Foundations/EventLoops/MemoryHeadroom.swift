@@ -1,0 +1,92 @@
+import CPosixShims
+import Primitives
+
+/// How much more memory the process may use before it hits the limit of the machine, its container or service, or
+/// `ulimit -v`.
+package struct MemoryHeadroom: Equatable, Sendable {
+    package var free: UInt64
+    /// The process's resident memory.
+    package var resident: UInt64
+
+    package init(free: UInt64, resident: UInt64) {
+        self.free = free
+        self.resident = resident
+    }
+
+    /// Whether too little is free for a keyspace's hash table to grow, or for the node to restart with the same keys.
+    ///
+    /// - Parameters:
+    ///   - isStill: whether memory was already short. It then takes clearly more to recover (hysteresis).
+    ///   - largestKeyspace: bytes of the partition with the most keys. Startup reads its snapshot before it builds the
+    ///     keys, and data that changes during a save is in memory twice. In standalone mode these are all keys.
+    package func isShort(isStill: Bool, largestKeyspace: UInt64) -> Bool {
+        // A 128 MiB container needs a smaller reserve than a whole machine.
+        let floor = min(64 << 20, (free + resident) / 8) + resident / 8 + largestKeyspace
+        return free < (isStill ? floor + floor / 4 : floor)
+    }
+
+    /// The time until the next check. No node allocates more than a gigabyte per second.
+    package var checkInterval: Interval { .milliseconds(min(max(50, free >> 20), 1000)) }
+
+    /// `root` is the directory that contains `proc` and `sys`. `addressSpace` is the soft limit of `ulimit -v` in
+    /// bytes.
+    package static func measure(root: String = "", addressSpace: UInt64? = limit()) -> MemoryHeadroom {
+        let status = fields(of: root + "/proc/self/status")
+        var free = (fields(of: root + "/proc/meminfo")["MemAvailable"] ?? .max >> 10) << 10
+        if let addressSpace, let size = status["VmSize"] {
+            free = min(free, addressSpace - min(addressSpace, size << 10))
+        }
+        for group in SystemFiles.controlGroups(root: root) {
+            if let left = headroom(of: group, root) { free = min(free, left) }
+        }
+        return MemoryHeadroom(free: free, resident: (status["VmRSS"] ?? 0) << 10)
+    }
+
+    /// All the memory that the process may have, whatever is in use at the moment.
+    package static func total(root: String = "", addressSpace: UInt64? = limit()) -> UInt64 {
+        let machine = (fields(of: root + "/proc/meminfo")["MemTotal"] ?? .max >> 10) << 10
+        let groups = SystemFiles.controlGroups(root: root).flatMap {
+            ["\(root)/sys/fs/cgroup\($0)/memory.max", "\(root)/sys/fs/cgroup/memory\($0)/memory.limit_in_bytes"]
+        }
+        return groups.compactMap(number).reduce(min(machine, addressSpace ?? .max), min)
+    }
+
+    package static func limit() -> UInt64? {
+        let limit = vencejo_address_limit()
+        return limit == 0 ? nil : limit
+    }
+
+    /// The memory left under the cgroup's limit. Nil if it has no limit.
+    private static func headroom(of group: Substring, _ root: String) -> UInt64? {
+        for (folder, limit, usage, total) in [
+            ("", "memory.max", "memory.current", ""),
+            ("/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_"),
+        ] {
+            let path = "\(root)/sys/fs/cgroup\(folder)\(group)/"
+            guard let most = number(path + limit), let used = number(path + usage) else { continue }
+            // The kernel reclaims the page cache under memory pressure.
+            var taken = used
+            for line in SystemFiles.text(path + "memory.stat").split(separator: "\n") {
+                for cache in ["\(total)inactive_file ", "\(total)active_file "] where line.hasPrefix(cache) {
+                    taken -= min(taken, UInt64(line.dropFirst(cache.count)) ?? 0)
+                }
+            }
+            return most - min(most, taken)
+        }
+        return nil
+    }
+
+    private static func number(_ path: String) -> UInt64? {
+        UInt64(SystemFiles.text(path).prefix { $0.isNumber })
+    }
+
+    /// Lines like `VmRSS:   1234 kB`, in KiB.
+    private static func fields(of path: String) -> [String: UInt64] {
+        var fields: [String: UInt64] = [:]
+        for line in SystemFiles.text(path).split(separator: "\n") {
+            let parts = line.split(whereSeparator: { $0 == " " || $0 == "\t" || $0 == ":" })
+            if parts.count == 3, parts[2] == "kB", let value = UInt64(parts[1]) { fields[String(parts[0])] = value }
+        }
+        return fields
+    }
+}

@@ -1,0 +1,185 @@
+import CPosixShims
+import NIOCore
+import Primitives
+
+/// An event loop and everything that it owns. A shard has no locks: except for `index`, `loop` and `pulse`, all members
+/// belong to the loop's thread. Other threads use an `Inbox` or `loop.execute`.
+package final class Shard: @unchecked Sendable {
+    /// The phases at the end of a turn, in order.
+    package enum Phase: Int, CaseIterable, Sendable {
+        /// Run the cores with the new input, and pass their output to the log and the links.
+        case step
+        /// Send what was gathered during the turn.
+        case flush
+    }
+
+    package let index: Int
+    package let loop: EpollLoop
+    package let pulse = LoopPulse()
+    package var entropy = Entropy()
+    /// The buffer for all reads of the shard's sockets. Its size limits what one turn reads from one connection.
+    let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
+
+    private var hooks: [[() -> Void]] = Array(repeating: [], count: Phase.allCases.count)
+    private var needed: [Bool] = Array(repeating: false, count: Phase.allCases.count)
+    private var isPosted = false
+    private var isRunning = false
+    private var unflushed: [ByteStream] = []
+    private var isFlushing = false
+    /// Streams with bytes in the loop's `uring`, which are sent together.
+    private var gathered: ContiguousArray<ByteStream> = []
+    private var ticker: Ticker?
+    private var tickWork: [(Instant, Timestamp) -> Void] = []
+
+    init(index: Int, uring: UringUse, pollsIfBusy: Bool) {
+        self.index = index
+        loop = EpollLoop(name: "shard \(index)", uring: uring, pollsIfBusy: pollsIfBusy)
+    }
+
+    deinit { readBuffer.deallocate() }
+
+    // MARK: End of a turn
+
+    /// Adds a closure that runs at the end of every turn for which `setNeeds(phase)` was called. Closures run in the
+    /// order in which they were added.
+    package func atEndOfTurn(_ phase: Phase, _ work: @escaping () -> Void) {
+        loop.assertInEventLoop()
+        hooks[phase.rawValue].append(work)
+    }
+
+    /// Requests a phase at the end of this turn, when all its sockets were read. The input of a turn is
+    /// therefore handled as one batch, and each connection is flushed once. Call it whenever there is work for the
+    /// phase. Repeated calls are cheap.
+    package func setNeeds(_ phase: Phase) {
+        loop.assertInEventLoop()
+        needed[phase.rawValue] = true
+        // While the phases run, a later phase can still be requested for this turn. An earlier one runs in the next
+        // turn (see `endTurn`).
+        guard !isPosted, !isRunning else { return }
+        isPosted = true
+        loop.needsEndOfTurn(of: self)
+    }
+
+    /// Called by the loop.
+    func endTurn() {
+        isPosted = false
+        isRunning = true
+        for phase in Phase.allCases where needed[phase.rawValue] {
+            needed[phase.rawValue] = false
+            isFlushing = phase == .flush
+            for work in hooks[phase.rawValue] { work() }
+            if phase == .flush { flushStreams() }
+        }
+        isRunning = false
+        guard needed.contains(true) else { return }
+        // Runs in the next turn, after the sockets were read.
+        isPosted = true
+        loop.needsEndOfTurn(of: self)
+    }
+
+    private func flushStreams() {
+        var index = 0
+        while index < unflushed.count {
+            unflushed[index].flush()
+            index += 1
+        }
+        unflushed.removeAll(keepingCapacity: true)
+        // Handlers may write when they learn that their stream is not writable. Such data is not gathered.
+        isFlushing = false
+        sendGathered()
+    }
+
+    /// Gathers the bytes of a stream that is being flushed at the end of the turn, so that they are sent together with
+    /// those of others. Returns false if the stream should send them itself.
+    func gather(_ bytes: UnsafeRawBufferPointer, of stream: ByteStream) -> Bool {
+        guard isFlushing, let uring = loop.uring, bytes.count <= Uring.bufferSize else { return false }
+        if gathered.count == Uring.capacity { sendGathered() }
+        uring.prepareToSend(at: gathered.count, bytes, to: stream.number)
+        gathered.append(stream)
+        return true
+    }
+
+    func sendGathered() {
+        guard !gathered.isEmpty, let uring = loop.uring else { return }
+        uring.send(gathered.count)
+        var behind: [ByteStream] = []
+        for (index, stream) in gathered.enumerated()
+        where stream.gatheredBytesSent(uring.result(at: index), of: uring.bytes(at: index)) {
+            behind.append(stream)
+        }
+        gathered.removeAll(keepingCapacity: true)
+        for stream in behind { stream.checkHighWater() }
+    }
+
+    /// Schedules a flush at the end of the turn. The stream must not schedule itself twice.
+    func flushAtEndOfTurn(_ stream: ByteStream) {
+        unflushed.append(stream)
+        setNeeds(.flush)
+    }
+
+    // MARK: Ticks
+
+    /// Starts the shard's timer. The first call decides the period. Late ticks are not repeated.
+    package func startTicking(every period: Interval = .milliseconds(10)) {
+        loop.assertInEventLoop()
+        precondition(period > .zero)
+        guard ticker == nil else { return }
+        let started = Ticker(shard: self, period: period)
+        ticker = started
+        started.arm(after: MonotonicClock.now())
+    }
+
+    /// Adds a closure that is called on every tick. Closures run in the order in which they were added.
+    package func atEveryTick(_ work: @escaping (_ now: Instant, _ wall: Timestamp) -> Void) {
+        loop.assertInEventLoop()
+        tickWork.append(work)
+    }
+
+    func tick(now: Instant) {
+        let wall = WallClock.now()
+        for work in tickWork { work(now, wall) }
+    }
+
+    package func stopTicking() {
+        loop.assertInEventLoop()
+        ticker?.stop()
+        ticker = nil
+        pulse.stop()
+    }
+
+    /// Binds the loop's thread to one processor. Returns 0 or an errno value; on failure, the thread stays unbound.
+    /// Must not be called on the loop itself.
+    package func pin(toCPU cpu: Int) -> Int32 {
+        (try? loop.submit { vencejo_pin_to_cpu(Int32(cpu)) }.wait()) ?? -1
+    }
+}
+
+/// The only periodic timer of a shard. It is used to check the deadlines of connections, sessions and groups, instead
+/// of one timer for each, because cancelling a timer of the loop scans all of them.
+final class Ticker: @unchecked Sendable {
+    private let shard: Shard
+    private let period: Interval
+    private var due = Instant.zero
+    private var isStopped = false
+
+    init(shard: Shard, period: Interval) {
+        self.shard = shard
+        self.period = period
+    }
+
+    func arm(after now: Instant) {
+        due = due + period
+        if due <= now { due = now + period }
+        shard.loop.scheduleTask(deadline: .uptimeNanoseconds(due.nanoseconds)) { self.beat() }
+    }
+
+    func stop() { isStopped = true }
+
+    private func beat() {
+        guard !isStopped else { return }
+        let now = MonotonicClock.now()
+        shard.pulse.beat(at: now, lateness: now - due, idleTime: shard.loop.idleTime)
+        shard.tick(now: now)
+        arm(after: MonotonicClock.now())
+    }
+}

@@ -1,0 +1,470 @@
+import BackupFormat
+import Hubs
+import Keys
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+import Rooms
+
+/// One shard of a node, without I/O. It consists of
+///
+/// - the `Hub` of its client sessions,
+/// - a `Relay` for each partition of this shard, which talks to the partition's owner on any node,
+/// - a `Replica` for each Raft group with a replica on this shard; the leader's `Owner` serves the partition,
+/// - the parts that drive them, such as `RaftDriver`, `PeerMonitor` and `ControlFollower`.
+///
+/// This class connects the parts, passes each input to the right one, and fixes their order within a tick and a turn.
+///
+/// Inputs only record what happened. `settle()` then does the work of the turn once for all inputs: it gathers
+/// publishes into one log entry per partition, and messages into one frame per node. The `outbox` holds the work for
+/// the caller, such as disk writes. Time and randomness are inputs, so a simulator can run a whole cluster of brokers
+/// on one thread.
+///
+/// A publish takes this path: hub -> relay -> owner -> log -> quorum -> apply -> relays of the interested nodes -> hubs
+/// -> sessions. The code is the same when all of them are on one node.
+///
+/// Confined to one thread.
+package final class Broker {
+    package static let controlVotersMax = 5
+
+    /// The longest time for which a backup may keep owners from proposing.
+    package static let longestHold = Interval.milliseconds(250)
+
+    package let settings: BrokerSettings
+    package let hub: Hub
+    /// Set by the shell if it can write synchronously. The shell outlives the last call to the broker.
+    package unowned(unsafe) var directLog: (any DirectLog)?
+
+    let context: ShardContext
+    private let timekeeper: Timekeeper
+    private let memberships: MembershipChanges
+    private let leaderships: LeadershipTransfers
+    private let replicaCount: ReplicaCount
+    private let digests: DigestMaker
+    private let comparison: ReplicaComparison
+    private let load: LoadMonitor
+    private let backupCut: BackupCut
+    private let appends: AppendQueue
+    private let keys: KeyAccess
+    private let controlAgent: ControlAgent
+    private let installer: SnapshotInstaller
+    private let ownerships: Ownerships
+    private let applier: EntryApplier
+    private let driver: RaftDriver
+    private let peerMonitor: PeerMonitor
+    private let reporter: StatusReporter
+    private let router: MessageRouter
+
+    private var nextRebalance: Instant
+    private var nextControl: Instant
+    private var isSettling = false
+
+    package init(
+        settings: BrokerSettings,
+        restored: [(GroupID, RestoredReplica)],
+        now: Instant,
+        wall: Timestamp
+    ) throws(DecodeError) {
+        self.settings = settings
+        context = ShardContext(settings: settings, now: now, wall: wall)
+        hub = context.hub
+        nextRebalance = now + settings.rebalanceInterval
+        nextControl = now + settings.controlInterval
+
+        timekeeper = Timekeeper(context)
+        memberships = MembershipChanges(context)
+        leaderships = LeadershipTransfers(context)
+        replicaCount = ReplicaCount(context)
+        digests = DigestMaker(context)
+        comparison = ReplicaComparison(context)
+        load = LoadMonitor(context)
+        backupCut = BackupCut(context)
+        appends = AppendQueue(context)
+        keys = KeyAccess(context, timekeeper: timekeeper)
+        let doubt = DoubtTracker(context)
+        let elections = Elections(context, leaderships: leaderships)
+        let controlFollower = ControlFollower(context)
+        controlAgent = ControlAgent(context, memberships: memberships, leaderships: leaderships)
+        installer = SnapshotInstaller(context, controlFollower: controlFollower)
+        ownerships = Ownerships(
+            context,
+            timekeeper: timekeeper,
+            doubt: doubt,
+            controlAgent: controlAgent,
+            memberships: memberships,
+            leaderships: leaderships,
+            replicaCount: replicaCount
+        )
+        applier = EntryApplier(
+            context,
+            controlFollower: controlFollower,
+            ownerships: ownerships,
+            memberships: memberships,
+            digests: digests
+        )
+        driver = RaftDriver(
+            context,
+            appends: appends,
+            applier: applier,
+            installer: installer,
+            elections: elections,
+            ownerships: ownerships,
+            leaderships: leaderships,
+            doubt: doubt
+        )
+        peerMonitor = PeerMonitor(
+            context,
+            timekeeper: timekeeper,
+            elections: elections,
+            leaderships: leaderships,
+            ownerships: ownerships
+        )
+        reporter = StatusReporter(
+            context,
+            timekeeper: timekeeper,
+            controlAgent: controlAgent,
+            replicaCount: replicaCount,
+            comparison: comparison,
+            load: load
+        )
+        router = MessageRouter(
+            context,
+            driver: driver,
+            keys: keys,
+            peerMonitor: peerMonitor,
+            timekeeper: timekeeper,
+            controlFollower: controlFollower,
+            controlAgent: controlAgent,
+            memberships: memberships,
+            replicaCount: replicaCount,
+            digests: digests,
+            comparison: comparison,
+            load: load
+        )
+        context.attach(relays: Relays(context), replicas: Replicas(context), router: router)
+        try controlFollower.restore(restored)
+    }
+
+    // MARK: Ticks and turns
+
+    package var outbox: Outbox {
+        _read { yield context.outbox }
+        _modify { yield &context.outbox }
+    }
+
+    /// Advances the clock. Call it about every 10 ms, and before each batch of inputs.
+    package func advance(now: Instant, wall: Timestamp) { timekeeper.advance(to: now, wall: wall) }
+
+    /// Runs the periodic tasks that are due. Call it about every 10 ms.
+    package func tick() {
+        driver.tickRaft()
+        hub.supportsOperations = featureLevel >= FeatureLevel.roomOperations
+        hub.tracksAuthorsAndAttempts = featureLevel >= FeatureLevel.messageIdentity
+        while let (number, result) = hub.ownReads.popLast() {
+            context.mirrors.deliver(result, ofRead: number)
+        }
+        peerMonitor.checkLiveness()
+        backupCut.tick()
+        driver.tickReplicas()
+        let now = context.now
+        if nextControl <= now {
+            nextControl = now + settings.controlInterval
+            for replica in context.replicas.all { memberships.tick(replica) }
+            controlAgent.tick()
+            replicaCount.tick()
+            reporter.updateReadiness()
+            for replica in comparison.tick() { replica.markDamaged() }
+        }
+        peerMonitor.sendKeepaliveIfDue()
+        timekeeper.tick()
+        ownerships.announceIfDue()
+        if nextRebalance <= now {
+            nextRebalance = now + settings.rebalanceInterval
+            leaderships.returnLeaderships()
+        }
+        load.tick()
+        leaderships.tick()
+        digests.tick()
+        for relay in context.relays.all { relay.tick() }
+        hub.tick()
+    }
+
+    /// Does the work that the inputs since the last call made possible, except for what waits for `resumeApplying`, and
+    /// fills the outbox. The caller must empty the outbox before the next call.
+    package func settle() {
+        guard !isSettling else { return }
+        isSettling = true
+        defer { isSettling = false }
+        hub.beginTurn()
+        context.agenda.retryWaitingRelays()
+        while true {
+            while let message = context.agenda.nextMessage() { router.handle(message) }
+            if let request = hub.ownPublishes.popLast() {
+                context.replicas.keyOwner(serving: KeyPublisher.partition(ofRequest: request))?.published(request)
+                continue
+            }
+            // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
+            hub.flushPatterns()
+            if router.routeHubRequests() || context.agenda.flushRelays() { continue }
+            guard context.agenda.pumpReplicas(with: driver) else { break }
+        }
+        assert(context.agenda.isEmpty, "a turn leaves no scheduled work behind")
+        hub.backlog.exchange()
+        appends.submit()
+        guard hub.hasDirectives else { return }
+        if outbox.edge.isEmpty {
+            swap(&outbox.edge, &hub.directives)
+        } else {
+            outbox.edge += hub.directives
+            hub.directives.removeAll(keepingCapacity: true)
+        }
+    }
+
+    /// True if a call has left work for `settle`, or for the caller in the outbox.
+    package var hasWork: Bool {
+        !context.outbox.isEmpty || !context.agenda.isEmpty || hub.hasRequests || hub.hasDirectives
+    }
+
+    /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
+    package var hasPostponed: Bool { driver.hasPostponed }
+
+    /// Lets the next `settle` apply the entries that the last one postponed. Call it once per turn, because it renews
+    /// the budget.
+    package func resumeApplying() { driver.resumeApplying() }
+
+    // MARK: Other nodes and shards
+
+    /// - Parameter waiting: the bytes queued on the link. Nil means that the link has no limit.
+    package func onPeerUp(_ node: NodeID, waiting: (any SharedCount)? = nil) {
+        peerMonitor.linkCameUp(to: node, waiting: waiting)
+    }
+
+    package func onPeerDown(_ node: NodeID) { peerMonitor.linkWentDown(to: node) }
+
+    package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
+        if peerMonitor.admitMessage(from: node) { router.receive(message, from: node) }
+    }
+
+    /// Takes a message from another shard of this node.
+    package func onShardMessage(_ message: ShardMessage) { context.agenda.post(message) }
+
+    /// Takes the nodes that gossip sees alive, and which of them ask to join. Members may have changed their addresses.
+    /// A node that has left appears in neither list.
+    ///
+    /// - Parameter levels: the feature level that each node supports.
+    package func onNodesSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) {
+        controlAgent.noteSeen(nodes, joining: joining, levels: levels)
+    }
+
+    // MARK: Replies to storage requests
+
+    /// Everything that was appended up to `ticket` is as durable as the log's sync policy demands.
+    package func onDurable(ticket: UInt64) { appends.confirm(upTo: ticket) }
+
+    /// The answer to `.read`. `entries` is empty if the log no longer reaches back that far, and nil if the disk
+    /// failed.
+    package func onEntriesRead(token: UInt64, _ entries: [Entry]?) { context.completeRead(token, with: entries) }
+
+    /// Entries up to `upTo` are in segments and may be evicted from memory.
+    package func onFlushed(group: GroupID, upTo: LogIndex) {
+        guard let replica = context.replicas[group] else { return }
+        replica.raft.evictEntries(upTo: min(upTo, replica.raft.appliedIndex))
+    }
+
+    /// - Parameter bytes: the size of the encoded state, or nil if it was not saved.
+    package func onSnapshotSaved(group: GroupID, index: LogIndex, bytes: Int?) {
+        context.replicas[group]?.saver.saved(index, bytes: bytes)
+    }
+
+    package func onStateEncoded(group: GroupID, index: LogIndex, _ bytes: [UInt8]) {
+        context.replicas[group]?.sender.encoded(bytes, at: index)
+    }
+
+    package func onStateDigested(group: GroupID, index: LogIndex, _ digest: UInt64) {
+        digests.digested(group, at: index, digest)
+    }
+
+    package func onSnapshotInstalled(group: GroupID, index: LogIndex, succeeded: Bool) {
+        installer.stored(group: group, index: index, succeeded: succeeded)
+    }
+
+    package func onStateDecoded(group: GroupID, index: LogIndex, _ state: Result<SnapshotState, DecodeError>) {
+        installer.decoded(group: group, index: index, state)
+    }
+
+    package func onSlowCommandDone(_ command: SlowCommand) { applier.resume(after: command) }
+
+    /// The outcome of `.discard`.
+    package func onDiscarded(group: GroupID, succeeded: Bool) {
+        context.replicas.discarded(group, succeeded: succeeded)
+    }
+
+    // MARK: Disk and memory
+
+    /// Records whether this node's memory is almost full.
+    package func onMemory(isShort: Bool) {
+        guard isShort != context.isShortOfMemory else { return }
+        context.isShortOfMemory = isShort
+        timekeeper.broadcastPulse()
+    }
+
+    /// Records the condition of the disk that holds the log.
+    package func onDisk(_ condition: DiskCondition) {
+        guard condition != context.disk else { return }
+        let hadSpace = context.disk != .full
+        context.disk = condition
+        leaderships.diskChanged()
+        if hadSpace != (condition != .full) { timekeeper.broadcastPulse() }
+    }
+
+    // MARK: Operators' requests
+
+    /// Sends a request to the control leader. The answer arrives in `outbox.controlReplies`. Call it only on the
+    /// control group's shard.
+    package func requestControl(_ token: UInt64, _ request: ControlRequest) {
+        controlAgent.submit(request, token: token)
+    }
+
+    /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by
+    /// itself.
+    package func resign() { leaderships.resign() }
+
+    /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
+    package func standAgain() { leaderships.standAgain() }
+
+    /// The number of groups that this node leads and that another node could take over immediately.
+    package var leadershipsToHandOver: Int { leaderships.left }
+
+    /// Saves the key partitions of this shard even if no snapshot is due. Returns the groups that are being saved.
+    package func saveKeys() -> [GroupID] {
+        let replicas = context.replicas.all.filter { $0.keyOwner != nil }
+        for replica in replicas where !replica.saver.isSaving && !replica.isFaulty { replica.saver.save() }
+        return replicas.filter(\.saver.isSaving).map(\.group)
+    }
+
+    // MARK: Backups (see `BackupCut`)
+
+    package func hold(for backup: UInt64) -> Bool { backupCut.hold(for: backup) }
+    package func cut(for backup: UInt64) -> [GroupCut]? { backupCut.cut(for: backup) }
+    package func release(for backup: UInt64) { backupCut.release(for: backup) }
+
+    /// The states of this shard's partitions.
+    package var states: [SnapshotState] { context.replicas.all.compactMap(\.snapshot) }
+
+    /// The last entry of each intact replica that is known to be committed.
+    package var commits: [(group: GroupID, index: LogIndex)] {
+        context.replicas.all.filter { !$0.isFaulty }.map { ($0.group, $0.raft.commitIndex) }
+    }
+
+    // MARK: Status
+
+    package func status() -> BrokerStatus { reporter.status() }
+    package var counters: BrokerCounters { context.counters }
+    package var control: ControlState { _read { yield context.control } }
+    package var placement: PlacementTable? { context.control.placement }
+
+    /// Only the state of the links to other nodes, for callers that poll often.
+    package var peerStatus: [BrokerStatus.Peer] { reporter.peerStatus }
+
+    /// Milliseconds that the cluster's time is ahead of this process's monotonic clock. Nil until there is an agreed
+    /// time.
+    package var timeLead: Int64? { timekeeper.lead }
+
+    /// True if some partition has no owner that this node can reach.
+    package var isDegraded: Bool { context.relays.all.contains(where: \.isDegraded) }
+
+    /// True if every partition of this shard has a reachable owner.
+    package var isReady: Bool {
+        placement != nil && context.relays.all.allSatisfy { $0.owner != nil }
+    }
+
+    package func partition(of room: RoomName) -> PartitionID { settings.hub.map.partition(of: room) }
+
+    /// Whether this shard serves the room's partition.
+    package func owns(_ room: RoomName) -> Bool { context.replicas.roomOwner(serving: partition(of: room)) != nil }
+
+    package func isServing(_ partition: PartitionID) -> Bool {
+        context.replicas[GroupID(partition: partition)]?.isServing ?? false
+    }
+
+    /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
+    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyFootprint) } }
+
+    /// Entries that this node has answered before a majority confirmed them.
+    package var keyEntriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }
+
+    /// The number of changes that each local replica of a key partition has applied since this node started.
+    package var keyChanges: [(group: GroupID, changes: UInt64)] {
+        context.replicas.all.compactMap { replica in
+            replica.keyOwner.map { (replica.group, $0.state.keyspace.statistics.changes) }
+        }
+    }
+
+    /// The owners of this shard's key partitions, as far as this node knows.
+    package func keyOwnerships() -> [KeyOwnership] { keys.ownerships() }
+
+    /// Returns how far the replicas of a key partition have got, as far as this node knows.
+    package func keyProgress(_ number: Int) -> KeyProgress? { keys.progress(of: number) }
+
+    /// The state machine of a local replica, for tests that compare replicas.
+    package func partitionState(_ partition: PartitionID) -> PartitionState? {
+        context.replicas[GroupID(partition: partition)]?.roomOwner?.state
+    }
+
+    package func keyPartition(_ partition: PartitionID) -> KeyPartition? {
+        context.replicas[GroupID(partition: partition)]?.keyOwner?.state
+    }
+
+    package func raftNode(_ group: GroupID) -> RaftNode? { context.replicas[group]?.raft }
+}
+
+/// The hub serves sessions and channels, and `KeyAccess` serves keys.
+extension Broker: RESPBroker {
+    package var featureLevel: UInt16 { context.featureLevel }
+    package var keyPartitions: Int { settings.keyPartitions }
+
+    package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
+        keys.execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: isReadOnly)
+    }
+
+    package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+        keys.read(keyPartition: keyPartition, batch: batch, directLog: directLog)
+    }
+
+    package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+        keys.write(keyPartition: keyPartition, batch: batch, directLog: directLog)
+    }
+
+    package func nextTicket() -> UInt64 { keys.nextTicket() }
+
+    package func trackKeys(_ isOn: Bool) { keys.trackKeys(isOn) }
+
+    package func cancel(ticket: UInt64, keyPartition: Int) { keys.cancel(ticket: ticket, keyPartition: keyPartition) }
+
+    package func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8]) {
+        keys.unblock(token, ticket: ticket, keyPartition: keyPartition, error: error)
+    }
+
+    package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
+        router.publishCounted(token, room: room, body: body)
+    }
+
+    package func openSession() -> SessionID? { hub.openSession() }
+    package func closeSession(_ session: SessionID) { hub.closeSession(session) }
+
+    package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        hub.subscribe(token, room: room, options: options)
+    }
+
+    package func unsubscribe(_ session: SessionID, room: RoomName) -> Bool { hub.unsubscribe(session, room: room) }
+
+    package func subscribePattern(_ token: RequestToken, pattern: Glob) -> Bool {
+        hub.subscribePattern(token, pattern: pattern)
+    }
+
+    package func unsubscribePattern(_ pattern: Glob) { hub.unsubscribePattern(pattern) }
+    package func channels(_ token: RequestToken, query: ChannelQuery) { hub.channels(token, query: query) }
+    package func liveSubscribers(of room: HubRoomID) -> [UInt32] { hub.liveSubscribers(of: room) }
+    package func roomName(of room: HubRoomID) -> RoomName { hub.roomName(of: room) }
+}

@@ -1,0 +1,92 @@
+import Hubs
+import PeerProtocol
+import Primitives
+
+/// Keeps the shard's time. Once a second, nodes exchange pulses, which carry their clock readings and say whether they
+/// are short of disk space or memory.
+final class Timekeeper {
+    /// A skew of this node's clock is reported from this many milliseconds on, and cleared below half of it.
+    private static let skewThreshold: UInt64 = 1000
+
+    private var clock: ClusterClock
+    /// The last reading of this node's own wall clock.
+    private var ownWall: Timestamp
+    private var hasReportedSkew = false
+    private var nextPulse: Instant
+
+    private let context: ShardContext
+
+    init(_ context: ShardContext) {
+        self.context = context
+        clock = ClusterClock(now: context.now)
+        ownWall = context.wall
+        nextPulse = context.now
+    }
+
+    /// Milliseconds that the cluster's time is ahead of the monotonic clock. Nil until there is an agreed time.
+    var lead: Int64? { clock.lead }
+    var skews: [(node: NodeID, milliseconds: Int64)] { clock.skews(of: context.settings.node) }
+
+    func advance(to instant: Instant, wall reading: Timestamp) {
+        let elapsed = instant - context.now
+        // If this process was paused, the silence of its peers during that time says nothing about them.
+        if elapsed > context.settings.keepalive { context.peers.discountSilence(elapsed) }
+        let time = max(context.now, instant)
+        ownWall = reading
+        context.advance(now: time, wall: clock.time(at: time) ?? reading)
+    }
+
+    /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
+    /// pulses, owners use their own clocks. A new cluster is at that level only for a moment, so an owner whose log has
+    /// no time yet waits for `formationTimeout`.
+    func knowsTime(for owner: Owner) -> Bool {
+        if clock.lead != nil || context.now - context.begunAt > .seconds(2) { return true }
+        guard context.control.version > 0, !sendsPulses else { return false }
+        return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
+    }
+
+    // MARK: Pulses
+
+    private var sendsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
+
+    func tick() {
+        guard nextPulse <= context.now, sendsPulses else { return }
+        nextPulse = context.now + .seconds(1)
+        clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
+        guard context.settings.shard == 0 else { return }
+        for peer in context.peers where peer.isUp { sendPulse(to: peer, asks: clock.lead == nil) }
+        guard let own = clock.skews(of: context.settings.node).first?.milliseconds else { return }
+        guard own.magnitude >= (hasReportedSkew ? Timekeeper.skewThreshold / 2 : Timekeeper.skewThreshold) else {
+            if hasReportedSkew { context.outbox.events.append(.clockRight) }
+            hasReportedSkew = false
+            return
+        }
+        if !hasReportedSkew { context.outbox.events.append(.clockWrong(milliseconds: own)) }
+        hasReportedSkew = true
+    }
+
+    /// Reports a change of this node's disk or memory without waiting for the next tick.
+    func broadcastPulse() { for peer in context.peers where peer.isUp { sendPulse(to: peer) } }
+
+    /// - Parameter asks: requests an immediate answer.
+    func sendPulse(to peer: Peer, asks: Bool = false) {
+        guard sendsPulses, context.settings.shard == 0 else { return }
+        let pulse = NodePulse(
+            sent: context.now,
+            wall: ownWall,
+            echo: asks ? .zero : peer.pulse?.sent ?? .zero,
+            held: peer.pulse.map { context.now - $0.at } ?? .zero,
+            hasDiskSpace: context.disk != .full,
+            isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
+        )
+        context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
+    }
+
+    func receivePulse(_ pulse: NodePulse, from node: NodeID) {
+        guard let peer = context.peers.record(pulse, from: node, at: context.now) else { return }
+        clock.hear(pulse, from: node, at: context.now)
+        // Answered immediately, so that a node knows the cluster's time before it becomes an owner.
+        if pulse.echo == .zero { sendPulse(to: peer) }
+        clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
+    }
+}

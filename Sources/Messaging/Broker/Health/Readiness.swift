@@ -1,0 +1,73 @@
+import Hubs
+import Primitives
+
+/// Judges whether this node can serve clients as well as the others. Only the node itself counts: what is wrong with a
+/// partition or with the whole cluster is no better at another node, and must not take all of them out of a balancer at
+/// once.
+package struct Readiness {
+    package enum Verdict: Equatable, Sendable {
+        case ready
+        /// The node has just started, and does not know all owners yet.
+        case starting
+        /// The node has just started, and is still applying the logs of this many partitions.
+        case replaying(partitions: Int)
+        /// The node reaches too few members of the cluster, itself included.
+        case cutOff(reached: Int, members: Int)
+        /// The node has not heard from the control group since it started.
+        case unplaced
+        /// The node refuses all publishes, because its backlog is full and the owners, although alive, do not answer.
+        case stuck
+    }
+
+    private(set) var verdict = Verdict.unplaced
+    private var hasStarted = false
+    private var hasReplayed = false
+    /// The last check found all owners known, and no replica replaying.
+    private var wasCurrent = false
+    private var isInTouchSince: Instant?
+    /// The feature level, and when this node saw it rise. Nil if it has not risen since the start.
+    private var risen: (level: UInt16, at: Instant)?
+
+    /// After this time in touch with a majority, a partition without an owner is not this node's problem.
+    private static let timeout = Interval.seconds(30)
+
+    mutating func judge(_ context: ShardContext) {
+        guard context.control.placement != nil else { return }
+        let members = context.control.members
+        let reached = members.count { context.isHeard($0.id) }
+        guard reached > members.count / 2 else {
+            isInTouchSince = nil
+            verdict = .cutOff(reached: reached, members: members.count)
+            return
+        }
+        if context.hub.backlog.isFull, context.relays.all.contains(where: \.isStuck) {
+            verdict = .stuck
+            return
+        }
+        let level = context.control.featureLevel
+        if level > risen?.level ?? context.settings.agreedFeatureLevel { risen = (level, context.now) }
+        let since = isInTouchSince ?? context.now
+        isInTouchSince = since
+        hasStarted =
+            hasStarted || context.now - since >= Readiness.timeout
+            || !isLevelRising(context) && context.relays.all.allSatisfy { $0.owner != nil }
+        verdict = hasStarted ? .ready : .starting
+        if !hasReplayed, context.settings.planted != .ignoreReplay { judgeReplay(context) }
+    }
+
+    /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.
+    private func isLevelRising(_ context: ShardContext) -> Bool {
+        let settings = context.settings
+        guard let risen, risen.level < min(settings.featureLevel, settings.highestFeatureLevel) else { return false }
+        return context.now - risen.at < settings.controlInterval * 5
+    }
+
+    private mutating func judgeReplay(_ context: ShardContext) {
+        let count = context.replicas.all.count { $0.replay.isReplaying }
+        let isCurrent = hasStarted && count == 0
+        // What a follower has missed arrives just after it has learned who leads, so two consecutive checks must pass.
+        hasReplayed = isCurrent && (wasCurrent || context.peers.isEmpty)
+        wasCurrent = isCurrent
+        if !hasReplayed { verdict = count > 0 ? .replaying(partitions: count) : .starting }
+    }
+}

@@ -1,0 +1,53 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Decides what an owner itself changes in its partition's tables: it removes expired keys, reports the clients of lost
+/// nodes, and keeps mirrors up to date. One is made for each ownership.
+///
+/// All three compare with the tables as they are applied here. They therefore take a step only when the changes of the
+/// last one are applied, which also keeps them from filling the log faster than it commits.
+final class TableKeeper {
+    /// The units of work of one change.
+    static let cost = 2
+
+    private let context: ShardContext
+    private var sweep: LifecycleSweep?
+    private let mirrors: [KeyMirror]
+    private var inFlight = 0
+
+    init(_ partition: PartitionID, _ context: ShardContext) {
+        self.context = context
+        let settings = context.settings
+        func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
+        sweep = settings.lifecycleRoom.flatMap { isHere($0) ? LifecycleSweep(room: $0) : nil }
+        mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
+        context.mirrors.add(mirrors, in: context)
+    }
+
+    /// The ownership has ended.
+    func end() { context.mirrors.remove(mirrors, in: context) }
+
+    /// A change has been applied.
+    func applied(to room: RoomName, isRefused: Bool) {
+        inFlight = max(0, inFlight - 1)
+        if isRefused { mirrors.first { $0.room == room }?.wasRefused() }
+    }
+
+    /// True if there may be changes although no key has expired.
+    var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
+
+    func next(_ state: inout PartitionState, at time: Timestamp, units: Int) -> [PublishCommand] {
+        guard inFlight == 0 else { return [] }
+        var commands: [PublishCommand] = []
+        if let due = state.nextKeyExpiry, due <= time {
+            commands = state.expiredKeys(at: time, limit: max(1, units / TableKeeper.cost))
+        }
+        if let room = sweep?.events.room {
+            commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
+        }
+        for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
+        inFlight = commands.count
+        return commands
+    }
+}

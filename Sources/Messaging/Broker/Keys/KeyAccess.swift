@@ -1,0 +1,174 @@
+import Hubs
+import Keys
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+
+/// Routes the batches of this shard's Redis clients to their key partitions, by the shortest path that is safe.
+final class KeyAccess {
+    /// The last ticket given to a blocking command of this shard's connections.
+    private var lastTicket: UInt64 = 0
+
+    private let context: ShardContext
+    private let timekeeper: Timekeeper
+
+    init(_ context: ShardContext, timekeeper: Timekeeper) {
+        self.context = context
+        self.timekeeper = timekeeper
+    }
+
+    private func partition(ofKeys number: Int) -> PartitionID {
+        PartitionID(UInt32(context.settings.partitions + number))
+    }
+
+    /// Runs a batch in a key partition. The answer arrives as `.keys`.
+    func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {
+        guard keyPartition >= 0, keyPartition < context.settings.keyPartitions else {
+            context.hub.receive(.keys(token, .failure(.noQuorum)))
+            return
+        }
+        guard batch.count <= KeyBatch.byteLimit else {
+            context.hub.receive(.keys(token, .failure(.tooLong)))
+            return
+        }
+        let partition = partition(ofKeys: keyPartition)
+        let (hub, home) = (context.settings.shard, context.settings.hub.map.shard(of: partition))
+        let deadline = context.now + context.settings.requestTimeout
+        switch (isReadOnly, home == hub) {
+        case (true, true): readKeys(partition, batch[...], hub: hub, token: token)
+        case (true, false): context.post(.keyRead(hub: hub, token, partition, batch: batch[...]), to: home)
+        case (false, true):
+            context.relays[keys: partition]?.execute(batch[...], hub: hub, token: token, deadline: deadline)
+        case (false, false):
+            context.post(.keyBatch(hub: hub, token, partition, batch: batch[...], deadline: deadline), to: home)
+        }
+    }
+
+    /// If the owner is on this node, the read goes straight to it. It cannot get lost, so the relay need not keep it.
+    func readKeys(_ partition: PartitionID, _ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+        guard let relay = context.relays[keys: partition] else {
+            return assertionFailure("another shard has this partition, or none")
+        }
+        guard relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition) else {
+            return relay.read(batch, hub: hub, token: token)
+        }
+        let deadline = context.now + context.settings.requestTimeout
+        owner.take(KeyOwner.Read(requester: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
+    }
+
+    /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
+    /// Returns nil otherwise; the caller then uses `execute`.
+    func read(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
+        let partition = partition(ofKeys: keyPartition)
+        guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
+            relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition)
+        else { return nil }
+        return owner.readInline(batch, from: relay.id, clock: directLog)
+    }
+
+    /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and
+    /// nothing else is in flight. Returns nil otherwise; the caller then uses `execute`.
+    func write(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
+        guard let log = directLog, let time = log.timeIfFree() else { return nil }
+        let partition = partition(ofKeys: keyPartition)
+        guard keyPartition < context.settings.keyPartitions, batch.count <= KeyBatch.byteLimit,
+            let relay = context.relays[keys: partition], relay.owner == context.settings.node,
+            let owner = context.replicas.keyOwner(serving: partition), relay.refusal(ofBatch: batch[...]) == nil
+        else { return nil }
+        timekeeper.advance(to: time.now, wall: time.wall)
+        return owner.writeAlone(batch, from: relay, to: log)
+    }
+
+    /// Returns a ticket for a batch whose last command may block. It is unique in the node and identifies the hub.
+    func nextTicket() -> UInt64 {
+        lastTicket += 1
+        return lastTicket * UInt64(ShardSet.capacity) + UInt64(context.settings.shard)
+    }
+
+    /// Starts or stops reporting changed keys to this shard's clients (`keysChanged`). No change that happens after a
+    /// subsequent read is missed. Requires feature level 2.
+    func trackKeys(_ isOn: Bool) {
+        for number in 0..<context.settings.keyPartitions {
+            let partition = partition(ofKeys: number)
+            let home = context.settings.hub.map.shard(of: partition)
+            if home == context.settings.shard {
+                context.relays[keys: partition]?.track(hub: context.settings.shard, isOn)
+            } else {
+                context.post(.trackKeys(hub: context.settings.shard, partition, isOn: isOn), to: home)
+            }
+        }
+    }
+
+    func cancel(ticket: UInt64, keyPartition: Int) {
+        let partition = partition(ofKeys: keyPartition)
+        // Uses the same path as batches, so that no later push overtakes it.
+        if let relay = context.relays[keys: partition] { return relay.cancel(ticket: ticket) }
+        context.post(.cancelWait(partition, ticket: ticket), to: context.settings.hub.map.shard(of: partition))
+    }
+
+    func unblock(_ token: RequestToken, ticket: UInt64, keyPartition: Int, error: [UInt8]) {
+        var batch = KeyBatch(kind: .unblock, tickets: [ticket])
+        batch.error = error
+        execute(token, keyPartition: keyPartition, batch: batch.encoded(), isReadOnly: false)
+    }
+
+    // MARK: Status
+
+    func ownerships() -> [KeyOwnership] {
+        (0..<context.settings.keyPartitions).compactMap { number in
+            let partition = partition(ofKeys: number)
+            guard let relay = context.relays[keys: partition] else { return nil }
+            return KeyOwnership(
+                partition: number,
+                owner: relay.owner,
+                term: relay.ownerTerm,
+                replicas: context.control.placement?.replicas[Int(partition.rawValue)] ?? []
+            )
+        }
+    }
+
+    func progress(of number: Int) -> KeyProgress? {
+        guard number < context.settings.keyPartitions,
+            let replica = context.replicas[GroupID(partition: partition(ofKeys: number))]
+        else { return nil }
+        var progress = KeyProgress(index: replica.raft.appliedIndex)
+        guard replica.isServing, replica.raft.role == .leader else { return progress }
+        for peer in replica.raft.status().peers where peer.id != context.settings.node {
+            let heard = context.peers.first { $0.id == peer.id }?.lastHeard ?? .zero
+            progress.others.append(KeyProgress.Copy(node: peer.id, index: peer.match, silence: context.now - heard))
+        }
+        return progress
+    }
+}
+
+/// The owner and replicas of a key partition.
+package struct KeyOwnership: Equatable, Sendable {
+    /// Counted from 0.
+    package var partition: Int
+    package var owner: NodeID?
+    package var term: Term
+    package var replicas: [NodeID]
+
+    package init(partition: Int, owner: NodeID?, term: Term, replicas: [NodeID]) {
+        self.partition = partition
+        self.owner = owner
+        self.term = term
+        self.replicas = replicas
+    }
+}
+
+/// How far the replicas of a key partition are in its log.
+package struct KeyProgress: Equatable, Sendable {
+    package struct Copy: Equatable, Sendable {
+        package var node: NodeID
+        package var index: LogIndex
+        /// The time since the last message from the node.
+        package var silence: Interval
+    }
+
+    /// The last entry that this node has applied.
+    package var index: LogIndex
+    /// The other replicas. Empty unless this node is the owner.
+    package var others: [Copy] = []
+}

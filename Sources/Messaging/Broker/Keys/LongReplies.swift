@@ -1,0 +1,105 @@
+import Keys
+import PeerProtocol
+import Primitives
+
+/// Replies that are too long for one message to another node, or that would keep both nodes' loops busy for too long.
+/// The owner keeps them until that node's relay has fetched them in parts.
+struct LongReplies {
+    /// A relay's read, or its batch in the log.
+    struct Name: Hashable {
+        var relay: RelayID
+        var isRead: Bool
+        /// The read's token, or the batch's number in the stream.
+        var number: UInt64
+    }
+
+    private struct Row {
+        var bytes: [UInt8]
+        var usedAt: Instant
+    }
+
+    /// The length of each part but the last, which is shorter.
+    static let partBytes = 8 << 20
+    /// The same for *sized* parts, which end with the length of all replies. Since feature level 3.
+    static let sizedPartBytes = 1 << 20
+    /// Longer replies to a read come in sized parts. Those to a write only do if they must, because they are lost with
+    /// their owner.
+    static let wholeReadBytes = 4 << 20
+    static let byteLimit = 1 << 30
+    /// Replies that nobody has asked for during this time are dropped. Their relay is gone.
+    static let timeout = Interval.seconds(10)
+
+    private var rows: [Name: Row] = [:]
+    private var byteCount = 0
+
+    /// Returns false if the memory limit is reached. A relay that repeats its read gets the first replies, because it
+    /// may have some parts of them already. Replies that could also be sent whole leave half of the capacity to those
+    /// that cannot.
+    mutating func keep(_ bytes: [UInt8], as name: Name, at now: Instant) -> Bool {
+        if rows[name] != nil {
+            rows[name]!.usedAt = now
+            return true
+        }
+        let limit = bytes.count <= PeerFrame.repliesLimit ? LongReplies.byteLimit / 2 : LongReplies.byteLimit
+        guard byteCount + bytes.count <= limit else { return false }
+        byteCount += bytes.count
+        rows[name] = Row(bytes: bytes, usedAt: now)
+        return true
+    }
+
+    /// Returns the part that begins at `offset`, or nil if the replies are not here.
+    mutating func part(of name: Name, from offset: Int, isSized: Bool, at now: Instant) -> [UInt8]? {
+        guard let bytes = rows[name]?.bytes, offset <= bytes.count else { return nil }
+        rows[name]?.usedAt = now
+        guard isSized else { return Array(bytes[offset...].prefix(LongReplies.partBytes)) }
+        var part = ByteWriter(capacity: LongReplies.sizedPartBytes + 8)
+        part.writeRaw(bytes[offset...].prefix(LongReplies.sizedPartBytes))
+        part.write(UInt64(bytes.count))
+        return part.bytes
+    }
+
+    mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
+
+    mutating func expire(at now: Instant) {
+        assert(!rows.isEmpty || byteCount == 0, "only stored replies count against the limit")
+        guard !rows.isEmpty else { return }
+        for (name, row) in rows where now - row.usedAt > LongReplies.timeout { remove(name) }
+    }
+}
+
+/// The parts that a relay has fetched so far.
+final class LongReplyParts {
+    let name: LongReplies.Name
+    /// The read, which another owner can repeat. Nil for a batch in the log, whose replies are lost with their owner.
+    let read: ArraySlice<UInt8>?
+    private let isSized: Bool
+    private(set) var bytes: [UInt8] = []
+
+    init(_ name: LongReplies.Name, read: ArraySlice<UInt8>? = nil, featureLevel: UInt16) {
+        self.name = name
+        self.read = read
+        isSized = featureLevel >= FeatureLevel.sizedReplyParts
+    }
+
+    /// The batch that asks for the next part.
+    var request: ArraySlice<UInt8> { batch([UInt64(bytes.count)] + (isSized ? [1] : [])) }
+    /// The batch that lets the owner forget the replies.
+    var release: ArraySlice<UInt8> { batch([]) }
+
+    private func batch(_ tickets: [UInt64]) -> ArraySlice<UInt8> {
+        KeyBatch(kind: .part, tickets: [name.isRead ? 1 : 0, name.number] + tickets).encoded()[...]
+    }
+
+    /// Returns true if this was the last part.
+    func add(_ part: [UInt8]) -> Bool {
+        guard isSized else {
+            bytes += part
+            return part.count < LongReplies.partBytes
+        }
+        let total = part.suffix(8).reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        // Otherwise, all parts so far would be copied again and again.
+        bytes.reserveCapacity(min(Int(clamping: total), LongReplies.byteLimit))
+        bytes += part.dropLast(8)
+        return bytes.count >= total || part.count <= 8
+    }
+}

@@ -1,0 +1,105 @@
+import Hubs
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+
+/// This node's dealings with the control leader: it forwards operators' requests and reports the node's settings. While
+/// this node is the leader itself, the agent runs its `ControlLeader`.
+final class ControlAgent {
+    private let seen = NodesSeen()
+    private let departure: NodeDeparture
+    /// Nil unless this node leads the control group.
+    private(set) var controlLeader: ControlLeader?
+    /// The leader that was last sent this node's settings, and when the link to it came up.
+    private var reportedSettings: (leader: NodeID, term: Term, link: Instant)?
+    /// Operators' requests that the leader has not answered, oldest first.
+    private var controlRequests: [(token: UInt64, deadline: Instant)] = []
+
+    private let context: ShardContext
+    private let memberships: MembershipChanges
+    private let leaderships: LeadershipTransfers
+
+    init(_ context: ShardContext, memberships: MembershipChanges, leaderships: LeadershipTransfers) {
+        self.context = context
+        self.memberships = memberships
+        self.leaderships = leaderships
+        departure = NodeDeparture(context)
+    }
+
+    /// This node has gained or lost the leadership of the control group.
+    func roleChanged(_ replica: Replica) {
+        controlLeader = nil
+        guard replica.raft.role == .leader else { return }
+        let leader = ControlLeader(context, replica, memberships, leaderships, seen: seen)
+        controlLeader = leader
+        leader.begin()
+    }
+
+    func tick() {
+        reportSettings()
+        controlLeader?.tick()
+        expireControlRequests()
+        departure.tick()
+    }
+
+    func noteSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) {
+        seen.update(nodes, joining: joining, levels: levels, members: context.control.members)
+    }
+
+    func noteEmpty(shard: Int) { departure.noteEmpty(shard: shard) }
+
+    /// Tells each new control leader what this node's file says, and once more over each new link.
+    private func reportSettings() {
+        guard context.control.featureLevel >= FeatureLevel.sharedSettings, let replica = context.replicas.control,
+            let leader = replica.raft.leader,
+            let peer = context.peers.first(where: { $0.id == leader && $0.isUp })
+        else { return }
+        let term = replica.raft.term
+        if let told = reportedSettings, told == (leader, term, peer.upSince) { return }
+        reportedSettings = (leader, term, peer.upSince)
+        context.send(.settings(context.settings.shared), to: leader)
+    }
+
+    // MARK: Operators' requests
+
+    func submit(_ request: ControlRequest, token: UInt64) {
+        guard let replica = context.replicas.control else { return }
+        guard replica.raft.role != .leader else {
+            context.outbox.controlReplies.append((token, decide(request)))
+            return
+        }
+        guard let leader = replica.raft.leader, context.isReachable(leader) else {
+            context.outbox.controlReplies.append(
+                (token, .unavailable("no control leader: a majority of its voters is needed"))
+            )
+            return
+        }
+        controlRequests.append((token, context.now + context.settings.requestTimeout))
+        context.send(.controlRequest(token: token, request), to: leader)
+    }
+
+    func receive(_ request: ControlRequest, token: UInt64, from node: NodeID) {
+        context.send(.controlReply(token: token, decide(request)), to: node)
+    }
+
+    func receive(_ reply: ControlReply, token: UInt64) {
+        if token == NodeDeparture.token { return departure.receive(reply) }
+        guard let row = controlRequests.firstIndex(where: { $0.token == token }) else { return }
+        controlRequests.remove(at: row)
+        context.outbox.controlReplies.append((token, reply))
+    }
+
+    private func expireControlRequests() {
+        while let first = controlRequests.first, first.deadline <= context.now {
+            controlRequests.removeFirst()
+            context.outbox.controlReplies.append(
+                (first.token, .refused("the control leader did not answer: check the status, then retry"))
+            )
+        }
+    }
+
+    private func decide(_ request: ControlRequest) -> ControlReply {
+        controlLeader?.decide(request) ?? ControlLeader.unavailable
+    }
+}

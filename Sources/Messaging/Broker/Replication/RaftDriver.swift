@@ -1,0 +1,191 @@
+import DequeModule
+import Hubs
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// Drives the shard's Raft groups: feeds them ticks and messages, distributes the work of each `Ready`, and postpones
+/// applying when a turn would get too long.
+final class RaftDriver {
+    private var nextRaftTick: Instant
+    /// Replicas that have more entries to apply in the next turn.
+    private var postponedReplicas: [Replica] = []
+    /// Replicas that could not apply anything because this turn's budget was used up.
+    private var skippedReplicas: [Replica] = []
+    /// The partitions with changes that are not in their tables yet.
+    private var tableBacklogs: Deque<RoomOwner> = []
+
+    private let context: ShardContext
+    private let appends: AppendQueue
+    private let applier: EntryApplier
+    private let installer: SnapshotInstaller
+    private let elections: Elections
+    private let ownerships: Ownerships
+    private let leaderships: LeadershipTransfers
+    private let doubt: DoubtTracker
+
+    init(
+        _ context: ShardContext,
+        appends: AppendQueue,
+        applier: EntryApplier,
+        installer: SnapshotInstaller,
+        elections: Elections,
+        ownerships: Ownerships,
+        leaderships: LeadershipTransfers,
+        doubt: DoubtTracker
+    ) {
+        self.context = context
+        self.appends = appends
+        self.applier = applier
+        self.installer = installer
+        self.elections = elections
+        self.ownerships = ownerships
+        self.leaderships = leaderships
+        self.doubt = doubt
+        nextRaftTick = context.now + context.settings.raftTick
+    }
+
+    // MARK: Inputs
+
+    /// Runs the Raft ticks that are due. After a long pause, the missed ones are dropped.
+    func tickRaft() {
+        while nextRaftTick <= context.now {
+            nextRaftTick = nextRaftTick + context.settings.raftTick
+            if context.now - nextRaftTick > context.settings.raftTick * 4 { nextRaftTick = context.now }
+            for replica in context.replicas.all {
+                elections.prepareTick(of: replica)
+                replica.raft.takesLeases = context.featureLevel >= FeatureLevel.readLeases
+                replica.raft.tick()
+                replica.mark()
+            }
+            doubt.tick()
+        }
+    }
+
+    /// Does the periodic work of all replicas. Called about every 10 ms.
+    func tickReplicas() {
+        var evictions = RaftLog.evictionBatch
+        for replica in context.replicas.all where evictions > 0 {
+            evictions -= replica.raft.evictMore(atMost: evictions)
+        }
+        installer.recountFills()
+        for replica in context.replicas.all {
+            elections.campaignIfDue(replica)
+            if replica.raft.releaseDeferred() || replica.raft.awaitsPromise { replica.mark() }
+            housekeep(replica)
+            installer.fillIfNeeded(replica)
+        }
+    }
+
+    private func housekeep(_ replica: Replica) {
+        replica.sender.tick()
+        replica.receiver.tick()
+        guard let owner = replica.owner else { return }
+        replica.watchReplay()
+        ownerships.serveIfTimeIsKnown(replica, owner)
+        owner.housekeep()
+        if owner.hasQueued || replica.raft.isThrottled { replica.mark() }
+        if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
+            !tableBacklogs.contains(where: { $0 === rooms })
+        {
+            tableBacklogs.append(rooms)
+        }
+    }
+
+    func receive(_ message: RaftMessage, to group: GroupID, from node: NodeID) {
+        guard let replica = context.replicas[group], !replica.receiver.isInstalling else { return }
+        // A damaged replica will be replaced by a snapshot, so it must not acknowledge entries that it would then lose.
+        if replica.isFaulty, case .append = message.body { return }
+        let before = replica.raft.leader
+        if case .timeoutNow = message.body { leaderships.noteGiver(node, of: replica) }
+        replica.raft.step(message)
+        if before == nil, replica.raft.leader != nil { replica.campaignAt = nil }
+        // The candidate of a better rank lacks entries, so there is no point in waiting for it.
+        if replica.campaignAt != nil, replica.raft.role == .follower, replica.raft.outranks(message) {
+            replica.campaignAt = context.now
+            elections.campaignIfDue(replica)
+        }
+        replica.mark()
+    }
+
+    // MARK: Outputs
+
+    /// Proposes the owner's commands, and processes everything that the group has ready.
+    func pump(_ replica: Replica) {
+        replica.raft.advance(to: context.now)
+        if replica.raft.role == .leader, let owner = replica.owner {
+            replica.raft.throttle(context.links.congestedPeers(of: replica, limits: context.settings.link))
+            owner.propose()
+        }
+        if replica.raft.postponeApplying(ofAtLeast: context.settings.longApplyBytes) {
+            postponedReplicas.append(replica)
+        }
+        if pauseIfOverBudget(replica) { skippedReplicas.append(replica) }
+        while replica.raft.takeReadyIfAny(into: &replica.ready) {
+            process(replica)
+            if pauseIfOverBudget(replica) { postponedReplicas.append(replica) }
+            // A commit frees the pipeline for the commands gathered in the meantime.
+            if replica.raft.role == .leader { replica.owner?.propose() }
+        }
+        if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
+    }
+
+    private func process(_ replica: Replica) {
+        replica.owner?.closeReads()
+        if let soft = replica.ready.softState { ownerships.roleChanged(replica, to: soft) }
+        for message in replica.ready.messages { context.send(.raft(replica.group, message), to: message.to) }
+
+        appends.persist(replica)
+
+        if let descriptor = replica.ready.snapshot {
+            installer.replaceState(replica, descriptor)
+            replica.raft.onApplied(descriptor.index)
+        }
+        // A damaged replica applies nothing: the start of its log may be missing, and a snapshot will replace all of
+        // it.
+        if !replica.ready.committed.isEmpty, !replica.isFaulty { applier.apply(replica.ready.committed, to: replica) }
+        replica.owner?.serveReads(replica.ready.readStates)
+        for read in replica.ready.logReads { readLog(replica, read) }
+        for node in replica.ready.snapshotNeeded { replica.sender.begin(to: node) }
+    }
+
+    private func readLog(_ replica: Replica, _ read: LogRead) {
+        context.read(replica, from: read.from, upTo: replica.raft.lastIndex, maxBytes: read.maxBytes) { entries in
+            replica.raft.onEntriesRead(read, entries: entries ?? [])
+            replica.mark()
+        }
+    }
+
+    // MARK: Pacing
+
+    /// Returns true if the replica has entries to apply, which now wait for a later turn.
+    private func pauseIfOverBudget(_ replica: Replica) -> Bool {
+        !context.hub.budget.allows(.applying) && replica.group != .control && replica.raft.pauseApplying()
+    }
+
+    var hasPostponed: Bool {
+        !postponedReplicas.isEmpty || !skippedReplicas.isEmpty || !tableBacklogs.isEmpty || context.hub.budget.needsTurn
+    }
+
+    /// Renews the turn's budget and reschedules the postponed replicas. It also enters some pending changes into a
+    /// table, but only a few, so that acknowledgements and new commands do not wait for them.
+    func resumeApplying() {
+        context.hub.budget.renewForTurn()
+        if !skippedReplicas.isEmpty {
+            // They go first, so that a busy partition cannot use up every turn's budget.
+            for replica in skippedReplicas { replica.raft.resumeApplying() }
+            context.agenda.scheduleFirst(skippedReplicas)
+            skippedReplicas.removeAll(keepingCapacity: true)
+        }
+        if let owner = tableBacklogs.popFirst() {
+            owner.withState { $0.reduceTableBacklog() }
+            if owner.withState({ $0.hasTableBacklog }) { tableBacklogs.append(owner) }
+        }
+        while let replica = postponedReplicas.popLast() {
+            replica.raft.resumeApplying()
+            replica.mark()
+        }
+    }
+}

@@ -1,0 +1,184 @@
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// One Raft group on this node: the consensus core, its state machine, and the state that only the leader uses.
+final class Replica {
+    let group: GroupID
+    private let context: ShardContext
+    var raft: RaftNode
+    private(set) var kind = Kind.control
+    var ready = Ready()
+    var isDirty = false
+    /// The group no longer needs this replica, and its data is being removed from the disk.
+    var isRemoved = false
+    /// The term and vote that storage was last given. A change is always synced, whatever the setting for keys.
+    var syncedVote: Vote?
+    /// The number of appends in flight in storage.
+    var pendingAppends = 0
+    /// When the next campaign in rank order is due.
+    var campaignAt: Instant?
+    /// How often the campaign is repeated while no leader is known.
+    var campaignsLeft = 0
+    var isFaulty: Bool
+    var replay = ReplayProgress()
+
+    private(set) var saver: SnapshotSaver!
+    private(set) var sender: SnapshotSender!
+    private(set) var receiver: SnapshotReceiver!
+    /// The term in which this leader waits for the cluster's time before it serves.
+    var awaitsTimeIn: Term = 0
+    /// The state of a snapshot that storage has installed and Raft has not accepted yet.
+    var installed: Installed?
+
+    /// The kind of state machine, with the object that holds it.
+    enum Kind {
+        /// The broker has the control group's state, because it concerns the whole node.
+        case control
+        case rooms(RoomOwner)
+        case keys(KeyOwner)
+    }
+
+    enum Installed {
+        case partition(SnapshotState)
+        case control(ControlState)
+    }
+
+    /// The index of the last digest that was sent of this replica. Nil if a snapshot has replaced the replica since.
+    var digestIndex: LogIndex?
+
+    /// The group has had a leader since this node began.
+    var hasHadLeader = false
+    /// When the last known leader was lost. Used to measure the failover.
+    var leaderLostAt: Instant?
+
+    struct Vote: Equatable {
+        var term: Term
+        var vote: NodeID?
+    }
+
+    /// - Parameter state: the state machine. Nil for the control group.
+    init(
+        group: GroupID,
+        raft: RaftNode,
+        state: SnapshotState?,
+        snapshotIndex: LogIndex,
+        isFaulty: Bool,
+        context: ShardContext
+    ) {
+        self.group = group
+        self.context = context
+        self.raft = raft
+        self.isFaulty = isFaulty
+        leaderLostAt = context.now
+        switch state {
+        case nil: kind = .control
+        case .rooms(let rooms): kind = .rooms(RoomOwner(self, rooms, context))
+        case .keys(let keys): kind = .keys(KeyOwner(self, keys, context))
+        }
+        saver = SnapshotSaver(self, lastIndex: snapshotIndex, context)
+        sender = SnapshotSender(self, context)
+        receiver = SnapshotReceiver(self, context)
+    }
+
+    /// Schedules the replica for this turn's work.
+    func mark() {
+        // A late answer from the disk may concern a replica that was removed in the meantime.
+        guard !isDirty, !isRemoved else { return }
+        isDirty = true
+        context.agenda.schedule(self)
+    }
+
+    /// Called with every tick.
+    func watchReplay() {
+        // A damaged replica applies nothing, and is counted as missing anyway.
+        let applied = isFaulty ? raft.commitIndex : raft.appliedIndex
+        if replay.note(applied: applied, committed: raft.commitIndex, hasLeader: hasHadLeader, at: context.now) {
+            reportReplay()
+        }
+    }
+
+    /// Tells the other nodes whether this replica is replaying. They understand it from feature level 4 on.
+    func reportReplay() {
+        guard context.featureLevel >= FeatureLevel.replayReports else { return }
+        context.broadcast(.replaying(group, isOn: replay.isReplaying))
+    }
+
+    func isReplaying(at node: NodeID) -> Bool {
+        node == context.settings.node ? replay.isReplaying : replay.isReplaying(node, at: context.now)
+    }
+
+    /// Part of the replica's log is unreadable on disk, or the replica differs from a majority. Another one takes over
+    /// the leadership and replaces this one with a snapshot. With one or two voters, a majority needs this replica, so
+    /// it carries on with what it has.
+    func markDamaged() {
+        guard !isFaulty, raft.membership.voters.count > 2 else { return }
+        isFaulty = true
+        raft.markFaulty()
+        context.outbox.events.append(.replicaFaulty(group))
+        mark()
+    }
+
+    /// Reports an entry that this version cannot apply. The process must stop.
+    func fail(at index: LogIndex, _ reason: String) {
+        context.outbox.decisions.append(.end(group, index: index, reason: reason))
+    }
+
+    /// The group's index in per-group arrays.
+    var row: Int { Int(group.rawValue) }
+
+    /// The partition's state machine and ownership. Nil for the control group.
+    var owner: Owner? {
+        switch kind {
+        case .control: nil
+        case .rooms(let owner): owner
+        case .keys(let owner): owner
+        }
+    }
+
+    var roomOwner: RoomOwner? { if case .rooms(let owner) = kind { owner } else { nil } }
+    var keyOwner: KeyOwner? { if case .keys(let owner) = kind { owner } else { nil } }
+    var isServing: Bool { owner?.isServing ?? false }
+
+    // MARK: The partition's state machine
+
+    /// The last index that it has applied. Nil for the control group.
+    var applied: LogIndex? {
+        switch kind {
+        case .control: nil
+        case .rooms(let owner): owner.state.applied
+        case .keys(let owner): owner.state.applied
+        }
+    }
+
+    /// Its state, to be written to disk or sent. Nil for the control group.
+    var snapshot: SnapshotState? {
+        switch kind {
+        case .control: nil
+        case .rooms(let owner): .rooms(owner.state)
+        case .keys(let owner): .keys(owner.state)
+        }
+    }
+
+    /// Skips an entry that contains no command.
+    func skip(to index: LogIndex) {
+        switch kind {
+        case .control: break
+        case .rooms(let owner): owner.state.skip(to: index)
+        case .keys(let owner): owner.state.skip(to: index)
+        }
+    }
+
+    /// Continues from the state of a snapshot.
+    func replaceState(_ state: SnapshotState) {
+        switch (kind, state) {
+        case (.rooms(let owner), .rooms(let rooms)): owner.state = rooms
+        case (.keys(let owner), .keys(let keys)):
+            owner.state = keys
+            owner.slow.stateWasReplaced()
+        default: preconditionFailure("a snapshot of \(group) holds the state of another kind of group")
+        }
+    }
+}

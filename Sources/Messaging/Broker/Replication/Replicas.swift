@@ -1,0 +1,180 @@
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+
+/// The groups that have a replica on this shard. Replicas are made from the disk or from the placement table, and
+/// removed when their leaders no longer need them.
+final class Replicas {
+    private let context: ShardContext
+    /// Indexed by group: the control group first, then the partitions.
+    private var rows: [Replica?]
+    /// Sorted by group.
+    private(set) var all: [Replica] = []
+    /// Data from the disk whose group members are not known yet, and the votes of replicas that were removed.
+    private var orphans: [(group: GroupID, replica: RestoredReplica)] = []
+    /// Groups whose replica is being removed from the disk.
+    private var discarding: Set<GroupID> = []
+
+    init(_ context: ShardContext) {
+        self.context = context
+        rows = Array(repeating: nil, count: context.settings.allPartitions + 1)
+    }
+
+    subscript(group: GroupID) -> Replica? { Int(group.rawValue) < rows.count ? rows[Int(group.rawValue)] : nil }
+
+    /// Returns the owner of a partition of rooms if it is on this shard and serves.
+    func roomOwner(serving partition: PartitionID) -> RoomOwner? {
+        guard let owner = self[GroupID(partition: partition)]?.roomOwner, owner.isServing else { return nil }
+        return owner
+    }
+
+    /// Returns the owner of a partition of keys if it is on this shard and serves.
+    func keyOwner(serving partition: PartitionID) -> KeyOwner? {
+        guard let owner = self[GroupID(partition: partition)]?.keyOwner, owner.isServing else { return nil }
+        return owner
+    }
+
+    var control: Replica? { rows[0] }
+    /// True if no partition has a replica here, and none is being removed.
+    var isEmpty: Bool { discarding.isEmpty && rows.dropFirst().allSatisfy { $0 == nil } }
+
+    /// Keeps the data that was on disk at the start. The partitions' replicas are made when the control group's
+    /// placement table is known. They must then use this data rather than start empty.
+    func keep(_ restored: [(GroupID, RestoredReplica)]) { orphans = restored }
+
+    /// Makes the replicas whose snapshots name the group's members.
+    func makeRestored() throws(DecodeError) {
+        for (group, replica) in orphans where replica.snapshot != nil && self[group] == nil {
+            orphans.removeAll { $0.group == group }
+            try make(group, membership: nil, restored: replica)
+        }
+    }
+
+    // MARK: Making replicas
+
+    /// Makes the group's replica, from disk or new. `membership` is used if there is no snapshot that names the
+    /// members.
+    func make(_ group: GroupID, membership: Membership?, restored: RestoredReplica) throws(DecodeError) {
+        guard let base = restored.snapshot?.membership ?? membership else {
+            // The replica is made later, when the control group's placement table is applied.
+            orphans.append((group, restored))
+            return
+        }
+        precondition(self[group] == nil, "a shard has at most one replica of a group")
+        var state: SnapshotState?
+        if let partition = group.partition {
+            let bytes = restored.snapshot.map { _ in restored.snapshotState }
+            state = try context.settings.stateMachine(of: partition, snapshot: bytes)
+        }
+        let isKeys = group.partition.map { Int($0.rawValue) >= context.settings.partitions } ?? false
+        let replica = Replica(
+            group: group,
+            raft: RaftNode(
+                id: context.settings.node,
+                group: group,
+                membership: base,
+                restored: restored,
+                mayLackEnd: context.doubt >= (isKeys ? .keys : .all),
+                settings: context.settings.raft(of: group),
+                seed: context.random.next()
+            ),
+            state: state,
+            snapshotIndex: restored.snapshot?.index ?? 0,
+            isFaulty: restored.isFaulty,
+            context: context
+        )
+        rows[replica.row] = replica
+        replica.saver.noteLoaded(bytes: restored.snapshotState.count)
+        all = rows.compactMap { $0 }
+        if restored.isFaulty {
+            context.outbox.events.append(
+                base.voters.isEmpty
+                    ? .replicaAdded(group) : restored.isRemoved ? .replicaRemains(group) : .replicaFaulty(group)
+            )
+        }
+        replica.mark()
+    }
+
+    /// Makes the replicas that the placement table gives this node, or that its disk holds.
+    func follow(_ table: PlacementTable) {
+        for partition in 0..<context.settings.allPartitions where partition % context.settings.shards == shard {
+            ensure(PartitionID(UInt32(partition)), table)
+        }
+    }
+
+    private var shard: Int { context.settings.shard }
+
+    private func ensure(_ partition: PartitionID, _ table: PlacementTable) {
+        let group = GroupID(partition: partition)
+        guard self[group] == nil, !discarding.contains(group) else { return }
+        let isMember = table.replicas(of: partition).contains(context.settings.node)
+        var orphan = orphans.firstIndex { $0.group == group }.map { orphans.remove(at: $0).replica }
+        if isMember, orphan == nil, context.settings.hasLostRecords {
+            // The replica may have voted and acknowledged entries before the disk lost its records.
+            orphan = RestoredReplica()
+            orphan?.isFaulty = true
+        }
+        // Data on the disk is kept until the group's leader no longer needs it. If it is damaged, it is filled again.
+        guard isMember || orphan?.isRemoved == false else {
+            // Only the vote is left of a replica that was removed. It is kept in case this node gets the group again.
+            if let orphan { orphans.append((group, orphan)) }
+            return
+        }
+        let membership: Membership
+        var restored = orphan ?? RestoredReplica()
+        if table.version == 1 || orphan?.isFaulty == false {
+            let first = context.control.genesis?.replicas(of: partition) ?? table.replicas(of: partition)
+            membership = Membership(voters: first)
+        } else {
+            // The group already exists on other nodes. This replica neither votes nor counts until its leader has sent
+            // everything.
+            membership = Membership(voters: [], learners: [context.settings.node])
+            restored.isFaulty = true
+        }
+        do {
+            try make(group, membership: membership, restored: restored)
+        } catch {
+            context.outbox.decisions.append(.end(group, index: 0, reason: "\(error)"))
+            return
+        }
+        // At the start, no leader is known. The preferred owner campaigns immediately, and the others wait in rank
+        // order.
+        if let replica = self[group], !replica.isFaulty,
+            let rank = table.replicas(of: partition).firstIndex(of: context.settings.node)
+        {
+            replica.campaignAt = context.now + context.settings.rankDelay * 3 * UInt64(rank)
+        }
+    }
+
+    // MARK: Removing them
+
+    /// Removes the replica except for its vote, because the group's leader no longer needs it. The request of an
+    /// outdated leader is ignored: this replica may have acknowledged entries to a later one. Returns the replica if it
+    /// was removed.
+    func retire(_ group: GroupID, version: UInt64, term: Term) -> Replica? {
+        guard let partition = group.partition, let replica = self[group], let table = context.control.placement,
+            table.version <= version, replica.raft.lastTerm <= term,
+            !table.replicas(of: partition).contains(context.settings.node), replica.raft.role != .leader,
+            !replica.isServing, replica.pendingAppends == 0, !replica.receiver.isReceiving, !replica.saver.isSaving
+        else { return nil }
+        rows[replica.row] = nil
+        all = rows.compactMap { $0 }
+        replica.isRemoved = true
+        discarding.insert(group)
+        let status = replica.raft.status()
+        var left = RestoredReplica(hardState: HardState(term: status.term, vote: status.vote, commit: 0))
+        left.isFaulty = true
+        left.isRemoved = true
+        orphans.append((group, left))
+        context.outbox.storage.append(.discard(group: group))
+        return replica
+    }
+
+    /// The outcome of the removal on disk. If it failed, the replica exists again after the next start, and asks again.
+    func discarded(_ group: GroupID, succeeded: Bool) {
+        discarding.remove(group)
+        if succeeded { context.outbox.events.append(.replicaRemoved(group)) }
+        if let partition = group.partition, let table = context.control.placement { ensure(partition, table) }
+    }
+}

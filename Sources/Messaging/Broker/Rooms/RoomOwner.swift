@@ -1,0 +1,557 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// The owner of a partition of rooms: it orders publishes, sends them to the subscribers' nodes, and serves histories.
+final class RoomOwner: Owner {
+    /// A read that waits for a majority.
+    private enum Read {
+        case history(FetchRequest)
+        case table(TableQuery, token: UInt64)
+    }
+
+    /// The rooms of the partition.
+    var state: PartitionState
+    private(set) var audience: Audience
+    /// Nil until a relay needs it in this term.
+    private(set) var presence: PresenceOwner?
+    /// Nil until the cluster's feature level supports keyed rooms.
+    private var tables: TableKeeper?
+    private var batch: RoomEntryWriter?
+    private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
+    var histories = HistoryReads()
+    private var failures = RecentFailures()
+    private var deletions = RoomDeletions()
+    private var sweep = SweepSchedule()
+    private let releasing = PacedTask(.timers)
+    private let tableKeeping = PacedTask(.timers)
+    private let expiring = PacedTask(.cleanup)
+    private let ending = PacedTask(.cleanup)
+    /// The last step of expiry has not reached all rooms that were due.
+    private var hasMoreExpired = false
+    private var nextBlockedWarning = Instant.zero
+    /// The epochs' seed when this leader was elected in doubt. It does not serve before there are new epochs, because
+    /// clients may know messages that are lost, at offsets that are used again.
+    private var outdated: (term: Term, seed: UInt64)?
+    /// The format that a command in the log will change the state to when it is applied. Otherwise 0.
+    private var adopting: UInt8 = 0
+    /// The namespaces that this owner last wrote to the log.
+    private var configured: NamespaceTable?
+    /// When to look for expired data next.
+    private var nextMaintenance = Instant.zero
+    /// The effects of the last applied entries.
+    var effects: [PartitionState.Effect] = []
+
+    init(_ replica: Replica, _ state: PartitionState, _ context: ShardContext) {
+        self.state = state
+        audience = Audience(context.settings.channelNames)
+        super.init(replica, context)
+    }
+
+    /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
+    func withState<R>(_ body: (inout PartitionState) -> R) -> R { body(&state) }
+
+    override var newestTime: Timestamp { state.now }
+
+    // MARK: Serving
+
+    override var isBegun: Bool {
+        guard replica.raft.leadsInDoubt else { return state.epochSeed != 0 }
+        return outdated?.term == replica.raft.term && outdated?.seed != state.epochSeed
+    }
+
+    override func configuration() -> [UInt8]? {
+        guard !isBegun || state.namespaces != context.shared.namespaces else { return nil }
+        var batch = RoomEntryWriter(timestamp: newestTime)
+        batch.configure(context.shared.namespaces, epochSeed: context.random.next() | 1)
+        if replica.raft.leadsInDoubt {
+            outdated = (replica.raft.term, state.epochSeed)
+            batch.recover(epochSeed: context.random.next() | 1)
+        }
+        return batch.bytes
+    }
+
+    override func settingsChanged() {
+        // A former change may still be on its way through the log.
+        guard (configured ?? state.namespaces) != context.shared.namespaces else { return }
+        configured = context.shared.namespaces
+        gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
+    }
+
+    override func began() { deletions.interestWasLost(at: now) }
+
+    override func ended() {
+        presence = nil
+        tables.take()?.end()
+        audience = Audience(context.settings.channelNames)
+        reads = ConfirmedReads()
+        failures = RecentFailures()
+        deletions.ownershipEnded()
+        sweep.finish(isWhole: false)
+        adopting = 0
+        configured = nil
+        state.forgetReleases()
+    }
+
+    /// The node is down, so its subscribers are removed.
+    func remove(_ node: NodeID) {
+        deletions.interestWasLost(at: now)
+        audience.remove(node)
+        presence?.linkWasLost(to: node)
+    }
+
+    /// Runs a job within the shard's budget, unless this ownership has ended by then.
+    private func perform(_ share: WorkBudget.Share, _ job: @escaping () -> Int) {
+        context.hub.budget.perform(share) { [self, replica, term] _ in
+            !replica.isRemoved && isServing && self.term == term ? job() : 0
+        }
+    }
+
+    // MARK: Proposing
+
+    override var hasOpenEntry: Bool { batch != nil }
+
+    override func takeOpenEntry() -> [UInt8]? {
+        defer { batch = nil }
+        return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
+    }
+
+    /// Adds commands to the entry that this turn will propose.
+    func gather(_ add: (inout RoomEntryWriter) -> Void) {
+        closeOldEntry()
+        if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
+        add(&batch!)
+        if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
+        replica.mark()
+    }
+
+    override func writeEntry() { gather(addEmptyCommand) }
+
+    override func emptyEntry() -> [UInt8] {
+        var batch = RoomEntryWriter(timestamp: timeOfEntry())
+        addEmptyCommand(to: &batch)
+        return batch.bytes
+    }
+
+    private var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
+
+    private func addEmptyCommand(to batch: inout RoomEntryWriter) {
+        if expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
+    }
+
+    // MARK: Publishing
+
+    override func take(_ message: PublishStream) {
+        makeSpace(for: message.commands.count)
+        for (offset, command) in message.commands.enumerated() {
+            gather {
+                $0.publish(
+                    relay: message.relay,
+                    sequence: message.first + UInt64(offset),
+                    acknowledgedBelow: message.acknowledgedBelow,
+                    command: command
+                )
+            }
+        }
+    }
+
+    /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
+    /// per room and interested node.
+    override func sendResults() {
+        var results: [PublishedResults] = []
+        var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
+        // All rows but the last. Most entries concern a single room, and need no dictionary.
+        var roomRow: [RoomName: Int] = [:]
+        /// Returns the row of the room.
+        func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
+            context.counters.publishesAccepted += 1
+            context.busyNames.sample(room, partition)
+            let row: Int
+            if let last = rooms.indices.last, rooms[last].name == room {
+                row = last
+            } else if let known = roomRow[room] {
+                row = known
+            } else {
+                let listeners = audience.listeners(to: room)
+                row = rooms.count
+                if row > 0 { roomRow[rooms[row - 1].name] = row - 1 }
+                rooms.append((room, epoch, listeners.nodes, listeners.receivers, []))
+            }
+            if !rooms[row].nodes.isEmpty { rooms[row].publications.append(publication) }
+            return row
+        }
+        for effect in effects {
+            guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
+                switch effect {
+                case .roomsDeleted: deletions.ended()
+                case .moved(let upTo): continueSweep(from: upTo)
+                case .released(let room, let epoch, let publication):
+                    context.counters.scheduledPublishes += 1
+                    _ = spread(publication, in: room, epoch)
+                case .changed(let room, let epoch, let publication):
+                    tables?.applied(to: room, isRefused: publication == nil)
+                    if let publication { _ = spread(publication, in: room, epoch) }
+                case .published, .cursorsMoved: break
+                }
+                continue
+            }
+            var row: Int?
+            if let publication, case .appended(let position) = outcome {
+                row = spread(publication, in: room, position.epoch)
+            } else if case .duplicate = outcome {
+                context.counters.duplicates += 1
+            }
+            let receivers = UInt32(clamping: row.map { rooms[$0].receivers } ?? 0)
+            let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
+            if let row = results.firstIndex(where: { $0.relay == relay }) {
+                results[row].results.append(result)
+            } else {
+                results.append(PublishedResults(partition: partition, relay: relay, results: [result]))
+            }
+        }
+        for result in results {
+            if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
+        }
+        for row in rooms {
+            for node in row.nodes {
+                context.counters.fannedOut += UInt64(row.publications.count)
+                context.send(.publications(partition, row.name, epoch: row.epoch, row.publications), to: node)
+            }
+        }
+    }
+
+    /// Sends a best-effort message to the room's subscribers. The owner's order is the order of the room, and nothing
+    /// is stored. Returns the number of subscribers.
+    @discardableResult
+    func announce(_ room: RoomName, _ body: ArraySlice<UInt8>) -> Int {
+        context.counters.bestEffortPublishes += 1
+        meter.count(1, bytes: body.count)
+        context.busyNames.sample(room, partition)
+        let publication = Publication(offset: 0, timestamp: context.wall, body: body)
+        let listeners = audience.listeners(to: room)
+        for node in listeners.nodes {
+            context.counters.fannedOut += 1
+            context.send(.publications(partition, room, epoch: 0, [publication]), to: node)
+        }
+        return listeners.receivers
+    }
+
+    // MARK: Subscribers
+
+    var neededPresence: PresenceOwner {
+        let made = presence ?? PresenceOwner(partition, context)
+        presence = made
+        return made
+    }
+
+    func remove(_ node: NodeID, from room: RoomName) {
+        if audience.remove(node, from: room) { state.delayVacancy(of: room, until: time) }
+    }
+
+    func receive(_ counts: [SubscriberCount], token: UInt64, from node: NodeID) {
+        for row in counts { audience.count(node, in: row.room, subscribers: row.count) }
+        if token != 0 { context.send(.noted(partition, token: token), to: node) }
+    }
+
+    func receive(_ patterns: [PatternCount], token: UInt64, from node: NodeID) {
+        audience.setPatterns(patterns, of: node)
+        if token != 0 { context.send(.noted(partition, token: token), to: node) }
+    }
+
+    func receive(_ changes: PatternChanges, token: UInt64, from node: NodeID) {
+        guard audience.changePatterns(changes, of: node), token != 0 else { return }
+        context.send(.noted(partition, token: token), to: node)
+    }
+
+    func receive(_ query: ChannelQuery, token: UInt64, from node: NodeID) {
+        let reply: ChannelReply
+        switch query {
+        case .names(let glob): reply = .names(audience.rooms(matching: glob))
+        case .counts(let rooms): reply = .counts(rooms.map { audience.subscribers(of: $0) })
+        case .patterns: reply = .patterns(audience.allPatterns)
+        case .scheduled(let room, let place, let limit):
+            reply = .scheduled(state.scheduled(in: room, after: place, limit: limit))
+        case .table(let query):
+            // The relay asks again if it gets no answer.
+            if reads.count < context.settings.pendingFetches { _ = confirm(.table(query, token: token), for: node) }
+            return
+        }
+        context.send(.channelReply(partition, token: token, reply), to: node)
+    }
+
+    // MARK: Tables
+
+    private func keepTables() {
+        guard let tables else {
+            if context.hub.acceptsOperations { tables = TableKeeper(partition, context) }
+            return
+        }
+        guard tables.hasOwnTables || withState({ $0.nextKeyExpiry }) ?? .max <= time else { return }
+        tableKeeping.request(for: self) { [self] units in
+            let commands = self.tables?.next(&state, at: time, units: units) ?? []
+            for command in commands { gather { $0.change(command) } }
+            return commands.reduce(0) { $0 + TableKeeper.cost + deliveryCost(of: $1) }
+        }
+    }
+
+    // MARK: Scheduled messages
+
+    var scheduledCount: Int { isServing ? state.scheduledCount : 0 }
+    var blockedCount: Int { withState { $0.blockedCount } }
+
+    /// Proposes scheduled messages that are due, and returns the units of work.
+    private func release(limit: Int) -> Int {
+        // An entry that is being gathered has its time already, and no message may be stamped earlier than it is due.
+        closeOldEntry()
+        let time = batch?.timestamp ?? timeOfEntry()
+        let (releases, units) = state.takeReleases(at: time, limit: limit) { release, due in
+            context.counters.scheduledLateness += time - min(time, due)
+            return deliveryCost(of: release.command)
+        }
+        for release in releases { gather { $0.release(release) } }
+        if blockedCount > 0, now >= nextBlockedWarning {
+            nextBlockedWarning = now + .seconds(600)
+            context.outbox.events.append(.scheduleBlocked(partition))
+        }
+        return units
+    }
+
+    /// The units of work that a message causes by its size and its subscribers.
+    private func deliveryCost(of command: PublishCommand) -> Int {
+        let size = WorkBudget.units(bytes: command.body.count)
+        return size + (1 + size) * audience.listeners(to: command.room).receivers / 64
+    }
+
+    // MARK: Cursors
+
+    func receive(_ updates: [CursorUpdate]) {
+        failures.note(updates, at: now)
+        gather { $0.cursors(updates) }
+    }
+
+    private func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
+        guard let cursor = state.cursor(consumer, in: reply.room) else { return }
+        reply.cursor = cursor
+        reply.isCursorOfFormerEpoch = state.isCursorOfFormerEpoch(consumer, in: reply.room)
+        reply.failures = state.cursorDetails(consumer, in: reply.room).failures
+        if let recent = failures.update(of: consumer, in: reply.room), recent.position.epoch == reply.head.epoch {
+            reply.cursor = max(cursor, recent.position.offset)
+            reply.failures = max(reply.failures, recent.details.failures)
+        }
+        if let claim = state.claim(of: consumer, in: reply.room) { gather { $0.cursors([claim]) } }
+    }
+
+    // MARK: Reading
+
+    func receive(_ request: FetchRequest, from node: NodeID) {
+        context.counters.fetches += 1
+        guard request.linearizable, context.settings.planted != .serveBeforeNoop else {
+            return answer(request, to: node)
+        }
+        guard reads.count < context.settings.pendingFetches else {
+            return context.send(request.reply(.busy), to: node)
+        }
+        if !confirm(.history(request), for: node) { context.send(request.reply(.notOwner(nil)), to: node) }
+    }
+
+    /// Asks a majority whether this replica still leads. Returns false if it knows that it does not.
+    private func confirm(_ read: Read, for node: NodeID) -> Bool {
+        if reads.join((read, node)) { return true }
+        guard reads.ask((read, node), &replica.raft) else { return false }
+        replica.mark()
+        return true
+    }
+
+    override func closeReads() { reads.close() }
+
+    override func serveReads(_ answers: [ReadState]) {
+        guard !reads.isEmpty else { return }
+        reads.note(answers)
+        for ((read, node), _) in reads.takeReady(applied: replica.raft.appliedIndex) {
+            switch read {
+            case .history(let request): answer(request, to: node)
+            case .table(let query, let token):
+                perform(.replies) { [self] in
+                    let page = state.page(query, at: max(state.now, context.wall))
+                    context.send(.channelReply(partition, token: token, .table(page)), to: node)
+                    return WorkBudget.units(replying: page.publications)
+                }
+            }
+        }
+    }
+
+    private func answer(_ request: FetchRequest, to node: NodeID) {
+        let room = request.room
+        if request.register, !mayRegister(room) { return context.send(request.reply(.busy), to: node) }
+        if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
+            state.refusesCursor(in: room, of: request.author)
+        {
+            let isKnown = context.control.featureLevel >= FeatureLevel.userCursors
+            return context.send(request.reply(isKnown ? .tooManyCursors : .busy), to: node)
+        }
+        let time = max(state.now, context.wall)
+        let readsHeld = !request.consumer.isEmpty && state.cursorDetails(request.consumer, in: room).backlogLimit > 0
+        let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
+        reply.mayBeOvertaken = !request.register
+        if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
+        if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        guard request.from > 0, request.from < head.next, request.limit > 0,
+            request.epoch == 0 || request.epoch == head.epoch
+        else { return context.send(.fetched(reply), to: node) }
+        let limit = min(Int(request.limit), context.settings.historyLimit)
+        let from = max(request.from, head.first)
+        reply.lineage = state.lineage(of: room)
+        switch state.read(
+            room,
+            from: from,
+            limit: limit,
+            maxBytes: context.settings.fetchBytes,
+            at: readsHeld ? 0 : time
+        ) {
+        case .publications(let publications):
+            reply.publications = publications
+            reply.pass(from, upTo: head.next)
+            context.send(.fetched(reply), to: node)
+        case .log(let scan): readLog(scan, from: from, limit: limit, readsHeld: readsHeld, reply, for: node)
+        }
+    }
+
+    // MARK: Expired rooms and messages
+
+    override func housekeep() {
+        presence?.tick()
+        guard isServing, context.settings.publishesByItself else { return }
+        let time = timeOfEntry()
+        if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
+        keepTables()
+        if hasMoreExpired { expiring.request(for: self, step: expire) }
+        guard now >= nextMaintenance else { return }
+        nextMaintenance = now + context.settings.raftTick
+        if needsExpiry { expiring.request(for: self, step: expire) }
+        guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
+        let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
+        let newest = PartitionState.format(at: context.control.featureLevel)
+        if format < newest {
+            guard adopting < newest else { return }
+            adopting = newest
+            gather { $0.adopt(format: newest) }
+            return
+        }
+        if deletions.mayDelete(isPressing: isCrowded, at: now, context.settings) {
+            ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
+        }
+        if sweep.begin(&state, at: now, context.settings, isDiskFull: context.disk == .full) { continueSweep(from: 0) }
+    }
+
+    /// Proposes to remove what has expired, and returns the units of work.
+    private func expire(limit: Int) -> Int {
+        lastHousekeeping = now
+        let (slots, units) = state.expiredSlots(at: timeOfEntry(), limit: limit)
+        hasMoreExpired = expiresInSteps && units >= limit
+        gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
+        return units
+    }
+
+    /// An idle partition writes no entries, and a crowded one does not wait for the interval.
+    private var needsExpiry: Bool {
+        let since = now - lastHousekeeping
+        if since >= context.settings.housekeeping {
+            let time = timeOfEntry()
+            return withState { $0.format < PartitionState.deletionFormat || $0.isHousekeepingDue(at: time) }
+        }
+        guard since >= context.settings.raftTick, withState({ $0.isCrowded }) else { return false }
+        let time = timeOfEntry()
+        return withState { $0.isExpiryDue(at: time) }
+    }
+
+    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
+    private func makeSpace(for publishes: Int) {
+        let mayFill = withState {
+            $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.deletionFormat
+        }
+        if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
+    }
+
+    /// Returns the units of work.
+    private func deleteRooms(isPressing: Bool) -> Int {
+        guard deletions.mayDelete(isPressing: isPressing, at: now, context.settings) else { return 0 }
+        let (commands, visited) = deletions.next(
+            &state,
+            audience,
+            isPressing: isPressing,
+            time: timeOfEntry(),
+            at: now,
+            context.settings
+        )
+        for command in commands { gather { $0.end(command.ending, told: command.told) } }
+        return visited
+    }
+
+    /// Returns false if the answer must wait, because the room may be about to be deleted.
+    private func mayRegister(_ room: RoomName) -> Bool {
+        deletions.mayRegister(room, state, audience, context.settings)
+    }
+
+    // MARK: Sweeping the log
+
+    /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
+    private func continueSweep(from upTo: LogIndex) {
+        guard isServing, let end = sweep.end else { return }
+        guard state.logFloor >= upTo, state.logFloor <= end,
+            let next = LogSweep(state, at: max(state.now, context.wall))
+        else { return sweep.finish(isWhole: state.logFloor >= upTo) }
+        read(next, upTo: end)
+    }
+
+    private func read(_ next: LogSweep, upTo end: LogIndex) {
+        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, term] entries in
+            if self.term == term { perform(.cleanup) { [self] in proceed(next, entries?[...]) } }
+        }
+    }
+
+    /// Limits both the messages that one step of a sweep visits and the rooms that one command moves. It is checked
+    /// between entries.
+    private static let sweepStep = 2048
+
+    /// Returns the units of work.
+    private func proceed(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
+        guard let end = sweep.end else { return 0 }
+        // The log was compacted in the meantime, or the disk failed. A later sweep tries again.
+        guard var entries, entries.first?.index == begun.index else {
+            sweep.finish(isWhole: false)
+            return 0
+        }
+        var (part, bytes) = (begun, 0)
+        var isFull: Bool { part.bytes >= context.settings.moveBytes || part.roomCount >= RoomOwner.sweepStep }
+        do throws(DecodeError) {
+            while !isFull, part.visits - begun.visits < RoomOwner.sweepStep, let entry = entries.popFirst() {
+                try part.consume(entry, state)
+                bytes += entry.data.count
+            }
+        } catch {
+            replica.fail(at: part.index, "log read: \(error)")
+            return 0
+        }
+        // Skipping a message is much cheaper than publishing it.
+        var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
+        if isFull || part.index > end {
+            gather { part.write(into: &$0, state) }
+            units += part.roomCount
+        } else if entries.isEmpty {
+            read(part, upTo: end)
+        } else {
+            perform(.cleanup) { [self, part, entries] in proceed(part, entries) }
+        }
+        return units
+    }
+}
+
+extension FetchRequest {
+    /// Returns a reply that has only a status.
+    func reply(_ status: FetchReply.Status) -> PeerMessage {
+        .fetched(FetchReply(partition: partition, token: token, room: room, status: status))
+    }
+}

@@ -1,0 +1,176 @@
+import DequeModule
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// A replica's copy of a partition's state machine, and the part of the partition that only the leader runs: it orders
+/// commands and answers relays. On followers, that part is idle.
+///
+/// All but the state machine is soft state, which starts afresh with each term in which the replica leads.
+class Owner {
+    /// The replica owns this.
+    unowned(unsafe) final let replica: Replica
+    final let context: ShardContext
+    final let partition: PartitionID
+
+    /// True once everything that former owners acknowledged is applied here.
+    final private(set) var isServing = false
+    /// The last term in which this owner served, or was configuring the partition in order to serve.
+    final private(set) var term: Term = 0
+    /// Entries that Raft could not accept yet, in order.
+    private final var queued: Deque<[UInt8]> = []
+    final var streams = InboundStreams()
+    final var meter = LoadMeter()
+    final var lastHousekeeping: Instant
+    private final var logTime = LogTime()
+    private final var entryOpenedAt = Instant.zero
+    private static let gatheringTime = Interval.milliseconds(10)
+
+    final var now: Instant { context.now }
+
+    init(_ replica: Replica, _ context: ShardContext) {
+        self.replica = replica
+        partition = replica.group.partition!
+        self.context = context
+        lastHousekeeping = context.now
+    }
+
+    // MARK: Overridden for rooms and for keys
+
+    /// The time of the newest entry that was applied here.
+    var newestTime: Timestamp { 0 }
+    /// True if some owner has configured the partition.
+    var isBegun: Bool { false }
+    /// Returns the first command of an owner, or nil if the partition's configuration is up to date.
+    func configuration() -> [UInt8]? { nil }
+    /// `context.shared` has changed while the partition is served.
+    func settingsChanged() {}
+    func began() {}
+    func ended() {}
+    /// Returns the commands gathered for the next entry, and removes them.
+    func takeOpenEntry() -> [UInt8]? { nil }
+    var hasOpenEntry: Bool { false }
+    /// The number of entries in flight, which delay the next one.
+    var entriesInFlight: UInt64 { replica.raft.uncommittedEntries() }
+    /// True if no entry may be proposed for now.
+    var isPaused: Bool { false }
+    /// Gives an entry its final form, just before it is proposed. Returns what was cut off as the next entry.
+    func finish(_ entry: inout [UInt8]) -> [UInt8]? { nil }
+    func proposed(_ index: LogIndex, _ data: [UInt8]) {}
+    func take(_ message: PublishStream) {}
+    /// Writes an entry whose only purpose is to advance the log.
+    func writeEntry() {}
+    /// Returns an entry without effect.
+    func emptyEntry() -> [UInt8] { [] }
+    /// The requests to the majority are being sent, so later reads need a new one.
+    func closeReads() {}
+    /// Answers the reads that a majority has confirmed.
+    func serveReads(_ answers: [ReadState]) {}
+    /// True if entries are answered when they are written here, before they are committed and applied.
+    var answersEarly: Bool { false }
+    /// Sends the results of the entries that were just applied.
+    func sendResults() {}
+    /// Does periodic work. Called about every 10 ms.
+    func housekeep() {}
+
+    // MARK: Serving
+
+    /// Starts to serve, if possible. Called when the first entry of the term is applied, so that everything
+    /// acknowledged before is here. If the partition is not configured, or the settings have changed, the configuration
+    /// is written to the log first, because rooms take their epochs and retention from it. Returns false if the
+    /// partition cannot be served yet.
+    final func begin() -> Bool {
+        precondition(replica.raft.role == .leader, "only a leader becomes an owner")
+        if queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
+            term = replica.raft.term
+            queued.append(command)
+            replica.mark()
+        }
+        guard isBegun else { return false }
+        term = replica.raft.term
+        isServing = true
+        lastHousekeeping = now
+        began()
+        return true
+    }
+
+    /// Drops all state of the ownership.
+    final func end() {
+        precondition(isServing, "an ownership ends once")
+        isServing = false
+        queued.removeAll()
+        _ = takeOpenEntry()
+        streams = InboundStreams()
+        meter = LoadMeter()
+        ended()
+    }
+
+    // MARK: Time
+
+    /// The time for new entries of the log.
+    final var time: Timestamp { max(context.wall, logTime.reading(at: now)) }
+
+    /// Like `time`, but first takes note of the newest applied entry.
+    final func timeOfEntry() -> Timestamp {
+        logTime.note(newestTime, at: now)
+        return time
+    }
+
+    // MARK: Proposing
+
+    /// Queues a complete entry after those that already wait.
+    final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
+    final var hasQueued: Bool { !queued.isEmpty }
+    /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
+    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasOpenEntry ? 1 : 0)) }
+
+    /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
+    /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
+    final func closeOldEntry() {
+        if hasOpenEntry, now - entryOpenedAt <= Owner.gatheringTime { return }
+        if let entry = takeOpenEntry() { enqueue(entry) }
+        entryOpenedAt = now
+    }
+
+    /// Proposes the gathered commands to Raft. Entries that Raft cannot accept yet stay queued, in order.
+    ///
+    /// This is group commit at the level of the log: while enough entries are in flight, commands gather for the next
+    /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
+    final func propose() {
+        guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
+        if queued.isEmpty, entriesInFlight >= context.settings.entriesInFlight { return }
+        if let batch = takeOpenEntry() { queued.append(batch) }
+        while !isPaused, var data = queued.popFirst() {
+            if let rest = finish(&data) { queued.prepend(rest) }
+            switch replica.raft.propose(data) {
+            case .accepted(_, let index):
+                context.counters.entriesProposed += 1
+                proposed(index, data)
+            case .notLeader, .busy: return queued.prepend(data)
+            }
+        }
+    }
+
+    // MARK: Relays
+
+    final func receive(_ message: PublishStream, from node: NodeID) {
+        assert(isServing, "only a serving owner accepts commands")
+        switch streams.receive(message, from: node, isOwn: node == context.settings.node) {
+        case .outdated: break
+        case .refused: context.send(message.refusal(owner: context.settings.node), to: node)
+        case .taken:
+            meter.count(message.commands.count, bytes: message.commands.reduce(0) { $0 + $1.count })
+            take(message)
+        }
+    }
+}
+
+extension PublishStream {
+    /// - Parameter owner: the node that the stream has to be sent to. If it is the refusing node itself, the relay has
+    ///   to start the stream again.
+    func refusal(owner: NodeID?) -> PeerMessage {
+        .publishRefused(PublishRefusal(partition: partition, relay: relay, attempt: attempt, owner: owner))
+    }
+}

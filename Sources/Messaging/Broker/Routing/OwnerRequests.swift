@@ -1,0 +1,44 @@
+import Primitives
+
+/// Requests to a partition's owner. Unlike commands, they may overtake each other, and can be repeated without changing
+/// anything.
+struct OwnerRequests<Question> {
+    private struct Row {
+        var question: Question
+        var deadline: Instant
+        /// Nil if the request has to be sent, or sent again, when there is an owner.
+        var sentAt: Instant?
+    }
+
+    private var rows: [UInt64: Row] = [:]
+    private var nextToken: UInt64
+
+    /// After a restart of this node, an owner may still answer a request from before it. Tokens therefore start at a
+    /// random number, so that such an answer matches no new request. It has only 48 bits, to keep the encoded tokens
+    /// short.
+    init(of relay: RelayID) { nextToken = relay.rawValue >> 16 }
+
+    var count: Int { rows.count }
+    /// Oldest first, so that iterations do not depend on the hash order.
+    var tokens: [UInt64] { rows.isEmpty ? [] : rows.keys.sorted() }
+    subscript(token: UInt64) -> Question? { rows[token]?.question }
+
+    mutating func add(_ question: Question, until deadline: Instant) -> UInt64 {
+        defer { nextToken += 1 }
+        rows[nextToken] = Row(question: question, deadline: deadline)
+        return nextToken
+    }
+
+    mutating func remove(_ token: UInt64) { rows[token] = nil }
+
+    func isSent(_ token: UInt64) -> Bool { rows[token]?.sentAt != nil }
+    /// The request was sent more than `timeout` ago and is not answered.
+    func isStale(_ token: UInt64, after timeout: Interval, at now: Instant) -> Bool {
+        rows[token]?.sentAt.map { now - $0 > timeout } ?? false
+    }
+    func isOverdue(_ token: UInt64, at now: Instant) -> Bool { rows[token].map { $0.deadline <= now } ?? false }
+
+    mutating func noteSent(_ token: UInt64, at now: Instant) { rows[token]?.sentAt = now }
+    /// Marks the request to be sent again.
+    mutating func noteUnsent(_ token: UInt64) { rows[token]?.sentAt = nil }
+}

@@ -1,0 +1,299 @@
+import DequeModule
+import Hubs
+import PeerProtocol
+import Primitives
+
+/// This node's side of one partition: it knows the owner, and keeps the commands that the owner has not answered.
+///
+/// This state survives a change of owner. Unanswered commands are sent to the next owner in the same order, and apply
+/// recognizes those that are in the log already.
+class Relay {
+    /// A node's claim to serve the partition.
+    struct Claim: Equatable {
+        var node: NodeID
+        var term: Term
+    }
+
+    final let partition: PartitionID
+    final let context: ShardContext
+    /// The newest claim, whether or not its node is reachable.
+    private final var claim: Claim?
+    /// The owner, if it is reachable.
+    final private(set) var owner: NodeID?
+    final private(set) var ownerTerm: Term = 0
+    /// When the owner last repeated its claim, which it does once a second.
+    private final var claimedAt = Instant.zero
+    /// Since when there has been no reachable owner.
+    private final var lostAt: Instant?
+    /// True if there has been no reachable owner for so long that guaranteed messages are refused immediately.
+    final private(set) var isDegraded = false
+
+    private final var stream: CommandStream
+    /// When the owner last answered the stream, or was first sent a command.
+    private final var lastProgress: Instant
+    /// Since when the owner has left the stream unanswered, if that was for so long that it is being sent again.
+    private final var stalledAt: Instant?
+    /// Messages outside of the stream that wait for capacity on the link, and their size.
+    private final var held: Deque<PeerMessage> = []
+    private final var heldBytes = 0
+    /// True while held messages that were sent over a full link may still be queued on it.
+    private final var awaitsReceipt = false
+    /// This relay's part of the node's backlog.
+    private final var charged = Backlog.Amount()
+    /// True if the relay is on this turn's agenda.
+    private final var isMarked = false
+
+    final var now: Instant { context.now }
+
+    init(partition: PartitionID, relay: RelayID, context: ShardContext) {
+        self.partition = partition
+        self.context = context
+        stream = CommandStream(relay: relay)
+        lostAt = context.now
+        lastProgress = context.now
+    }
+
+    // MARK: Overridden for rooms and for keys
+
+    /// There is a new owner, or the same one in a new term.
+    func ownerFound() {}
+    func ownerLost() {}
+    func degraded() {}
+    /// `context.shared` has changed.
+    func settingsChanged() {}
+    /// Tells the client that a command cannot be answered in time.
+    func fail(_ command: CommandStream.Command, _ error: RequestError) {}
+    /// Whether the command may use the disk's reserve, so that a full disk can be emptied.
+    func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { false }
+    /// Sends the owner a request without effect, and calls `endReceiptWait` when it is answered or has failed.
+    func requestReceipt() {}
+    /// Does periodic work. Called about every 10 ms.
+    func tick() { tickOwner() }
+
+    // MARK: Owner
+
+    /// The node that serves the partition, as far as this node knows. It may be unreachable.
+    final var claimant: NodeID? { claim?.node }
+
+    /// True if the owner is reachable, but has not repeated its claim. It has probably lost its majority.
+    final var isOwnerSilent: Bool {
+        guard let owner, owner != context.settings.node else { return false }
+        return now - claimedAt > context.settings.ownersInterval * 3
+    }
+
+    /// Notes a node's claim to serve the partition. The highest term wins.
+    final func note(_ node: NodeID, term: Term) {
+        if let claim, claim.term > term || claim.term == term && claim.node != node { return }
+        claim = Claim(node: node, term: term)
+        claimedAt = now
+        guard context.isReachable(node), owner != node || ownerTerm != term else { return }
+        owner = node
+        ownerTerm = term
+        lostAt = nil
+        stalledAt = nil
+        if isDegraded {
+            isDegraded = false
+            charge()
+            context.outbox.events.append(.restored(partition))
+        }
+        restartStream()
+        ownerFound()
+    }
+
+    /// The owner is unreachable, or says that it is not the owner. `since` is when it was last heard.
+    final func loseOwner(since: Instant? = nil) {
+        guard owner != nil else { return }
+        owner = nil
+        ownerTerm = 0
+        lostAt = since ?? now
+        // The term is dropped too, because the same owner may return on a new link.
+        if claimant != context.settings.node { claim = nil }
+        ownerLost()
+    }
+
+    /// This node no longer serves the partition.
+    final func endOwnership() {
+        guard claimant == context.settings.node else { return }
+        claim = nil
+        loseOwner()
+    }
+
+    private final func tickOwner() {
+        assert((owner == nil) == (lostAt != nil), "an outage is timed exactly while there is no owner")
+        assert(owner == nil || !isDegraded, "a relay with an owner is not degraded")
+        if owner == nil, !isDegraded, let lostAt, now - lostAt > context.settings.degradedAfter {
+            isDegraded = true
+            charge()
+            context.outbox.events.append(.degraded(partition))
+            degraded()
+        }
+        if owner != nil {
+            // The commands may have been lost with the owner's former term, or on the link. They are sent again, and
+            // the partition recognizes repeats.
+            if stream.awaitsOutcomes, now - lastProgress > context.settings.resendAfter {
+                stalledAt = stalledAt ?? lastProgress
+                lastProgress = now
+                restartStream()
+            }
+            if hasUnsent { mark() }
+        }
+        for command in stream.takeOverdue(at: now) { fail(command, .timeout) }
+    }
+
+    // MARK: Commands
+
+    /// The stream's name in the partition's state.
+    final var id: RelayID { stream.relay }
+    final var isStreamEmpty: Bool { stream.isEmpty }
+    /// See `CommandStream.nextIfEmpty`.
+    final var nextIfEmpty: UInt64? { stream.nextIfEmpty }
+    final func skipDecided() { stream.skipDecided() }
+
+    /// True if the owner is heard, but has not answered any command for as long as clients wait.
+    final var isStuck: Bool {
+        guard let owner, let stalledAt else { return false }
+        return context.isHeard(owner) && now - stalledAt >= context.settings.requestTimeout
+    }
+
+    /// Returns why the stream does not accept a command, or nil if it does.
+    ///
+    /// - Parameter isPaced: the command is a Redis client's. These are read more slowly when much is in flight, and do
+    ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
+    ///   after a timeout would let it grow forever.
+    final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
+        if context.lacksDiskSpace(partition), !freesSpace(command) { return .diskFull }
+        if isDegraded { return .noQuorum }
+        if isPaced, !isStuck { return nil }
+        let isFull =
+            stream.count >= context.settings.publishWindow || context.hub.backlog.isFull
+            || stream.byteCount + command.count > context.settings.publishWindowBytes
+        return isFull ? .busy : nil
+    }
+
+    /// A degraded relay accepts nothing more, and what it has must not keep other partitions from working.
+    private final func charge() {
+        assert(held.isEmpty ? heldBytes == 0 : heldBytes >= 0, "held messages are counted exactly once")
+        let amount = Backlog.Amount(commands: stream.count + held.count, bytes: stream.byteCount + heldBytes)
+        let old = charged
+        charged = isDegraded ? Backlog.Amount() : amount
+        context.hub.backlog.replace(old, with: charged)
+    }
+
+    final func append(_ command: CommandStream.Command) {
+        if stream.isEmpty { lastProgress = now }
+        stream.append(command)
+        charge()
+        mark()
+    }
+
+    final func renameStream() { stream.rename(RelayID(rawValue: context.random.next())) }
+
+    private final func restartStream() {
+        stream.restart()
+        context.counters.streamsRestarted += 1
+        mark()
+    }
+
+    private final func mark() {
+        guard !isMarked else { return }
+        isMarked = true
+        context.agenda.schedule(self)
+    }
+
+    private final var hasUnsent: Bool { stream.hasUnsent || !held.isEmpty }
+    final var isLinkFull: Bool {
+        owner.map { context.links.bytesWaiting(for: $0) > context.settings.link.commands } ?? false
+    }
+
+    /// Sends the owner as much as the link and the stream's window allow.
+    final func flush() {
+        isMarked = false
+        // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
+        let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
+        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
+        while hasUnsent, let owner {
+            guard !isLinkFull else { return trickle(to: owner) }
+            let commands = stream.next(for: partition, window: window)
+            if let commands { context.send(.publish(commands), to: owner) }
+            guard !held.isEmpty else { if commands == nil { return } else { continue } }
+            sendFirstHeld(to: owner)
+        }
+    }
+
+    private final func sendFirstHeld(to owner: NodeID) {
+        let message = held.removeFirst()
+        heldBytes -= message.payloadBytes
+        charge()
+        context.send(message, to: owner)
+    }
+
+    /// Keeps a few commands and held messages in flight on a link that others fill, and lets the rest wait.
+    private final func trickle(to owner: NodeID) {
+        context.agenda.waitForLink(self)
+        trickleHeld(to: owner)
+        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
+        guard stalledAt == nil, context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
+            let commands = stream.next(for: partition, window: window)
+        else { return }
+        context.send(.publish(commands), to: owner)
+    }
+
+    /// Held messages are not acknowledged, so each window of them is followed by a request for a receipt, and the next
+    /// window waits for it. Trickling at a fixed rate instead would fill a slow link and defeat the backpressure.
+    private final func trickleHeld(to owner: NodeID) {
+        guard !awaitsReceipt else { return }
+        var sent = 0
+        while sent < PeerMessage.bulkBytes, let bytes = held.first?.payloadBytes,
+            context.links.bytesWaiting(for: owner) + bytes <= context.settings.link.bestEffortReserve
+        {
+            // The frame and the room's name take space too, even if the payload is empty.
+            sent += bytes + 32
+            sendFirstHeld(to: owner)
+        }
+        guard sent > 0 else { return }
+        awaitsReceipt = true
+        requestReceipt()
+    }
+
+    final func endReceiptWait() {
+        awaitsReceipt = false
+        if !held.isEmpty { mark() }
+    }
+
+    /// Sends the owner a message that is never repeated, as soon as the link has capacity.
+    final func sendOnce(_ message: PeerMessage) {
+        if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
+        held.append(message)
+        heldBytes += message.payloadBytes
+        charge()
+        mark()
+    }
+
+    /// Removes the messages of `sendOnce` that have not been sent.
+    final func takeHeld() -> Deque<PeerMessage> {
+        defer {
+            (held, heldBytes) = ([], 0)
+            charge()
+        }
+        return held
+    }
+
+    final func noteProgress() { (lastProgress, stalledAt) = (now, nil) }
+    final func undecided(_ sequence: UInt64) -> CommandStream.Command? { stream.undecided(sequence) }
+
+    final func decide(_ sequence: UInt64) -> (token: RequestToken, hub: Int, isCounted: Bool)? {
+        stream.decide(sequence)
+    }
+
+    final func removeDecided() {
+        stream.removeDecided()
+        charge()
+        if stream.hasUnsent { mark() }
+    }
+
+    /// The owner refuses the current attempt: either it is not the owner, or earlier commands are missing.
+    final func receive(_ refusal: PublishRefusal, from node: NodeID) {
+        guard owner == node, stream.isRefused(by: refusal) else { return }
+        if refusal.owner == node { restartStream() } else { loseOwner() }
+    }
+}

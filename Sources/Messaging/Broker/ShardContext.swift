@@ -1,0 +1,211 @@
+import Hubs
+import Keys
+import PeerProtocol
+import Placement
+import Primitives
+import Raft
+import Rooms
+
+/// The state that the parts of a broker share: the time, the settings, what is known about the cluster, and the lists
+/// of pending work.
+///
+/// The parts communicate by messages: `send` addresses a node (including this one), `notify` a hub of this node, and
+/// `post` a shard of this node.
+final class ShardContext {
+    let settings: BrokerSettings
+    let hub: Hub
+
+    let begunAt: Instant
+    private(set) var now: Instant
+    /// The cluster's time, or the time of this node's own clock while there is no agreed time.
+    private(set) var wall: Timestamp
+    var random: Xoshiro256
+
+    /// The state of the control group, as far as this shard knows it. Only `ControlFollower` changes it.
+    var control = ControlState()
+    /// The settings that this node follows: those that the cluster has agreed on, or else those of its own file.
+    var shared: SharedSettings
+    var peers: PeerList
+    var links = LinkQueues()
+    /// The logs whose tails may be missing on this node's disk, until they have caught up with their leaders.
+    private(set) var doubt: LogDoubt
+    /// The condition of this node's disk.
+    var disk = DiskCondition.well
+    /// This node's memory is almost full.
+    var isShortOfMemory = false
+
+    var outbox = Outbox()
+    let agenda = TurnAgenda()
+    var counters = BrokerCounters()
+    var busyNames: BusyNames
+    var hold = BackupHold()
+    var transferLimit: TransferRateLimit
+    let mirrors = ActiveMirrors()
+    private var reads = PendingLogReads()
+
+    // These need the context themselves, so `attach` sets them.
+    private(set) var relays: Relays!
+    private(set) var replicas: Replicas!
+    /// Receives the messages that this node sends to itself.
+    private unowned var router: MessageRouter!
+
+    init(settings: BrokerSettings, now: Instant, wall: Timestamp) {
+        precondition(settings.shards <= ShardSet.capacity, "too many shards")
+        self.settings = settings
+        shared = settings.shared
+        self.now = now
+        begunAt = now
+        self.wall = wall
+        hub = Hub(settings: settings.hub, now: now)
+        hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
+        // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
+        hub.tracksAuthorsAndAttempts = settings.agreedFeatureLevel >= FeatureLevel.messageIdentity
+        random = Xoshiro256(seed: settings.seed)
+        busyNames = BusyNames(seed: ~settings.seed)
+        // Older members do not understand such votes.
+        doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none
+        peers = PeerList(settings.nodes.map(\.id).filter { $0 != settings.node })
+        transferLimit = TransferRateLimit(bytesPerSecond: settings.transferRate)
+    }
+
+    func attach(relays: Relays, replicas: Replicas, router: MessageRouter) {
+        precondition(self.relays == nil, "a context belongs to one broker")
+        self.relays = relays
+        self.replicas = replicas
+        self.router = router
+    }
+
+    func advance(now: Instant, wall: Timestamp) {
+        assert(now >= self.now, "a shard's monotonic time never goes back")
+        self.now = now
+        self.wall = wall
+        hub.advance(now: now)
+    }
+
+    // MARK: Messages
+
+    func send(_ message: PeerMessage, to node: NodeID) {
+        guard node != settings.node else { return router.receive(message, from: node) }
+        guard let link = links[node] else { return outbox.peers.append(Envelope(node, message)) }
+        let bytes = message.payloadBytes
+        switch settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel) {
+        case .send:
+            let counted = bytes < settings.link.smallPayload ? 0 : bytes
+            if counted > 0 { link.add(counted) }
+            return outbox.peers.append(Envelope(node, message, countedBytes: counted))
+        case .replace(let notice): outbox.peers.append(Envelope(node, notice))
+        case .drop: break
+        }
+        counters.messagesShed += 1
+    }
+
+    func post(_ message: ShardMessage, to shard: Int) {
+        if shard == settings.shard {
+            agenda.post(message)
+        } else {
+            outbox.shards.append((shard, message))
+        }
+    }
+
+    func notify(_ message: HubMessage, to hub: Int) { post(.hub(message), to: hub) }
+
+    /// Answers a request of the RESP server.
+    func answer(_ token: RequestToken, _ result: Result<KeyOutcome, RequestError>, to hub: Int) {
+        answer(.keys(token, result), to: hub)
+    }
+
+    /// Sends a message to the RESP server. This shard's own hub is called directly.
+    func answer(_ message: HubMessage, to hub: Int) {
+        if hub == settings.shard { self.hub.receive(message) } else { notify(message, to: hub) }
+    }
+
+    func broadcast(_ message: PeerMessage) {
+        for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
+    }
+
+    // MARK: Disk
+
+    /// All logs have caught up with their leaders.
+    func clearDoubt() { doubt = .none }
+
+    /// Reads entries `from...upTo` of a log: about `maxBytes`, and at least one entry.
+    func read(
+        _ replica: Replica,
+        from: LogIndex,
+        upTo: LogIndex,
+        maxBytes: Int,
+        then: @escaping ([Entry]?) -> Void
+    ) {
+        let token = reads.add(PendingLogReads.Read(replica: replica, completion: then))
+        outbox.storage.append(.read(token: token, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes))
+    }
+
+    /// - Parameter entries: nil if the disk failed.
+    func completeRead(_ token: UInt64, with entries: [Entry]?) {
+        guard let read = reads.remove(token) else { return assertionFailure("nobody requested these entries") }
+        if entries == nil { read.replica.markDamaged() }
+        read.completion(entries)
+    }
+
+    // MARK: The cluster
+
+    /// The feature level that the cluster has agreed on. It never falls, so the last known one counts until the control
+    /// group's log has been read again. Otherwise a node that has just started would refuse scripts for a moment.
+    var featureLevel: UInt16 { max(control.featureLevel, settings.agreedFeatureLevel) }
+
+    /// Called for each message. `control.isFormer` would copy the whole state first.
+    func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
+
+    func isReachable(_ node: NodeID) -> Bool {
+        node == settings.node || peers.contains { $0.id == node && $0.isUp }
+    }
+
+    /// True if the node has sent a message recently. A process that hangs keeps its links, and is reachable for longer.
+    func isHeard(_ node: NodeID) -> Bool {
+        node == settings.node
+            || peers.contains { $0.id == node && $0.isUp && now - $0.lastHeard <= settings.degradedAfter }
+    }
+
+    /// True if the node has been silent for so long that its clients count as gone.
+    func isLongSilent(_ node: NodeID) -> Bool {
+        let heard = peers.first { $0.id == node }?.lastHeard ?? .zero
+        return node != settings.node && now - max(heard, begunAt) > settings.presenceGrace
+    }
+
+    /// Returns the voter with the longest log among the nodes that can take over. Nodes that are replaying, or whose
+    /// link is new, are used only if there is no other.
+    func successor(of replica: Replica) -> RaftStatus.Peer? {
+        let willing = replica.raft.status().peers.filter { progress in
+            replica.raft.membership.isVoter(progress.id)
+                && peers.contains { $0.id == progress.id && $0.mayTakeOver }
+        }
+        let current = willing.filter { !replica.isReplaying(at: $0.id) }
+        let settled = current.filter { progress in peers.contains { $0.id == progress.id && hasSettledIn($0) } }
+        return [settled, current, willing].first { !$0.isEmpty }?.max { $0.match < $1.match }
+    }
+
+    func hasSettledIn(_ peer: Peer) -> Bool { now - peer.upSince >= settings.settleIn }
+
+    /// True if the disks of all reachable nodes with a replica of the partition are full.
+    func lacksDiskSpace(_ partition: PartitionID) -> Bool {
+        guard disk == .full || peers.contains(where: { !$0.hasDiskSpace }) else { return false }
+        let copies = control.placement?.replicas[Int(partition.rawValue)].filter(isReachable) ?? []
+        return !copies.isEmpty && !copies.contains(where: hasDiskSpace)
+    }
+
+    /// True if the memory of any node with a replica of the partition is almost full.
+    func lacksMemory(_ partition: PartitionID) -> Bool {
+        guard isShortOfMemory || peers.contains(where: \.isShortOfMemory) else { return false }
+        return control.placement?.replicas[Int(partition.rawValue)].contains { node in
+            node == settings.node ? isShortOfMemory : peers.contains { $0.id == node && $0.isUp && $0.isShortOfMemory }
+        } ?? isShortOfMemory
+    }
+
+    private func hasDiskSpace(_ node: NodeID) -> Bool {
+        guard node != settings.node else { return disk != .full }
+        // Before feature level 2, a node with a full disk only reports that it takes no leadership.
+        return peers.contains {
+            $0.id == node && $0.hasDiskSpace && ($0.mayLead || control.featureLevel >= FeatureLevel.pulses)
+        }
+    }
+}

@@ -1,0 +1,138 @@
+import PeerProtocol
+import Primitives
+import Raft
+
+/// Receives a snapshot from the leader, for a replica that is too far behind or whose disk is damaged. The snapshot
+/// replaces the whole replica, on disk first.
+final class SnapshotReceiver {
+    struct Transfer {
+        var from: NodeID
+        var descriptor: SnapshotDescriptor
+        var stateBytes: UInt64
+        var firstEntry: LogIndex
+        var state: [UInt8] = []
+        var entries: [Entry] = []
+        var lastProgress = Instant.zero
+
+        var byteCount: Int { entries.reduce(Int(clamping: stateBytes)) { $0 + $1.data.count } }
+        var received: UInt64 { UInt64(state.count + entries.count) }
+        var isComplete: Bool {
+            UInt64(state.count) == stateBytes && firstEntry + UInt64(entries.count) == descriptor.index + 1
+        }
+    }
+
+    /// The replica owns this.
+    private unowned(unsafe) let replica: Replica
+    private let context: ShardContext
+    private var transfer: Transfer?
+    /// Storage is replacing the replica. The group's messages are ignored until that is done, so that no entry of the
+    /// old log gets into the new one.
+    private(set) var isInstalling = false
+    private var askedAt: Instant?
+    private static let timeout = Interval.seconds(10)
+
+    init(_ replica: Replica, _ context: ShardContext) {
+        self.replica = replica
+        self.context = context
+    }
+
+    var isReceiving: Bool { transfer != nil }
+
+    /// A snapshot is being received, or was requested a moment ago.
+    var isFilling: Bool {
+        transfer != nil
+            || replica.isFaulty && askedAt.map { context.now - $0 < context.settings.askAgainAfter } ?? false
+    }
+
+    /// Asks the leader for a snapshot if the replica is damaged or new. Returns true if it has sent a request.
+    func ask() -> Bool {
+        // The request must follow the last acknowledgement of the old log, because the leader discards all of them when
+        // it receives the request.
+        guard replica.isFaulty, replica.pendingAppends == 0, !isFilling, let leader = replica.raft.leader,
+            leader != context.settings.node
+        else { return false }
+        askedAt = context.now
+        context.outbox.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
+        return true
+    }
+
+    func receive(_ chunk: SnapshotChunk, from node: NodeID) {
+        guard chunk.term >= replica.raft.term, !isInstalling else { return }
+        if transfer?.descriptor != chunk.descriptor || transfer?.from != node {
+            guard chunk.offset == 0 else { return }
+            transfer = Transfer(
+                from: node,
+                descriptor: chunk.descriptor,
+                stateBytes: chunk.stateBytes,
+                firstEntry: chunk.firstEntry
+            )
+            // An array that grows to gigabytes is copied again and again.
+            transfer!.state.reserveCapacity(Int(min(chunk.stateBytes, 1 << 32)))
+        }
+        guard transfer!.received == chunk.offset else { return }
+        transfer!.lastProgress = context.now
+        transfer!.state.append(contentsOf: chunk.state)
+        for entry in chunk.entries where entry.index == transfer!.firstEntry + UInt64(transfer!.entries.count) {
+            transfer!.entries.append(entry)
+        }
+        if transfer!.isComplete { return installWhenIdle() }
+        reportProgress(node, index: chunk.descriptor.index, received: transfer!.received)
+    }
+
+    private func reportProgress(_ node: NodeID, index: LogIndex, received: UInt64) {
+        context.send(.snapshotProgress(replica.group, index: index, received: received), to: node)
+    }
+
+    /// Replaces the replica on disk once no append to the old log is in flight.
+    func installWhenIdle() {
+        guard let transfer, transfer.isComplete, !isInstalling, replica.pendingAppends == 0 else { return }
+        if !replica.isFaulty, !replica.raft.prepareSnapshot(transfer.descriptor) {
+            // The log has caught up in the meantime.
+            self.transfer = nil
+            return reportProgress(transfer.from, index: transfer.descriptor.index, received: .max)
+        }
+        isInstalling = true
+        context.outbox.storage.append(
+            .installSnapshot(
+                group: replica.group,
+                descriptor: transfer.descriptor,
+                state: transfer.state,
+                entries: transfer.entries
+            )
+        )
+    }
+
+    /// Storage has replaced the replica, or failed to. Returns the bytes of the state if it succeeded. They have to be
+    /// decoded.
+    func installed(_ index: LogIndex, succeeded: Bool) -> [UInt8]? {
+        assert(transfer?.descriptor.index == index, "storage installed a snapshot that it was not given")
+        guard transfer?.descriptor.index == index else { return nil }
+        guard succeeded else {
+            transfer = nil
+            isInstalling = false
+            replica.raft.abandonSnapshot()
+            replica.mark()
+            return nil
+        }
+        defer { transfer?.state = [] }
+        return transfer?.state
+    }
+
+    /// The state is decoded. Returns the transfer, which is over.
+    func decoded(_ index: LogIndex) -> Transfer? {
+        guard let transfer, transfer.descriptor.index == index, isInstalling else { return nil }
+        self.transfer = nil
+        isInstalling = false
+        reportProgress(transfer.from, index: index, received: .max)
+        return transfer
+    }
+
+    func peerIsDown(_ node: NodeID) { if transfer?.from == node, !isInstalling { transfer = nil } }
+
+    func tick() {
+        guard let transfer, !isInstalling else { return }
+        // The sender no longer leads, or has given up the transfer.
+        let isOver = replica.raft.leader.map { $0 != transfer.from } ?? false
+        if isOver || context.now - transfer.lastProgress > SnapshotReceiver.timeout { self.transfer = nil }
+    }
+}

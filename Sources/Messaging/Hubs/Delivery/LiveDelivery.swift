@@ -1,0 +1,82 @@
+import Primitives
+import Rooms
+
+/// Advances the rooms' live positions. Each new message is emitted once for all sessions at that position, and offered
+/// separately to each of the others.
+final class LiveDelivery {
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let catchUp: CatchUpReads
+    private let acknowledgements: ConsumerAcknowledgements
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        catchUp: CatchUpReads,
+        acknowledgements: ConsumerAcknowledgements
+    ) {
+        self.context = context
+        self.registry = registry
+        self.catchUp = catchUp
+        self.acknowledgements = acknowledgements
+    }
+
+    /// - Parameter epoch: 0 for best-effort messages.
+    func deliver(_ publications: [Publication], in name: RoomName, epoch: UInt64) {
+        guard let room = registry.room(named: name), registry[room].isLive else { return }
+        guard registry[room].isStored, epoch != 0 else {
+            registry.noteBroadcast(in: room)
+            for publication in publications { context.emit(.broadcast(room, publication)) }
+            for slot in registry[room].behind {
+                context.emit(.publications(registry.session(slot), room, publications))
+            }
+            if epoch != 0, let last = publications.last {
+                registry[room].epoch = epoch
+                registry[room].next = last.offset + 1
+            }
+            return
+        }
+        guard epoch == registry[room].epoch, let first = publications.first, let last = publications.last,
+            last.offset >= registry[room].next
+        else { return }
+        skip(to: first.offset, in: room)
+        let next = registry[room].next
+        registry[room].next = last.offset + 1
+        if !registry[room].live.isEmpty {
+            registry.noteBroadcast(in: room)
+            for publication in publications where publication.offset >= next {
+                context.emit(.broadcast(room, publication))
+            }
+        }
+        guard !registry[room].behind.isEmpty else { return }
+        catchUp.offer(publications, from: first.offset, through: last.offset, in: room)
+    }
+
+    /// The relay has registered the room with an owner again. Retention may have removed messages that this node has
+    /// not seen, and there may be no later message that would reveal the gap. Acknowledgements may have been lost with
+    /// the former owner, so they are sent again.
+    func resume(_ name: RoomName, epoch: UInt64, next: UInt64) {
+        guard let room = registry.room(named: name), registry[room].isLive else { return }
+        guard registry[room].isStored else {
+            registry[room].epoch = epoch
+            registry[room].next = next
+            return
+        }
+        guard epoch == registry[room].epoch else { return }
+        skip(to: next, in: room)
+        for slot in registry[room].behind {
+            guard let row = registry.row(slot, room) else { continue }
+            acknowledgements.sendCursor(of: registry[slot, row])
+            catchUp.advance(slot, row: row)
+        }
+    }
+
+    /// Any messages between the live position and `next` are lost. Announces the gap to the live sessions.
+    private func skip(to next: UInt64, in room: HubRoomID) {
+        guard next > registry[room].next else { return }
+        let gap = Gap(from: registry[room].next, to: next - 1, reason: .trimmed)
+        registry[room].next = next
+        context.countGap()
+        for slot in registry[room].live { context.emit(.gap(registry.session(slot), room, gap)) }
+    }
+}

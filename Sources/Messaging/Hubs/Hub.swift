@@ -1,0 +1,488 @@
+import Keys
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// The client sessions of a shard and the rooms that they are in.
+///
+/// Each room has one live position in the hub. Sessions at that position get each message through one `.broadcast`. Any
+/// other session (because it resumes, was paused, or has a full acknowledgement window) has its own position, and reads
+/// from the log until it has caught up. The hub stores only positions for it.
+///
+/// The hub does not know who owns the rooms. It sends `requests`, and gets the answers through `receive`, either from
+/// the relays of a cluster or from Redis.
+///
+/// This type sends publishes itself, and passes every other call and message to the part that handles its subject. The
+/// parts share a `SessionRegistry`, and each depends only on those that `init` creates before it.
+///
+/// Confined to one thread.
+package final class Hub {
+    /// The budget of the whole shard: its broker and its edge spend from it, too.
+    package let budget: WorkBudget
+    /// Kept up to date by whoever answers the requests.
+    package var backlog = Backlog()
+    /// Whether the rooms' owners support `RoomOperation`s and tables.
+    package var supportsOperations = false
+    /// The replies to the node's own reads of Redis keys, with their request numbers. The broker takes them.
+    package var ownReads: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
+    /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
+    package var ownPublishes: [UInt64] = []
+
+    /// The publishes of this turn, which no relay has added to the backlog yet.
+    private var uncounted = Backlog.Amount()
+    private var pacing = PublishPacing()
+
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let presence: HubPresence
+    private let counts: SubscriberCounts
+    private let patterns: PatternSubscriptions
+    private let channelQueries: ChannelQueries
+    private let pages: PageRequests
+    private let historyQueries: HistoryQueries
+    private let catchUp: CatchUpReads
+    private let acknowledgements: ConsumerAcknowledgements
+    private let delivery: LiveDelivery
+    private let departures: Departures
+    private let starts: StartPositions
+    private let subscribes: SubscribeRequests
+    private let registrations: RoomRegistrations
+    private let classChanges: DeliveryClassChanges
+
+    package init(settings: HubSettings, now: Instant) {
+        budget = WorkBudget(limit: settings.workLimit)
+        context = HubContext(settings: settings, now: now)
+        registry = SessionRegistry(nodeSubscriptions: settings.nodeSubscriptions)
+        router = RequestRouter(context: context, registry: registry)
+        presence = HubPresence(context: context, registry: registry, router: router)
+        counts = SubscriberCounts(context: context, registry: registry, router: router)
+        patterns = PatternSubscriptions(context: context, router: router)
+        channelQueries = ChannelQueries(context: context, router: router)
+        pages = PageRequests(context: context, router: router, budget: budget)
+        historyQueries = HistoryQueries(context: context, router: router)
+        catchUp = CatchUpReads(context: context, registry: registry, router: router)
+        acknowledgements = ConsumerAcknowledgements(
+            context: context,
+            registry: registry,
+            router: router,
+            catchUp: catchUp
+        )
+        delivery = LiveDelivery(
+            context: context,
+            registry: registry,
+            catchUp: catchUp,
+            acknowledgements: acknowledgements
+        )
+        departures = Departures(
+            context: context,
+            registry: registry,
+            router: router,
+            budget: budget,
+            presence: presence,
+            counts: counts
+        )
+        starts = StartPositions(
+            context: context,
+            registry: registry,
+            router: router,
+            catchUp: catchUp,
+            acknowledgements: acknowledgements,
+            departures: departures
+        )
+        subscribes = SubscribeRequests(
+            context: context,
+            registry: registry,
+            router: router,
+            counts: counts,
+            starts: starts,
+            departures: departures
+        )
+        registrations = RoomRegistrations(
+            context: context,
+            registry: registry,
+            router: router,
+            subscribes: subscribes,
+            starts: starts,
+            departures: departures,
+            delivery: delivery
+        )
+        classChanges = DeliveryClassChanges(
+            context: context,
+            registry: registry,
+            subscribes: subscribes,
+            registrations: registrations
+        )
+        router.onRefusal = { [unowned self] in receive($0) }
+    }
+
+    // MARK: Settings
+
+    package var settings: HubSettings { context.settings }
+
+    /// Whether the rooms' owners support `Author`s and `CursorDetails`.
+    package var tracksAuthorsAndAttempts: Bool {
+        get { context.tracksAuthorsAndAttempts }
+        set { context.tracksAuthorsAndAttempts = newValue }
+    }
+
+    /// Applies the namespaces that the cluster has agreed on.
+    package func follow(_ namespaces: NamespaceTable) { classChanges.adopt(namespaces) }
+
+    package func policy(of room: HubRoomID) -> NamespacePolicy { registry[room].policy }
+    package func policy(for room: RoomName) -> NamespacePolicy { context.policy(for: room) }
+    /// Same as `policy(for:).deliveryClass.isLogged`, but does not copy the policy.
+    package func stores(_ room: RoomName) -> Bool { context.settings.namespaces.deliveryClass(of: room).isLogged }
+
+    // MARK: Time
+
+    package func advance(now: Instant) { context.advance(now: now) }
+
+    /// Starts a new turn. All directives of the previous turn must have been handled. Call it before messages are
+    /// received: the live list of a room is read when a `.broadcast` is handled, so a session that must not get that
+    /// message may only join the list afterwards.
+    package func beginTurn() {
+        registry.beginTurn()
+        uncounted = Backlog.Amount()
+        if pacing.isDelaying { pacing.release(isBackedUp: isBackedUp, in: context) }
+        if registry.hasDeferred { subscribes.startDeferred() }
+        if catchUp.hasDeferred { catchUp.advanceDeferred() }
+        if classChanges.isDue { classChanges.applyDue() }
+        budget.resume()
+    }
+
+    /// Fails subscriptions that have waited too long for an owner, and retries failed reads. Call it about every 10 ms.
+    package func tick() {
+        budget.renewForTick()
+        budget.resume()
+        counts.flush()
+        subscribes.expireRenewals()
+        patterns.finishOverdue()
+        starts.retryUnstoredCursors()
+        router.expireHeldRequests()
+        for room in registry.roomsNeedingTick() {
+            subscribes.retryWaiting(in: room)
+            catchUp.advanceAll(in: room)
+        }
+    }
+
+    package func perform(_ share: WorkBudget.Share, _ job: @escaping WorkBudget.Job) { budget.perform(share, job) }
+
+    // MARK: Output and input
+
+    /// The events for client connections, in order. The caller drains them.
+    package var directives: [EdgeDirective] {
+        get { context.directives }
+        _modify { yield &context.directives }
+    }
+
+    /// The requests to relays, in order, each with the shard of the partition's relay. The caller drains them.
+    package var requests: [(shard: Int, request: RoomRequest)] {
+        get { router.relayRequests }
+        _modify { yield &router.relayRequests }
+    }
+
+    // Unlike the getters above, these do not retain an array. The broker calls them several times in every turn.
+    package var hasDirectives: Bool { !context.directives.isEmpty }
+    package var hasRequests: Bool { !router.relayRequests.isEmpty }
+
+    package func receive(_ message: HubMessage) {
+        switch message {
+        case .publications(let room, let epoch, let publications):
+            delivery.deliver(publications, in: room, epoch: epoch)
+        case .published(let token, let result) where token.session == .node:
+            router.partStored(number: token.command, result: result)
+        case .published(let token, let result): context.emit(.published(token, result))
+        case .received(let token, _) where token.session == .node: ownPublishes.append(token.command)
+        case .received(let token, let result): context.emit(.received(token, result))
+        case .keys(let token, let result) where token.session == .node: ownReads.append((token.command, result))
+        case .keys(let token, let result): context.emit(.keys(token, result))
+        case .served(let ticket, let reply): context.emit(.served(ticket: ticket, reply: reply))
+        case .keysChanged(let changes, let author): context.emit(.keysChanged(changes, by: author))
+        case .patternPublications(let room, let publications):
+            for publication in publications { context.emit(.patternMessage(room, publication)) }
+        case .registered(let room, let head, let live, let former):
+            registrations.confirm(room, head: head, isLive: live, formerEpochs: former)
+        case .fetched(let token, let room, .success(let reply)) where acceptsOperations && !reply.publications.isEmpty:
+            // Later messages may overtake such a page, as they do on the links between nodes.
+            budget.perform(.replies) { [unowned self] _ in
+                fetched(.success(reply), of: room, number: token)
+                return WorkBudget.units(replying: reply.publications)
+            }
+        case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
+        case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
+        case .roomReset(let room): registrations.reset(room)
+        case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
+        case .channelReply(let token, let partition, let result):
+            if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
+        case .presenceChanged(let room, let serial, let events): presence.receive(events, in: room, serial: serial)
+        case .presenceListed(let serial, let members): presence.receive(roster: members, serial: serial)
+        case .presenceAnswered(let token, let result): context.emit(.presenceAnswered(token, result))
+        }
+    }
+
+    private func fetched(_ result: Result<FetchReply, RequestError>, of room: RoomName, number: UInt64) {
+        var result = result
+        if case .success(var reply) = result, !reply.lineage.isEmpty {
+            reply.lineage.mark(&reply.publications)
+            result = .success(reply)
+        }
+        if catchUp.receive(result, number: number) || starts.receive(result, number: number) { return }
+        historyQueries.receive(result, of: room, number: number)
+    }
+
+    // MARK: Sessions
+
+    /// Opens a session for a client connection. Returns nil at the limit.
+    package func openSession() -> SessionID? {
+        // Closed connections must not keep new ones out.
+        if registry.openSessions >= context.settings.maxSessions { _ = budget.runNext(.departures) }
+        return registry.open(limit: context.settings.maxSessions)
+    }
+
+    package func closeSession(_ session: SessionID) { departures.close(session) }
+
+    package var sessionCount: Int { registry.openSessions }
+    package var roomCount: Int { registry.roomCount }
+
+    /// Adds an event to the lifecycle room.
+    package func report(_ visit: VisitChange, in room: RoomName) {
+        let partition = context.partition(of: room)
+        router.send(.lifecycle(partition, visit), to: partition)
+    }
+
+    // MARK: Subscriptions
+
+    /// Answered by `.subscribed`.
+    package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        subscribes.subscribe(token, to: room, options: options)
+    }
+
+    /// Returns false if the session was not subscribed.
+    @discardableResult
+    package func unsubscribe(_ session: SessionID, room name: RoomName) -> Bool {
+        guard let room = registry.subscription(of: session, to: name)?.room else { return false }
+        departures.remove(session.slot, from: room)
+        return true
+    }
+
+    // MARK: Delivery
+
+    /// The slots of the sessions that get `.broadcast`.
+    package func liveSubscribers(of room: HubRoomID) -> [UInt32] { registry[room].live }
+    package func roomName(of room: HubRoomID) -> RoomName { registry[room].name }
+    /// The number of gaps that were announced to subscribers.
+    package var gapsAnnounced: UInt64 { context.gapsAnnounced }
+
+    /// The connection's queue is full. Live messages of this stored room will be read from the log later.
+    package func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64) {
+        catchUp.pause(session, in: room, nextOffset: nextOffset)
+    }
+
+    /// The connection's queue has space again.
+    package func sessionWritable(_ session: SessionID) { catchUp.unpause(session) }
+
+    /// Returns how many messages were acknowledged for the first time.
+    @discardableResult
+    package func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64 {
+        try acknowledgements.acknowledge(position, by: session, in: room)
+    }
+
+    /// Stores the session's cursor immediately, with these failed attempts unless it already has later ones. Returns
+    /// false if the session has no cursor in the room, or without `tracksAuthorsAndAttempts`.
+    package func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool {
+        acknowledgements.record(failures, of: session, in: room)
+    }
+
+    /// Answered by `.history`.
+    package func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
+        historyQueries.start(token, room: room, since: since, limit: limit, reverse: reverse)
+    }
+
+    // MARK: Publishing
+
+    /// True if clients should wait for the answer to one request before their next one is read.
+    package var isBackedUp: Bool { backlog.isBackedUp(with: uncounted) }
+
+    /// Answered by `.published`. `body` is an encoded `MessageBody`.
+    package func publish(
+        _ token: RequestToken,
+        room: RoomName,
+        body: ArraySlice<UInt8>,
+        producer: ProducerStamp? = nil,
+        idempotencyKey: ArraySlice<UInt8> = [],
+        author: Author = .unknown
+    ) {
+        let policy = policy(for: room)
+        guard policy.deliveryClass.isLogged else { return announce(token, room, stamped(body, policy)) }
+        let command = PublishCommand(
+            room: room,
+            producer: producer,
+            idempotencyKey: idempotencyKey,
+            body: stamped(body, policy),
+            author: context.supported(author)
+        )
+        send(command.encoded(), to: room, token)
+    }
+
+    /// Publishes a best-effort message.
+    private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
+        guard !backlog.isOutOfMemory else { return context.emit(.published(token, .failure(.busy))) }
+        let partition = context.partition(of: room)
+        router.send(.announce(partition, room, body: body), to: partition)
+        uncounted.bytes += body.count
+        pacing.reply(to: token, isBackedUp: isBackedUp, in: context)
+    }
+
+    /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
+    package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
+        guard stores(room) else {
+            let partition = context.partition(of: room)
+            let body = stamped(body, policy(for: room))
+            router.send(
+                .announceCounted(hub: context.settings.shard, token, partition, room, body: body),
+                to: partition
+            )
+            return
+        }
+        guard !context.settings.keyedRooms.contains(room) else {
+            return context.emit(.received(token, .failure(.keyed)))
+        }
+        let command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
+        send(command.encoded(), to: room, token, isCounted: true)
+    }
+
+    /// Sends a command to the log of the room's partition.
+    private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
+        let partition = context.partition(of: room)
+        uncounted = Backlog.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
+        let request = RoomRequest.publish(
+            hub: context.settings.shard,
+            token,
+            partition,
+            command: command[...],
+            deadline: context.requestDeadline,
+            isCounted: isCounted
+        )
+        router.send(request, to: partition)
+    }
+
+    /// Adds the namespace's time to live to a body that has none.
+    private func stamped(_ body: ArraySlice<UInt8>, _ policy: NamespacePolicy) -> ArraySlice<UInt8> {
+        guard policy.messageTimeToLive > 0, MessageBody.timeToLive(of: body) == 0,
+            var message = try? MessageBody(decoding: body)
+        else { return body }
+        message.timeToLive = policy.messageTimeToLive
+        return message.encoded()[...]
+    }
+
+    // MARK: Room operations
+
+    package var acceptsOperations: Bool { supportsOperations && router.route == .cluster }
+
+    /// Answered by `.published`.
+    package func perform(_ token: RequestToken, _ operation: RoomOperation) {
+        func refuse(_ error: RequestError) { context.emit(.published(token, .failure(error))) }
+        guard acceptsOperations else { return refuse(.operationsUnsupported) }
+        var operation = operation
+        switch operation {
+        // The room may have been stored when the message was scheduled.
+        case .cancel: break
+        case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
+        case .schedule(let room, var message, let delay):
+            guard stores(room) else { return refuse(.notStored) }
+            message.body = Array(stamped(message.body[...], policy(for: room)))
+            message.author = context.supported(message.author)
+            operation = .schedule(room, message, delay: delay)
+        }
+        send(operation.encoded(), to: operation.room, token)
+    }
+
+    /// Requests a page of the room's scheduled messages. Answered by `.channels`.
+    package func scheduled(_ token: RequestToken, room: RoomName, after position: SchedulePosition, limit: Int) {
+        guard acceptsOperations else { return context.emit(.channels(token, .failure(.operationsUnsupported))) }
+        channels(token, query: .scheduled(room.compacted(), after: position, limit: min(limit, SchedulePage.limitMax)))
+    }
+
+    // MARK: Keyed rooms
+
+    /// Sets or removes a key of a room's table. Answered by `.published`.
+    package func change(_ token: RequestToken, _ command: PublishCommand) {
+        if let error = tableRefusal(command.room) { return context.emit(.published(token, .failure(error))) }
+        var command = command
+        command.author = context.supported(command.author)
+        send(command.encoded(), to: command.room, token)
+    }
+
+    /// Requests a page of a room's table. Answered by `.channels`.
+    package func table(_ token: RequestToken, query: TableQuery) {
+        if let error = tableRefusal(query.room) { return context.emit(.channels(token, .failure(error))) }
+        guard query.limit > 1 else { return channels(token, query: .table(query)) }
+        pages.start(query, for: token)
+    }
+
+    private func tableRefusal(_ room: RoomName) -> RequestError? {
+        acceptsOperations ? stores(room) ? nil : .notStored : .operationsUnsupported
+    }
+
+    // MARK: Presence
+
+    /// Makes a session a member of a room for as long as it stays subscribed. If it `watches`, it is among the
+    /// recipients of `.presenceChanged`.
+    package func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool) {
+        presence.enter(session, room: room, as: member, watches: watches)
+    }
+
+    /// Sets a member's own presence data. Returns false if the session is not a member of the room.
+    package func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool {
+        presence.setData(data, of: session, in: room)
+    }
+
+    /// Requests all members of a room and then their changes. Both arrive as `.roster` with the returned number.
+    package func followRoster(of room: RoomName) -> UInt64 { presence.followRoster(of: room) }
+    package func unfollowRoster(_ serial: UInt64) { presence.unfollowRoster(serial) }
+
+    /// Answered by `.presenceAnswered`. The answer reflects all earlier changes to this hub's members.
+    package func presence(_ token: RequestToken, query: PresenceQuery) { presence.query(query, for: token) }
+
+    // MARK: Pub/Sub
+
+    /// Answered by `.patternSubscribed` once every reachable owner sends the matching messages to this hub. Returns
+    /// false at the limit on distinct patterns, which exists because each message is matched against all of them.
+    package func subscribePattern(_ token: RequestToken, pattern: Glob) -> Bool {
+        patterns.subscribe(token, to: pattern)
+    }
+
+    /// Removes one subscription to the pattern.
+    package func unsubscribePattern(_ pattern: Glob) { patterns.unsubscribe(from: pattern) }
+
+    /// Sends the changed patterns to every owner. This happens at most once per turn, however many changes there were.
+    package func flushPatterns() { patterns.flush() }
+
+    /// Answered by `.channels`.
+    package func channels(_ token: RequestToken, query: ChannelQuery) { channelQueries.start(query, for: token) }
+
+    // MARK: Takeover
+
+    /// A hub starts with `.cluster`. To start with another route, set it before opening the first session.
+    package func follow(_ route: RoomRoute) { router.switchRoute(to: route) }
+
+    /// Returns what has to go to Redis or to the takeover, or nil if there is nothing.
+    package func collectTakeoverWork() -> TakeoverWork? { router.takeWork() }
+
+    /// Like `receive`, for a message from Redis during a takeover.
+    package func receiveFromRedis(_ message: HubMessage) {
+        switch message {
+        case .registered(let room, _, _, _), .publications(let room, _, _), .resumed(let room, _, _),
+            .roomReset(let room):
+            // A session must not see a stored message that reaches Redis after the final copy pass.
+            if router.route == .redis || !stores(room) { receive(message) }
+        default: receive(message)
+        }
+    }
+
+    /// Sends an encoded `RoomPart` to the cluster, whatever the route.
+    package func store(part: [UInt8], of room: RoomName, number: UInt64) {
+        router.store(part: part, of: room, number: number)
+    }
+}

@@ -1,0 +1,36 @@
+import Primitives
+import Rooms
+
+/// The settings of a hub.
+package struct HubSettings: Sendable {
+    /// The number of the hub among those that share the relays or a Redis.
+    package var shard: Int
+    package var map: PartitionMap
+    package var namespaces: NamespaceTable
+    package var keyedRooms = KeyedRooms()
+    /// The names by which Redis clients know the rooms.
+    package var channelNames = ChannelNames()
+    package var maxSessions = 100_000
+    /// The limit for realtime clients. Redis clients have `RESPSettings.subscriptions`.
+    package var subscriptionsPerSession = 128
+    /// The limit for the subscriptions of all sessions of the node.
+    package var maxSubscriptions = 2_000_000
+    /// The node's shared count of subscriptions. Nil if the hub is on its own.
+    package var nodeSubscriptions: (any BoundedCount)?
+    /// The limit on the number of distinct patterns.
+    package var maxPatterns = 1000
+    /// The maximum number of messages in one reply.
+    package var historyLimit = 1000
+    /// The units of each share of the shard's `WorkBudget`.
+    package var workLimit = 1024
+    package var requestTimeout = Interval.seconds(10)
+    /// The timeout for a realtime client's subscribe. It is longer than a failover, but below 5 s, after which SDKs
+    /// drop the whole connection.
+    package var subscribeTimeout = Interval.seconds(2)
+
+    package init(shard: Int = 0, map: PartitionMap, namespaces: NamespaceTable) {
+        self.shard = shard
+        self.map = map
+        self.namespaces = namespaces
+    }
+}

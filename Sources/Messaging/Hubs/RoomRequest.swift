@@ -1,0 +1,70 @@
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// A request from a hub to the owners of its rooms: either through a node's relays, or to Redis.
+package enum RoomRequest: Sendable {
+    /// A guaranteed message. Answered by `.published`, or by `.received` if it is counted.
+    case publish(
+        hub: Int,
+        RequestToken,
+        PartitionID,
+        command: ArraySlice<UInt8>,
+        deadline: Instant,
+        isCounted: Bool
+    )
+    /// A best-effort message without an answer.
+    case announce(PartitionID, RoomName, body: ArraySlice<UInt8>)
+    /// A best-effort message, answered by `.received`.
+    case announceCounted(hub: Int, RequestToken, PartitionID, RoomName, body: ArraySlice<UInt8>)
+    /// The hub has its first subscriber in the room. `count` is the number of subscribers.
+    case register(hub: Int, PartitionID, RoomName, count: Int32)
+    case unregister(hub: Int, PartitionID, RoomName, count: Int32)
+    /// Changes the number of subscribers by `delta`. Answered by `.counted` unless the token is 0.
+    case subscriberCount(hub: Int, PartitionID, RoomName, delta: Int32, token: UInt64)
+    /// The new numbers of subscribers of patterns. Answered by `.counted`.
+    case patterns(hub: Int, PartitionID, [PatternCount], token: UInt64)
+    case channelQuery(hub: Int, token: UInt64, PartitionID, ChannelQuery)
+    case fetch(hub: Int, Fetch)
+    /// Stores the position of a named consumer. Unless it is urgent, it is briefly delayed and batched with others.
+    case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
+    case presence(PartitionID, PresenceRequest)
+    case lifecycle(PartitionID, VisitChange)
+
+    /// A read from a room's owner.
+    package struct Fetch: Sendable {
+        package var token: UInt64
+        package var partition: PartitionID
+        package var room: RoomName
+        package var linearizable: Bool
+        package var epoch: UInt64
+        package var from: UInt64
+        package var limit: UInt32
+        package var consumer: [UInt8]
+        package var author = Author.unknown
+        /// The answer is not needed after this time.
+        package var deadline = Instant.distantFuture
+
+        package init(
+            token: UInt64 = 0,
+            partition: PartitionID,
+            room: RoomName,
+            linearizable: Bool = false,
+            epoch: UInt64 = 0,
+            from: UInt64 = 0,
+            limit: UInt32 = 0,
+            consumer: [UInt8] = [],
+            deadline: Instant = .distantFuture
+        ) {
+            self.token = token
+            self.partition = partition
+            self.room = room
+            self.linearizable = linearizable
+            self.epoch = epoch
+            self.from = from
+            self.limit = limit
+            self.consumer = consumer
+            self.deadline = deadline
+        }
+    }
+}

@@ -1,0 +1,363 @@
+import Primitives
+import Rooms
+
+/// The sessions of a hub, the rooms that they are in, and their positions there.
+///
+/// Sessions and rooms have slots, which are reused. The lists of a room, the subscriptions of a session and the
+/// counters must stay consistent, so only this type changes them. A subscription is addressed by its session's slot and
+/// its *row*, an index that is valid until the session next leaves a room.
+final class SessionRegistry {
+    private var sessions: [Session] = []
+    private var freeSlots: [UInt32] = []
+    private var rooms: [Room] = []
+    private var freeRooms: [HubRoomID] = []
+    private var ids: [RoomName: HubRoomID] = [:]
+    /// Rooms that may have subscriptions which wait or are behind, so that a tick need not look at all rooms.
+    private var tickList: [HubRoomID] = []
+    /// Subscriptions that start in the next turn, because their rooms have a pending broadcast.
+    private var deferred: [PendingSubscribe] = []
+    private var turn: UInt64 = 1
+    private(set) var openSessions = 0
+    private var subscriptions: ShardCount
+
+    init(nodeSubscriptions: (any BoundedCount)?) { subscriptions = ShardCount(partOf: nodeSubscriptions) }
+
+    private struct Session {
+        var generation: UInt32 = 0
+        var isOpen = false
+        private(set) var subscriptions: [Subscription] = []
+        /// The indices of the subscriptions by room, if there are too many to search. Redis clients may have thousands.
+        private var index: [HubRoomID: Int] = [:]
+
+        private static let searchMax = 32
+
+        func row(_ room: HubRoomID) -> Int? {
+            subscriptions.count > Session.searchMax
+                ? index[room] : subscriptions.firstIndex { $0.room == room }
+        }
+
+        subscript(_ row: Int) -> Subscription {
+            _read { yield subscriptions[row] }
+            _modify { yield &subscriptions[row] }
+        }
+
+        mutating func add(_ subscription: Subscription) {
+            subscriptions.append(subscription)
+            if subscriptions.count == Session.searchMax + 1 {
+                for (row, known) in subscriptions.enumerated() { index[known.room] = row }
+            } else if subscriptions.count > Session.searchMax {
+                index[subscription.room] = subscriptions.count - 1
+            }
+        }
+
+        /// The last subscription takes the place of the removed one.
+        mutating func remove(at row: Int) -> Subscription {
+            subscriptions.swapAt(row, subscriptions.count - 1)
+            let removed = subscriptions.removeLast()
+            if subscriptions.count > Session.searchMax {
+                index[removed.room] = nil
+                if row < subscriptions.count { index[subscriptions[row].room] = row }
+            } else if !index.isEmpty {
+                index = [:]
+            }
+            return removed
+        }
+    }
+
+    struct Subscription {
+        enum Mode: Equatable {
+            /// Waits for the room's registration, or for a reply with its first messages.
+            case starting
+            /// At the room's live position, in its live list.
+            case live
+            /// At its own position.
+            case behind
+        }
+        let room: HubRoomID
+        fileprivate(set) var mode: Mode = .starting
+        fileprivate var liveRow: Int32 = -1
+        /// The next offset to deliver.
+        var next: UInt64 = 0
+        var isFetching = false
+        /// The connection's queue is full. Nothing is read for the subscription until the connection is writable again.
+        var isPaused = false
+        let ackWindow: UInt32?
+        var acknowledged: UInt64 = 0
+        /// Messages up to this offset do not count against the window: they are acknowledged, or lost in a gap, which
+        /// nobody acknowledges.
+        var settled: UInt64 = 0
+        let consumer: NamedConsumer?
+        /// Distinguishes replies for this subscription from late ones for an earlier subscription to the same room.
+        let serial: UInt32
+
+        init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
+            self.room = room
+            self.serial = serial
+            ackWindow = options.ackWindow
+            consumer = NamedConsumer(options)
+        }
+
+        /// The number of messages that may be sent before the client has to acknowledge more.
+        var windowLeft: Int {
+            guard let window = ackWindow else { return .max >> 1 }
+            if let consumer, settled < consumer.exhaustedOffset { return 0 }
+            let outstanding = next - 1 - min(settled, next - 1)
+            return outstanding >= UInt64(window) ? 0 : Int(UInt64(window) - outstanding)
+        }
+    }
+
+    struct Room {
+        let name: RoomName
+        var policy: NamespacePolicy
+        let partition: PartitionID
+        /// The room's live position is known.
+        var isLive = false
+        var epoch: UInt64 = 0
+        /// Former epochs whose positions are still valid up to their ends.
+        var formerEpochs: [HubMessage.FormerEpoch] = []
+        /// The live position: the offset of the next message. Rooms that are not stored have one as well, in case that
+        /// changes.
+        var next: UInt64 = 0
+        fileprivate(set) var subscribers = 0
+        /// The number of subscribers last reported to the relay. The registration itself counts the first one.
+        var reportedCount: Int32 = 1
+        var hasUnreportedCount = false
+        /// The session slots at the live position.
+        fileprivate(set) var live: [UInt32] = []
+        /// The session slots with their own positions.
+        fileprivate(set) var behind: [UInt32] = []
+        /// Subscriptions that start when the room's live position is known.
+        fileprivate var waiting: [PendingSubscribe] = []
+        /// The slot is in `tickList`.
+        fileprivate var needsTick = false
+        /// The turn of the last `.broadcast`.
+        fileprivate var broadcastTurn: UInt64 = 0
+
+        init(name: RoomName, policy: NamespacePolicy, partition: PartitionID) {
+            self.name = name
+            self.policy = policy
+            self.partition = partition
+        }
+
+        var isStored: Bool { policy.deliveryClass.isLogged }
+        /// The number of subscriptions that are past `.starting`.
+        var startedCount: Int { live.count + behind.count }
+    }
+
+    // MARK: Turns
+
+    func beginTurn() { turn += 1 }
+
+    func noteBroadcast(in room: HubRoomID) { rooms[Int(room)].broadcastTurn = turn }
+
+    /// True if this turn's directives contain a `.broadcast` for the room. The live list is only read when they are
+    /// handled, so a session that joined it now would receive a message from before its position.
+    func hasPendingBroadcast(in room: HubRoomID) -> Bool { rooms[Int(room)].broadcastTurn == turn }
+
+    // MARK: Sessions
+
+    func open(limit: Int) -> SessionID? {
+        guard openSessions < limit else { return nil }
+        let slot: UInt32
+        if let free = freeSlots.popLast() {
+            slot = free
+        } else {
+            slot = UInt32(sessions.count)
+            sessions.append(Session())
+        }
+        openSessions += 1
+        sessions[Int(slot)].isOpen = true
+        sessions[Int(slot)].generation &+= 1
+        return session(slot)
+    }
+
+    /// Closes a session that has left all its rooms.
+    func close(_ session: SessionID) {
+        precondition(isOpen(session) && sessions[Int(session.slot)].subscriptions.isEmpty, "closed with subscriptions")
+        sessions[Int(session.slot)].isOpen = false
+        freeSlots.append(session.slot)
+        openSessions -= 1
+    }
+
+    func isOpen(_ session: SessionID) -> Bool {
+        Int(session.slot) < sessions.count && sessions[Int(session.slot)].isOpen
+            && sessions[Int(session.slot)].generation == session.generation
+    }
+
+    func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
+
+    func rooms(of slot: UInt32, atMost count: Int) -> [HubRoomID] {
+        sessions[Int(slot)].subscriptions.prefix(count).map(\.room)
+    }
+
+    func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
+
+    /// Returns the index of the session's subscription to the room.
+    func row(_ slot: UInt32, _ room: HubRoomID) -> Int? { sessions[Int(slot)].row(room) }
+
+    /// Returns nil if the session is closed or has left the room.
+    func row(of session: SessionID, in room: HubRoomID) -> Int? { isOpen(session) ? row(session.slot, room) : nil }
+
+    /// Also returns nil if the subscription with this serial number has been replaced.
+    func row(of session: SessionID, in room: HubRoomID, serial: UInt32) -> Int? {
+        guard let row = row(of: session, in: room), self[session.slot, row].serial == serial else { return nil }
+        return row
+    }
+
+    func subscription(of session: SessionID, to name: RoomName) -> (room: HubRoomID, row: Int)? {
+        guard let room = ids[name], let row = row(of: session, in: room) else { return nil }
+        return (room, row)
+    }
+
+    subscript(_ slot: UInt32, _ row: Int) -> Subscription {
+        _read { yield sessions[Int(slot)][row] }
+        _modify { yield &sessions[Int(slot)][row] }
+    }
+
+    // MARK: Rooms
+
+    /// The number of rooms with subscribers.
+    var roomCount: Int { ids.count }
+
+    func room(named name: RoomName) -> HubRoomID? { ids[name] }
+
+    subscript(_ room: HubRoomID) -> Room {
+        _read { yield rooms[Int(room)] }
+        _modify { yield &rooms[Int(room)] }
+    }
+
+    /// Adds a room for its first subscriber. The room is removed with its last one.
+    func add(_ room: Room) -> HubRoomID {
+        precondition(ids[room.name] == nil, "the room already has a slot")
+        let id: HubRoomID
+        if let free = freeRooms.popLast() {
+            id = free
+            let needsTick = rooms[Int(free)].needsTick
+            rooms[Int(free)] = room
+            rooms[Int(free)].needsTick = needsTick
+        } else {
+            id = HubRoomID(rooms.count)
+            rooms.append(room)
+        }
+        ids[room.name] = id
+        return id
+    }
+
+    /// The slots of all rooms. A free slot has no subscribers.
+    var roomSlots: Range<HubRoomID> { 0..<HubRoomID(rooms.count) }
+
+    /// Returns the rooms with subscriptions that wait or are behind.
+    func roomsNeedingTick() -> [HubRoomID] {
+        for id in tickList {
+            rooms[Int(id)].needsTick = !rooms[Int(id)].waiting.isEmpty || !rooms[Int(id)].behind.isEmpty
+        }
+        tickList = tickList.filter { rooms[Int($0)].needsTick }
+        return tickList
+    }
+
+    private func scheduleTick(_ room: HubRoomID) {
+        guard !rooms[Int(room)].needsTick else { return }
+        rooms[Int(room)].needsTick = true
+        tickList.append(room)
+    }
+
+    // MARK: Pending subscriptions
+
+    /// Lets a subscription wait for the room's live position, or for the next tick.
+    func wait(_ request: PendingSubscribe) {
+        rooms[Int(request.room)].waiting.append(request)
+        scheduleTick(request.room)
+    }
+
+    func takeWaiting(in room: HubRoomID) -> [PendingSubscribe] {
+        defer { rooms[Int(room)].waiting = [] }
+        return rooms[Int(room)].waiting
+    }
+
+    var hasDeferred: Bool { !deferred.isEmpty }
+
+    func deferToNextTurn(_ request: PendingSubscribe) { deferred.append(request) }
+
+    func takeDeferred() -> [PendingSubscribe] {
+        defer { deferred = [] }
+        return deferred
+    }
+
+    private func dropPending(_ slot: UInt32, in room: HubRoomID) {
+        if !rooms[Int(room)].waiting.isEmpty { rooms[Int(room)].waiting.removeAll { $0.session.slot == slot } }
+        if !deferred.isEmpty { deferred.removeAll { $0.session.slot == slot && $0.room == room } }
+    }
+
+    // MARK: Subscriptions
+
+    /// Returns false if the node has `limit` subscriptions. Otherwise, `subscribe` must follow.
+    func reserveSubscription(limit: Int) -> Bool { subscriptions.increment(upTo: limit) }
+
+    func subscribe(_ slot: UInt32, _ subscription: Subscription) {
+        precondition(row(slot, subscription.room) == nil, "the session is already subscribed")
+        sessions[Int(slot)].add(subscription)
+        rooms[Int(subscription.room)].subscribers += 1
+    }
+
+    /// Replaces a subscription with another one to the same room.
+    func replace(_ slot: UInt32, _ row: Int, by subscription: Subscription) {
+        precondition(sessions[Int(slot)][row].room == subscription.room, "the replacement is for another room")
+        dropPending(slot, in: subscription.room)
+        detach(slot, row)
+        sessions[Int(slot)][row] = subscription
+    }
+
+    /// Returns true if this was the room's last subscription. The room's slot is then free.
+    func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
+        detach(slot, row)
+        let room = sessions[Int(slot)].remove(at: row).room
+        dropPending(slot, in: room)
+        rooms[Int(room)].subscribers -= 1
+        precondition(rooms[Int(room)].startedCount <= rooms[Int(room)].subscribers, "a room lists a former subscriber")
+        subscriptions.decrement()
+        guard rooms[Int(room)].subscribers == 0 else { return false }
+        ids[rooms[Int(room)].name] = nil
+        freeRooms.append(room)
+        return true
+    }
+
+    func makeLive(_ slot: UInt32, _ row: Int) {
+        assert(!hasPendingBroadcast(in: self[slot, row].room), "the session would receive an earlier message")
+        assert(self[slot, row].ackWindow == nil, "broadcasts would bypass the acknowledgement window")
+        detach(slot, row)
+        let room = Int(sessions[Int(slot)][row].room)
+        sessions[Int(slot)][row].mode = .live
+        sessions[Int(slot)][row].liveRow = Int32(rooms[room].live.count)
+        rooms[room].live.append(slot)
+    }
+
+    func makeBehind(_ slot: UInt32, _ row: Int) {
+        detach(slot, row)
+        let room = Int(sessions[Int(slot)][row].room)
+        sessions[Int(slot)][row].mode = .behind
+        rooms[room].behind.append(slot)
+        assert(rooms[room].startedCount <= rooms[room].subscribers, "a subscription is in at most one list")
+        scheduleTick(HubRoomID(room))
+    }
+
+    /// Removes the subscription from the list that it is in.
+    private func detach(_ slot: UInt32, _ row: Int) {
+        let subscription = sessions[Int(slot)][row]
+        let room = Int(subscription.room)
+        switch subscription.mode {
+        case .starting: return
+        case .live:
+            let hole = Int(subscription.liveRow)
+            precondition(rooms[room].live[hole] == slot, "the live list and the session disagree")
+            let moved = rooms[room].live.removeLast()
+            if moved != slot {
+                rooms[room].live[hole] = moved
+                guard let other = self.row(moved, subscription.room) else { preconditionFailure("not subscribed") }
+                sessions[Int(moved)][other].liveRow = Int32(hole)
+            }
+        case .behind: rooms[room].behind.removeAll { $0 == slot }
+        }
+        sessions[Int(slot)][row].mode = .starting
+        sessions[Int(slot)][row].liveRow = -1
+    }
+}

@@ -1,0 +1,266 @@
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Finds where a subscription to a stored room starts, and replies to the client. This takes up to three steps at the
+/// room's owner: looking up a named consumer's cursor, reading the first messages, and storing a new consumer's cursor.
+final class StartPositions {
+    /// Where a subscription starts: after `offset`.
+    private struct Start {
+        /// The client's position is not part of the current epoch, so every retained message is new to it.
+        static let newEpoch = Start(offset: 0, wasRecovering: true, isNewEpoch: true)
+
+        var offset: UInt64
+        var wasRecovering: Bool
+        /// The consumer's position is stored.
+        var hasCursor = false
+        var isNewEpoch = false
+        /// A quorum has to confirm that the node which answers still owns the room.
+        var needsQuorum = false
+        var gap: Gap?
+        /// The first messages after `offset`. More may be read later.
+        var publications: [Publication] = []
+
+        /// The consumer's stored position stays before the gap until it acknowledges a later message, so that the gap
+        /// can be announced again.
+        var acknowledged: UInt64 {
+            if let gap, gap.reason == .trimmed { gap.from - 1 } else { offset }
+        }
+
+        /// Moves past the messages that retention has removed, and records the gap.
+        mutating func skip(toFirstRetained first: UInt64, fromBeginning: Bool) {
+            if isNewEpoch {
+                // The gap covers what has expired in the new epoch. How much of the old one is missing is unknown.
+                offset = first - 1
+                gap = Gap(from: min(1, offset), to: offset, reason: .epoch)
+            } else if first > offset + 1 {
+                if wasRecovering || !fromBeginning {
+                    gap = Gap(from: offset + 1, to: first - 1, reason: gap?.reason ?? .trimmed)
+                }
+                offset = first - 1
+            }
+        }
+    }
+
+    private enum Step {
+        case lookUpCursor
+        case readMessages(Start)
+        /// Reads a new cursor back, to see whether it is stored.
+        case verifyCursor(Start)
+    }
+
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let catchUp: CatchUpReads
+    private let acknowledgements: ConsumerAcknowledgements
+    private let departures: Departures
+    private var inFlight: [UInt64: (request: PendingSubscribe, serial: UInt32, step: Step)] = [:]
+    /// Subscriptions whose cursors were not stored yet when they were read back. They are retried on the next tick.
+    private var unstored: [(request: PendingSubscribe, serial: UInt32, start: Start)] = []
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        router: RequestRouter,
+        catchUp: CatchUpReads,
+        acknowledgements: ConsumerAcknowledgements,
+        departures: Departures
+    ) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.catchUp = catchUp
+        self.acknowledgements = acknowledgements
+        self.departures = departures
+    }
+
+    // MARK: Steps
+
+    func find(for request: PendingSubscribe, row: Int) {
+        precondition(registry[request.room].isLive, "the room's live position must be known")
+        if registry[request.session.slot, row].consumer == nil {
+            chooseStart(for: request, row: row, cursor: nil)
+        } else {
+            send(.lookUpCursor, for: request, row: row)
+        }
+    }
+
+    private func chooseStart(for request: PendingSubscribe, row: Int, cursor: UInt64?, ofFormerEpoch: Bool = false) {
+        let (epoch, formerEpochs) = (registry[request.room].epoch, registry[request.room].formerEpochs)
+        let head = registry[request.room].next - 1
+        var start: Start
+        if let cursor {
+            // A cursor is stored with the messages, so all messages up to it have survived. Later ones may be lost.
+            start = Start(offset: cursor, wasRecovering: true, hasCursor: !ofFormerEpoch)
+            if ofFormerEpoch { start.gap = Gap(from: 0, to: 0, reason: .epoch) }
+        } else if let wanted = request.options.recover {
+            let hasMissedNothing = formerEpochs.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
+            if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing {
+                start = Start(offset: wanted.boundedOffset, wasRecovering: true)
+            } else {
+                start = .newEpoch
+            }
+        } else if request.options.fromBeginning {
+            start = Start(offset: 0, wasRecovering: false)
+        } else if let last = request.options.renewed {
+            let isSameHistory = last.epoch == epoch || formerEpochs.contains { $0.epoch == last.epoch }
+            // If the history has restarted, all its messages are newer than the client's last one.
+            start = Start(offset: isSameHistory ? min(last.offset, head) : 0, wasRecovering: false)
+        } else {
+            start = Start(offset: head, wasRecovering: false)
+        }
+        // If the client is ahead of what this node has seen, the owner must check with a quorum first.
+        start.needsQuorum = start.offset > head && start.wasRecovering && cursor == nil
+        if start.offset == head, !start.isNewEpoch {
+            finish(request, row: row, at: start)
+        } else {
+            send(.readMessages(start), for: request, row: row)
+        }
+    }
+
+    private func messagesRead(_ reply: FetchReply, for request: PendingSubscribe, row: Int, from start: Start) {
+        var start = start
+        guard start.offset < reply.head.next else {
+            // The position is ahead of the room. The reply may come from a deposed owner that does not know of its
+            // successor, so read again with a quorum. If that was already done, the position is from another history.
+            if start.needsQuorum { start = .newEpoch }
+            start.needsQuorum = true
+            return send(.readMessages(start), for: request, row: row)
+        }
+        start.skip(toFirstRetained: reply.head.first, fromBeginning: request.options.fromBeginning)
+        start.publications = reply.publications
+        finish(request, row: row, at: start)
+    }
+
+    /// Stores a new consumer's position before its subscribe is answered. Otherwise, a consumer that leaves immediately
+    /// and comes back would start at the end again, and miss what was published in between.
+    private func storeCursor(for request: PendingSubscribe, row: Int, at start: Start) {
+        precondition(!start.hasCursor, "the cursor is already stored")
+        acknowledgements.sendCursor(of: registry[request.session.slot, row], at: start.acknowledged, isUrgent: true)
+        send(.verifyCursor(start), for: request, row: row)
+    }
+
+    /// Replies to the client and starts delivery, unless a cursor has to be stored first.
+    private func finish(_ request: PendingSubscribe, row: Int, at start: Start) {
+        let (slot, room) = (request.session.slot, request.room)
+        let (consumer, window) = (registry[slot, row].consumer, registry[slot, row].ackWindow)
+        guard start.hasCursor || consumer == nil else { return storeCursor(for: request, row: row, at: start) }
+        var publications = start.publications
+        if let window, publications.count > Int(window) { publications.removeLast(publications.count - Int(window)) }
+        var next = (publications.last?.offset ?? start.offset) + 1
+        let failedAttempts = consumer?.details.failures.count(at: start.offset + 1) ?? 0
+        if failedAttempts >= request.options.maxAttempts {
+            consumer?.exhaustedOffset = start.offset + 1
+            (publications, next) = ([], start.offset + 2)
+        }
+        assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
+        registry[slot, row].next = next
+        registry[slot, row].settled = start.offset
+        registry[slot, row].acknowledged = start.acknowledged
+        var result = SubscribeResult(
+            room: room,
+            isStored: true,
+            epoch: registry[room].epoch,
+            offset: start.offset,
+            publications: publications,
+            wasRecovering: start.wasRecovering,
+            recovered: start.wasRecovering && start.gap == nil,
+            gap: start.gap
+        )
+        result.failedAttempts = failedAttempts
+        context.emit(.subscribed(request.token, registry[room].name, .success(result)))
+        if start.gap != nil { context.countGap() }
+        if next == registry[room].next, window == nil, !registry.hasPendingBroadcast(in: room) {
+            registry.makeLive(slot, row)
+        } else {
+            registry.makeBehind(slot, row)
+            catchUp.advance(slot, row: row)
+        }
+    }
+
+    // MARK: Reads
+
+    private func send(_ step: Step, for request: PendingSubscribe, row: Int) {
+        var read = RoomRequest.Fetch(
+            token: context.nextNumber(),
+            partition: registry[request.room].partition,
+            room: registry[request.room].name,
+            epoch: registry[request.room].epoch,
+            deadline: request.options.deadline
+        )
+        switch step {
+        case .lookUpCursor, .verifyCursor:
+            read.linearizable = true
+            read.consumer = request.options.consumer
+            read.author = context.supported(request.options.author)
+        case .readMessages(let start):
+            read.linearizable = start.needsQuorum
+            read.consumer = NamedConsumer(request.options)?.nameForReads ?? []
+            read.from = start.offset + 1
+            read.limit = UInt32(context.settings.historyLimit)
+        }
+        inFlight[read.token] = (request, registry[request.session.slot, row].serial, step)
+        router.fetch(read)
+    }
+
+    /// Returns false if the reply is not for one of these reads.
+    func receive(_ result: Result<FetchReply, RequestError>, number: UInt64) -> Bool {
+        guard let (request, serial, step) = inFlight.removeValue(forKey: number) else { return false }
+        guard let row = registry.row(of: request.session, in: request.room, serial: serial) else { return true }
+        switch (step, result) {
+        case (_, .failure(let error)): retryOrFail(request, with: error)
+        case (.lookUpCursor, .success(let reply)):
+            registry[request.session.slot, row].consumer?.details.failures = reply.failures
+            chooseStart(for: request, row: row, cursor: reply.cursor, ofFormerEpoch: reply.isCursorOfFormerEpoch)
+        case (.readMessages(let start), .success(let reply)): messagesRead(reply, for: request, row: row, from: start)
+        case (.verifyCursor(var start), .success(let reply)):
+            // The cursor may still be on its way through the log.
+            start.hasCursor = reply.cursor != nil
+            if start.hasCursor {
+                finish(request, row: row, at: start)
+            } else {
+                unstored.append((request, serial, start))
+            }
+        }
+        return true
+    }
+
+    // MARK: Retries
+
+    func retryUnstoredCursors() {
+        guard !unstored.isEmpty else { return }
+        let waiting = unstored
+        unstored = []
+        for (request, serial, start) in waiting {
+            guard let row = registry.row(of: request.session, in: request.room, serial: serial) else { continue }
+            if context.now < request.options.deadline {
+                storeCursor(for: request, row: row, at: start)
+            } else {
+                retryOrFail(request, with: .noQuorum)
+            }
+        }
+    }
+
+    /// The room's owner has not answered. A subscription without a timeout is retried on the next tick; others fail.
+    func retryOrFail(_ request: PendingSubscribe, with error: RequestError) {
+        guard request.options.timeout != .endless else { return registry.wait(request) }
+        // Whatever the owner has done, the client is not in the room. So a timeout becomes a definite error.
+        departures.refuse(request, with: error == .timeout ? .noQuorum : error)
+    }
+
+    /// Abandons all steps in a room whose history has restarted. Their subscriptions wait for its new live position.
+    func restart(in room: HubRoomID) {
+        func wait(_ request: PendingSubscribe, serial: UInt32) {
+            // The client may have left the room in the meantime.
+            if registry.row(of: request.session, in: room, serial: serial) != nil { registry.wait(request) }
+        }
+        for (request, serial, _) in unstored where request.room == room { wait(request, serial: serial) }
+        unstored.removeAll { $0.request.room == room }
+        for number in inFlight.keys.sorted() {
+            guard let (request, serial, _) = inFlight[number], request.room == room else { continue }
+            wait(request, serial: serial)
+            inFlight[number] = nil
+        }
+    }
+}

@@ -1,0 +1,181 @@
+import Primitives
+import Rooms
+
+/// A subscribe request that was accepted but has no reply yet.
+struct PendingSubscribe {
+    let token: RequestToken
+    let room: HubRoomID
+    var options: SubscribeOptions
+
+    var session: SessionID { token.session }
+}
+
+/// Checks subscribe requests against the limits, and holds each one until it can start. It may have to wait for the
+/// room's live position, for the owner to count it, or for the next turn. In a stored room, `StartPositions` then takes
+/// over.
+final class SubscribeRequests {
+    /// A subscription that the server has cancelled, and that its client is about to renew.
+    private struct Renewal: Hashable {
+        var session: SessionID
+        var room: RoomName
+    }
+
+    private let context: HubContext
+    private let registry: SessionRegistry
+    private let router: RequestRouter
+    private let counts: SubscriberCounts
+    private let starts: StartPositions
+    private let departures: Departures
+    /// Where subscriptions continue when clients renew them after their room has become stored.
+    private var renewals: [Renewal: Position] = [:]
+    private var renewalDeadline = Instant.zero
+
+    init(
+        context: HubContext,
+        registry: SessionRegistry,
+        router: RequestRouter,
+        counts: SubscriberCounts,
+        starts: StartPositions,
+        departures: Departures
+    ) {
+        self.context = context
+        self.registry = registry
+        self.router = router
+        self.counts = counts
+        self.starts = starts
+        self.departures = departures
+    }
+
+    // MARK: Admission
+
+    func subscribe(_ token: RequestToken, to name: RoomName, options: SubscribeOptions) {
+        let session = token.session
+        guard registry.isOpen(session) else { return }
+        func fail(_ error: RequestError) { context.emit(.subscribed(token, name, .failure(error))) }
+        if let (room, row) = registry.subscription(of: session, to: name) {
+            guard options.takesOver else { return fail(.alreadySubscribed) }
+            return replace(row: row, with: PendingSubscribe(token: token, room: room, options: options))
+        }
+        // The RESP server has its own limit for Redis clients.
+        let isWithinLimit = registry.subscriptionCount(of: session.slot) < context.settings.subscriptionsPerSession
+        guard options.isCounted || isWithinLimit else { return fail(.tooManySubscriptions) }
+        // Reaching the node's limit is not this client's fault, and the condition is temporary.
+        guard registry.reserveSubscription(limit: context.settings.maxSubscriptions) else { return fail(.busy) }
+        let known = registry.room(named: name)
+        var request = PendingSubscribe(token: token, room: known ?? addRoom(name), options: options)
+        if let last = takeRenewal(of: session, in: name) { request.options.renewed = last }
+        registry.subscribe(session.slot, makeSubscription(for: request))
+        if known == nil {
+            router.register(request.room)
+        } else if !options.isCounted {
+            counts.markChanged(request.room)
+        }
+        admit(request)
+    }
+
+    /// Replaces the session's subscription without leaving the room. If the new one specifies no position, it continues
+    /// where the old one was.
+    private func replace(row: Int, with request: PendingSubscribe) {
+        let former = registry[request.session.slot, row]
+        guard former.mode != .live || !registry.hasPendingBroadcast(in: request.room) else {
+            // The session still has to get this turn's messages as a live subscriber.
+            return registry.deferToNextTurn(request)
+        }
+        var request = request
+        let hasPosition = request.options.recover != nil || request.options.fromBeginning
+        if registry[request.room].isStored, former.mode != .starting, !hasPosition {
+            let next = former.mode == .live ? registry[request.room].next : former.next
+            request.options.recover = Position(epoch: registry[request.room].epoch, offset: next - 1)
+        }
+        registry.replace(request.session.slot, row, by: makeSubscription(for: request))
+        admit(request)
+    }
+
+    private func addRoom(_ name: RoomName) -> HubRoomID {
+        let name = name.compacted()
+        let partition = context.partition(of: name)
+        return registry.add(SessionRegistry.Room(name: name, policy: context.policy(for: name), partition: partition))
+    }
+
+    private func makeSubscription(for request: PendingSubscribe) -> SessionRegistry.Subscription {
+        let serial = UInt32(truncatingIfNeeded: context.nextNumber())
+        return SessionRegistry.Subscription(room: request.room, serial: serial, options: request.options)
+    }
+
+    /// Sets the deadline of a request whose subscription is now in the registry.
+    private func admit(_ request: PendingSubscribe) {
+        var request = request
+        request.options.takesOver = false
+        switch request.options.timeout {
+        case .brief: request.options.deadline = context.now + context.settings.subscribeTimeout
+        case .usual: request.options.deadline = context.requestDeadline
+        case .endless: request.options.deadline = .distantFuture
+        }
+        start(request)
+    }
+
+    // MARK: Starting
+
+    /// Starts the subscription, or queues it for whatever it still needs.
+    private func start(_ request: PendingSubscribe) {
+        let room = request.room
+        guard let row = registry.row(of: request.session, in: room) else { return }
+        if request.options.takesOver { return replace(row: row, with: request) }
+        guard registry[room].isLive else { return registry.wait(request) }
+        if request.options.isCounted, registry[room].subscribers > 1 {
+            return counts.report(room, for: request.token, options: request.options)
+        }
+        guard !registry.hasPendingBroadcast(in: room) else { return registry.deferToNextTurn(request) }
+        if registry[room].isStored { return starts.find(for: request, row: row) }
+        guard request.options.ackWindow == nil else { return departures.refuse(request, with: .notStored) }
+        registry.makeLive(request.session.slot, row)
+        let wasRecovering = request.options.recover != nil
+        let result = SubscribeResult(room: room, isStored: false, epoch: 0, offset: 0, wasRecovering: wasRecovering)
+        context.emit(.subscribed(request.token, registry[room].name, .success(result)))
+    }
+
+    func startDeferred() {
+        for request in registry.takeDeferred() { start(request) }
+    }
+
+    func startWaiting(in room: HubRoomID) {
+        for request in registry.takeWaiting(in: room) { start(request) }
+    }
+
+    /// Starts the subscription that the owner has counted. Returns false if none was waiting for this confirmation.
+    func startCounted(number: UInt64) -> Bool {
+        guard let (token, name, options) = counts.confirm(number) else { return false }
+        if let room = registry.room(named: name) { start(PendingSubscribe(token: token, room: room, options: options)) }
+        return true
+    }
+
+    /// Fails the subscriptions that have waited too long for an owner, and retries the others.
+    func retryWaiting(in room: HubRoomID) {
+        for request in registry.takeWaiting(in: room) {
+            if request.options.deadline <= context.now {
+                starts.retryOrFail(request, with: .noQuorum)
+            } else if registry[room].isLive {
+                start(request)
+            } else {
+                registry.wait(request)
+            }
+        }
+    }
+
+    // MARK: Renewals
+
+    /// Remembers the position of the room's live sessions, which are about to be told to resubscribe.
+    func expectRenewals(in room: SessionRegistry.Room, until deadline: Instant) {
+        let position = Position(epoch: room.epoch, offset: room.next - 1)
+        for slot in room.live { renewals[Renewal(session: registry.session(slot), room: room.name)] = position }
+        renewalDeadline = deadline
+    }
+
+    func expireRenewals() {
+        if !renewals.isEmpty, renewalDeadline <= context.now { renewals.removeAll() }
+    }
+
+    private func takeRenewal(of session: SessionID, in room: RoomName) -> Position? {
+        renewals.isEmpty ? nil : renewals.removeValue(forKey: Renewal(session: session, room: room.compacted()))
+    }
+}

@@ -1,0 +1,242 @@
+import Primitives
+
+/// Identifies a publish of an idempotent producer, whose id the client chooses. `epoch` is the client protocol's name
+/// for the producer's generation. It is unrelated to the room's epoch.
+package struct ProducerStamp: Equatable, Sendable {
+    package var id: ArraySlice<UInt8>
+    package var epoch: UInt64
+    package var sequence: UInt64
+
+    package init(id: ArraySlice<UInt8>, epoch: UInt64, sequence: UInt64) {
+        self.id = id
+        self.epoch = epoch
+        self.sequence = sequence
+    }
+}
+
+/// A publish to a stored room, before it has an offset.
+package struct PublishCommand: Equatable, Sendable {
+    package var room: RoomName
+    package var producer: ProducerStamp?
+    /// The client's idempotency key, or empty.
+    package var idempotencyKey: ArraySlice<UInt8>
+    /// An encoded `MessageBody`.
+    package var body: ArraySlice<UInt8>
+    /// Nil unless the message changes its room's table.
+    package var terms: TableTerms?
+    /// The user to whom the producer, the idempotency key and a new room belong.
+    package var author: Author
+
+    package init(
+        room: RoomName,
+        producer: ProducerStamp? = nil,
+        idempotencyKey: ArraySlice<UInt8> = [],
+        body: ArraySlice<UInt8>,
+        terms: TableTerms? = nil,
+        author: Author = .unknown
+    ) {
+        self.author = author
+        self.terms = terms
+        self.room = room
+        self.producer = producer
+        self.idempotencyKey = idempotencyKey
+        self.body = body
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        var flags: UInt8 = 0
+        if producer != nil { flags |= 1 }
+        if !idempotencyKey.isEmpty { flags |= 2 }
+        if terms != nil { flags |= 4 }
+        if author.isKnown { flags |= 8 }
+        writer.write(flags)
+        writer.writeBytes(room.bytes)
+        if let producer {
+            writer.writeBytes(producer.id)
+            writer.writeVarint(producer.epoch)
+            writer.writeVarint(producer.sequence)
+        }
+        if !idempotencyKey.isEmpty { writer.writeBytes(idempotencyKey) }
+        terms?.encode(into: &writer)
+        if author.isKnown { author.encode(into: &writer) }
+        writer.writeRaw(body)
+    }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter(capacity: body.count + room.count + idempotencyKey.count + 32)
+        encode(into: &writer)
+        return writer.bytes
+    }
+
+    /// Decodes a command from all of `raw`, which are the bytes of `data`. Its fields are slices of `data`.
+    package init(
+        decoding raw: UnsafeRawBufferPointer,
+        of data: ArraySlice<UInt8>
+    ) throws(DecodeError) {
+        var reader = ByteReader(raw)
+        let flags = try reader.readByte()
+        guard flags & ~15 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
+            let count = try reader.readCount(limit: limit, field)
+            let start = data.startIndex + reader.position
+            _ = try reader.readRaw(count: count)
+            return data[start..<(start + count)]
+        }
+        room = RoomName(try slice(1024, "room"))
+        if flags & 1 != 0 {
+            let id = try slice(255, "producer id")
+            producer = ProducerStamp(id: id, epoch: try reader.readVarint(), sequence: try reader.readVarint())
+        } else {
+            producer = nil
+        }
+        idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
+        terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
+        author = flags & 8 != 0 ? try Author(from: &reader) : .unknown
+        body = data[(data.startIndex + reader.position)...]
+    }
+
+    /// Decodes a length-prefixed command. `reader` reads `data`, of which the command's fields are slices.
+    init(from reader: inout ByteReader, of data: [UInt8]) throws(DecodeError) {
+        let count = try reader.readCount(limit: reader.remaining, "publish command")
+        let start = reader.position
+        try self.init(decoding: try reader.readRaw(count: count), of: data[start..<(start + count)])
+    }
+}
+
+/// Writes the data of a partition's log entry: all commands that the owner has gathered in one turn.
+///
+/// Format: version u8 = 1, timestamp varint, then commands, each with a tag u8 and its fields.
+package struct RoomEntryWriter {
+    package static let version: UInt8 = 1
+    package private(set) var writer: ByteWriter
+    package private(set) var count = 0
+    package let timestamp: Timestamp
+
+    enum Tag: UInt8 {
+        case publish = 1
+        case cursors = 2
+        case configure = 3
+        case housekeeping = 4
+        case recover = 5
+        // Since feature level 2.
+        case adopt = 6
+        case end = 7
+        case move = 8
+        // Since feature level 3.
+        case release = 9
+        case change = 10
+        // Since feature level 4.
+        case detailedCursors = 11
+        case expire = 12
+    }
+
+    package init(timestamp: Timestamp) {
+        self.timestamp = timestamp
+        writer = ByteWriter(capacity: 512)
+        writer.write(RoomEntryWriter.version)
+        writer.writeVarint(timestamp)
+    }
+
+    package var isEmpty: Bool { count == 0 }
+    package var bytes: [UInt8] { writer.bytes }
+    package var byteCount: Int { writer.count }
+
+    /// Writes a publish that arrived as number `sequence` in the stream of `relay`. The relay has seen the outcomes
+    /// of all publishes below `acknowledgedBelow`.
+    package mutating func publish(
+        relay: RelayID,
+        sequence: UInt64,
+        acknowledgedBelow: UInt64,
+        command: ArraySlice<UInt8>
+    ) {
+        count += 1
+        writer.write(Tag.publish.rawValue)
+        writer.write(relay.rawValue)
+        writer.writeVarint(sequence)
+        writer.writeVarint(acknowledgedBelow)
+        writer.writeBytes(command)
+    }
+
+    package mutating func cursors(_ updates: [CursorUpdate]) {
+        count += 1
+        writer.write((updates.hasDetails ? Tag.detailedCursors : .cursors).rawValue)
+        updates.encode(into: &writer)
+    }
+
+    /// Writes the namespaces that apply from this entry on. They are in the log because all replicas must agree on
+    /// retention, whatever is in their configuration files. A new partition also takes `epochSeed`, from which the
+    /// epochs of its rooms are derived.
+    package mutating func configure(_ table: NamespaceTable, epochSeed: UInt64) {
+        count += 1
+        writer.write(Tag.configure.rawValue)
+        writer.write(epochSeed)
+        table.encode(into: &writer)
+    }
+
+    /// Begins a new epoch in all rooms, derived from `epochSeed`. Written after a majority of the partition's replicas
+    /// was lost for good. Acknowledged messages may be missing then, so clients with an old position must be told.
+    package mutating func recover(epochSeed: UInt64) {
+        count += 1
+        writer.write(Tag.recover.rawValue)
+        writer.write(epochSeed)
+    }
+
+    /// Switches the state to the rules and the snapshot format `format`. Written when every member of the cluster
+    /// supports them.
+    package mutating func adopt(format: UInt8) {
+        count += 1
+        writer.write(Tag.adopt.rawValue)
+        writer.write(format)
+    }
+
+    /// Deletes these rooms, except those that still contain something when the command is applied. `told` lists rooms
+    /// that do not exist but whose epochs clients already know: they keep these epochs.
+    package mutating func end(_ rooms: [RoomName], told: [RoomName]) {
+        count += 1
+        writer.write(Tag.end.rawValue)
+        for list in [told, rooms] {
+            writer.writeVarint(UInt64(list.count))
+            for room in list { writer.writeBytes(room.bytes) }
+        }
+    }
+
+    /// Copies retained messages from the log below entry `upTo` to this entry, so that the log can be dropped up to
+    /// there. `rooms` contains everything that is still needed from that part. `clock` is the log's time right before
+    /// `upTo`.
+    package mutating func move(_ rooms: [MovedRoom], upTo: LogIndex, clock: Timestamp) {
+        count += 1
+        writer.write(Tag.move.rawValue)
+        writer.writeVarint(upTo)
+        writer.writeVarint(clock)
+        writer.writeVarint(UInt64(rooms.count))
+        for room in rooms { room.encode(into: &writer) }
+    }
+
+    /// Publishes a scheduled message, unless it has left the schedule by the time this is applied.
+    package mutating func release(_ release: Release) {
+        count += 1
+        writer.write(Tag.release.rawValue)
+        release.encode(into: &writer)
+    }
+
+    /// Changes a table, if the command's terms hold when it is applied.
+    package mutating func change(_ command: PublishCommand) {
+        count += 1
+        writer.write(Tag.change.rawValue)
+        writer.writeBytes(command.encoded())
+    }
+
+    /// Applies retention by time and removes expired state, as of this entry's timestamp.
+    package mutating func housekeeping() {
+        count += 1
+        writer.write(Tag.housekeeping.rawValue)
+    }
+
+    /// Like `housekeeping`, but only for the rooms in these slots, so that the work of one entry is bounded.
+    package mutating func expire(slots: [Int]) {
+        count += 1
+        writer.write(Tag.expire.rawValue)
+        writer.writeVarint(UInt64(slots.count))
+        for slot in slots { writer.writeVarint(UInt64(slot)) }
+    }
+}

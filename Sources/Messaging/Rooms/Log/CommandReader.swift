@@ -1,0 +1,91 @@
+import Primitives
+
+/// Reads the messages of a log entry: publishes, and runs of messages that were moved or imported there. Skips
+/// everything else.
+struct CommandReader {
+    enum Message {
+        /// A publish, and its position among the entry's publishes.
+        case publish(ordinal: UInt32, PublishCommand)
+        /// A run, and its position among the runs that were moved to the entry.
+        case run(ordinal: UInt32, RoomName, MovedRoom.Run)
+    }
+
+    private var reader: ByteReader
+    private let data: [UInt8]
+    private var publishes: UInt32 = 0
+    private var runs: UInt32 = 0
+    /// The remaining runs of the current `move` command, last first.
+    private var moved: [(RoomName, MovedRoom.Run)] = []
+
+    /// `raw` must be the bytes of `data`.
+    init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8]) {
+        reader = ByteReader(raw)
+        self.data = data
+    }
+
+    /// Reads the entry's timestamp. Call this first.
+    mutating func readTimestamp() throws(DecodeError) -> Timestamp {
+        guard try reader.readByte() == RoomEntryWriter.version else { throw .malformed("command batch version") }
+        return try reader.readVarint()
+    }
+
+    /// Returns nil at the end of the entry.
+    mutating func next() throws(DecodeError) -> Message? {
+        while true {
+            if let (room, run) = moved.popLast() {
+                defer { runs += 1 }
+                return .run(ordinal: runs, room, run)
+            }
+            guard !reader.isAtEnd else { return nil }
+            let tag = try reader.readByte()
+            switch RoomEntryWriter.Tag(rawValue: tag) {
+            case .publish:
+                _ = try reader.read(UInt64.self)
+                _ = try reader.readVarint()
+                _ = try reader.readVarint()
+                let count = try reader.readCount(limit: reader.remaining, "publish command")
+                let start = reader.position
+                let bytes = try reader.readRaw(count: count)
+                if RoomPart.isEncoded(in: bytes) {
+                    let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
+                    if !part.publications.isEmpty {
+                        moved = [(part.room, MovedRoom.Run(bytesBefore: 0, publications: part.publications))]
+                    }
+                    continue
+                }
+                if RoomOperation.isEncoded(in: bytes) { continue }
+                defer { publishes += 1 }
+                return .publish(
+                    ordinal: publishes,
+                    try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
+                )
+            case .release:
+                defer { publishes += 1 }
+                return .publish(ordinal: publishes, try Release(from: &reader, of: data).command)
+            case .change:
+                defer { publishes += 1 }
+                return .publish(ordinal: publishes, try PublishCommand(from: &reader, of: data))
+            case .cursors: _ = try [CursorUpdate](from: &reader, hasDetails: false)
+            case .detailedCursors: _ = try [CursorUpdate](from: &reader, hasDetails: true)
+            case .configure:
+                _ = try reader.read(UInt64.self)
+                _ = try NamespaceTable(from: &reader)
+            case .housekeeping: break
+            case .expire:
+                for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) { _ = try reader.readVarint() }
+            case .recover: _ = try reader.read(UInt64.self)
+            case .adopt: _ = try reader.readByte()
+            case .end:
+                for _ in 0..<2 {
+                    for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms")) {
+                        _ = try reader.readBytes(limit: 1024, "room")
+                    }
+                }
+            case .move:
+                let rooms = try MovedRoom.readMove(&reader, of: data).rooms
+                moved = rooms.flatMap { room in room.runs.map { (room.room, $0) } }.reversed()
+            case nil: throw .unknown(field: "command", value: UInt64(tag))
+            }
+        }
+    }
+}

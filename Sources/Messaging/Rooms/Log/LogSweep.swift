@@ -1,0 +1,169 @@
+import DequeModule
+import Primitives
+
+/// Collects the messages that are still retained in the oldest part of a partition's log, so that they can be written
+/// again at its end and that part can be dropped. Otherwise, a single message that is kept for a month would keep all
+/// other traffic of that month on disk.
+///
+/// A sweep starts at the beginning of the log. It therefore sees all retained messages of every room in order, and
+/// finds their offsets by counting, as `LogScan` does for one room.
+package struct LogSweep: Sendable {
+    private struct Count {
+        var epoch: UInt64
+        /// The offset of the room's next publish in the log.
+        var offset: UInt64
+        var bytesBefore: UInt64
+    }
+
+    private struct Found {
+        var epoch: UInt64
+        var runs: [MovedRoom.Run] = []
+    }
+
+    /// The next entry that the sweep needs.
+    package private(set) var index: LogIndex
+    /// The log's time before that entry.
+    private var clock: Timestamp
+    private let time: Timestamp
+    private var counts: [RoomName: Count] = [:]
+    private var found: [RoomName: Found] = [:]
+    /// Approximate size of the retained messages found so far.
+    package private(set) var bytes = 0
+    /// The number of publishes and runs examined so far.
+    package private(set) var visits = 0
+    /// The approximate number of rooms in the command that `write` will produce.
+    package var roomCount: Int { max(counts.count, found.count) }
+
+    /// Returns nil if no room needs the log. Messages that have expired at `time` are not collected.
+    package init?(_ state: PartitionState, at time: Timestamp) {
+        guard let first = state.logStarts.first else { return nil }
+        let anchors = state.rooms[first.slot].anchors
+        guard let start = anchors.first(where: { $0.index == first.key }) else { return nil }
+        index = start.index
+        // The anchor has the time of the message, which is older than the entry that it was moved to.
+        clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
+        self.time = time
+    }
+
+    /// Reads the entry at `index`. `state` is the current state.
+    package mutating func consume(_ entry: Entry, _ state: PartitionState) throws(DecodeError) {
+        guard entry.index == index else { throw .malformed("entry index in a log sweep") }
+        index += 1
+        guard entry.kind == .command, !entry.data.isEmpty else { return }
+        let data = entry.data
+        let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
+            do throws(DecodeError) {
+                var reader = CommandReader(raw, data)
+                clock = max(clock, try reader.readTimestamp())
+                if entry.index < state.logFloor {
+                    // This part of the log was dropped during the sweep, and the list of its rejected publishes with
+                    // it, so the counted offsets are no longer reliable.
+                    counts = [:]
+                    return .success(())
+                }
+                while let message = try reader.next() {
+                    visits += 1
+                    switch message {
+                    case .publish(let ordinal, let command):
+                        visit(command, index: entry.index, ordinal: ordinal, in: state)
+                    case .run(let ordinal, let name, let run):
+                        visit(run, of: name, index: entry.index, ordinal: ordinal, in: state)
+                    }
+                }
+                return .success(())
+            } catch {
+                return .failure(error)
+            }
+        }
+        try outcome.get()
+    }
+
+    private mutating func visit(
+        _ command: PublishCommand,
+        index: LogIndex,
+        ordinal: UInt32,
+        in state: PartitionState
+    ) {
+        guard let slot = state.roomIndex[command.room], !state.rejected.contains(index: index, ordinal: ordinal) else {
+            return
+        }
+        let room = state.rooms[slot]
+        var count: Count
+        if let known = counts[room.name], known.epoch == room.epoch {
+            count = known
+        } else {
+            // Messages before the room's first anchor have expired.
+            guard let anchor = room.firstInPlace, (anchor.index, anchor.ordinal) <= (index, ordinal) else { return }
+            count = Count(epoch: room.epoch, offset: anchor.offset, bytesBefore: anchor.bytesBefore)
+        }
+        let publication = Publication(offset: count.offset, timestamp: clock, body: command.body)
+        keep(publication, bytesBefore: count.bytesBefore, in: room)
+        count.offset += 1
+        count.bytesBefore += UInt64(command.body.count)
+        counts[room.name] = count
+    }
+
+    private mutating func visit(
+        _ run: MovedRoom.Run,
+        of name: RoomName,
+        index: LogIndex,
+        ordinal: UInt32,
+        in state: PartitionState
+    ) {
+        guard let slot = state.roomIndex[name], let last = run.publications.last else { return }
+        let room = state.rooms[slot]
+        // The run may belong to a room that was deleted, or may have been moved again.
+        guard let anchor = room.anchors.last(where: { $0.offset <= last.offset }), anchor.isMoved,
+            anchor.index == index,
+            anchor.ordinal == ordinal
+        else { return }
+        // An imported run does not know how many bytes came before it.
+        let beforeAnchor = run.publications.prefix { $0.offset < anchor.offset }.reduce(0) { $0 + $1.body.count }
+        var bytesBefore = anchor.bytesBefore - UInt64(beforeAnchor)
+        for publication in run.publications {
+            keep(publication, bytesBefore: bytesBefore, in: room)
+            bytesBefore += UInt64(publication.body.count)
+        }
+    }
+
+    private mutating func keep(_ publication: Publication, bytesBefore: UInt64, in room: PartitionState.Room) {
+        guard publication.offset >= room.first else { return }
+        if publication.timestamp < room.horizon(at: time), !room.isHeld {
+            // If a cursor's hold ends during the sweep, keep collecting. Otherwise there would be a hole after the
+            // messages that were already collected for it.
+            guard found[room.name]?.runs.last?.publications.last?.offset == publication.offset - 1 else { return }
+        }
+        bytes += publication.body.count + 16
+        var list = found.removeValue(forKey: room.name) ?? Found(epoch: room.epoch)
+        // The room was deleted and recreated during the sweep.
+        if list.epoch != room.epoch { list = Found(epoch: room.epoch) }
+        if let last = list.runs.indices.last, let before = list.runs[last].publications.last,
+            before.offset + 1 == publication.offset
+        {
+            list.runs[last].publications.append(publication)
+        } else {
+            bytes += room.name.count + 32
+            list.runs.append(MovedRoom.Run(bytesBefore: bytesBefore, publications: [publication]))
+        }
+        found[room.name] = list
+    }
+
+    /// Writes the collected messages. The log below `index` is no longer needed once this is applied.
+    package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {
+        var moved: [MovedRoom] = []
+        for slot in state.logStarts.slots(upTo: index - 1, limit: .max) {
+            let room = state.rooms[slot]
+            var rest: MovedRoom.Rest?
+            if let anchor = room.firstInPlace, anchor.index < index {
+                if let count = counts[room.name], count.epoch == room.epoch {
+                    rest = MovedRoom.Rest(offset: count.offset, bytesBefore: count.bytesBefore)
+                } else {
+                    rest = MovedRoom.Rest(offset: anchor.offset, bytesBefore: anchor.bytesBefore)
+                }
+            }
+            let list = found[room.name].flatMap { $0.epoch == room.epoch ? $0.runs : nil }
+            moved.append(MovedRoom(room: room.name, epoch: room.epoch, runs: list ?? [], rest: rest))
+        }
+        batch.move(moved, upTo: index, clock: clock)
+    }
+}

@@ -1,0 +1,86 @@
+import Primitives
+
+/// A change to a stored room other than a publish. It reaches the log in the same way, and so takes effect only once,
+/// whatever fails on the way. Since feature level 3.
+package enum RoomOperation: Equatable, Sendable {
+    /// Keeps a message until `message.due`, and for at least `delay` milliseconds of the log's time. It replaces one
+    /// with the same id. The outcome is `scheduled`, or `duplicate` if the room knows its idempotency key.
+    case schedule(RoomName, ScheduledMessage, delay: UInt64)
+    /// Removes the scheduled message with this id. The outcome is `removed`.
+    case cancel(RoomName, id: [UInt8])
+    /// Removes all messages that the room has retained. It keeps its epoch, and its offsets continue. The outcome is
+    /// `removed`.
+    case clear(RoomName)
+    /// Removes all keys of a keyed room. The outcome is `removed`.
+    case clearTable(RoomName)
+
+    /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
+    private enum Tag: UInt8 {
+        case schedule = 0x81
+        case cancel = 0x82
+        case clear = 0x83
+        case clearTable = 0x84
+    }
+
+    package var room: RoomName {
+        switch self {
+        case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room): room
+        }
+    }
+
+    /// Whether a command of a relay's stream is a room operation.
+    static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first ?? 0 >= Tag.schedule.rawValue }
+
+    /// Whether a command of a relay's stream only removes data. It may be a room operation or a change to a table.
+    package static func onlyRemoves(_ command: ArraySlice<UInt8>) -> Bool {
+        command.withUnsafeBytes { raw in
+            guard isEncoded(in: raw) else {
+                guard let change = try? PublishCommand(decoding: raw, of: command) else { return false }
+                return change.terms != nil && MessageBody.isRemoval(change.body)
+            }
+            switch try? RoomOperation(decoding: raw) {
+            case .cancel, .clear, .clearTable: return true
+            default: return false
+            }
+        }
+    }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        func begin(_ tag: Tag) {
+            writer.write(tag.rawValue)
+            writer.writeBytes(room.bytes)
+        }
+        switch self {
+        case .schedule(_, let message, let delay):
+            begin(.schedule)
+            writer.writeVarint(delay)
+            message.encode(into: &writer)
+            if message.author.isKnown { message.author.encode(into: &writer) }
+        case .cancel(_, let id):
+            begin(.cancel)
+            writer.writeBytes(id)
+        case .clear: begin(.clear)
+        case .clearTable: begin(.clearTable)
+        }
+        return writer.bytes
+    }
+
+    init(decoding raw: UnsafeRawBufferPointer) throws(DecodeError) {
+        var reader = ByteReader(raw)
+        let tag = try reader.readByte()
+        let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+        switch Tag(rawValue: tag) {
+        case .schedule:
+            let delay = try reader.readVarint()
+            var message = try ScheduledMessage(from: &reader)
+            if !reader.isAtEnd { message.author = try Author(from: &reader) }
+            self = .schedule(room, message, delay: delay)
+        case .cancel: self = .cancel(room, id: try reader.readBytes(limit: ScheduledMessage.idLimit, "schedule id"))
+        case .clear: self = .clear(room)
+        case .clearTable: self = .clearTable(room)
+        case nil: throw .unknown(field: "room operation", value: UInt64(tag))
+        }
+        try reader.expectEnd()
+    }
+}

@@ -1,0 +1,158 @@
+import Primitives
+
+/// How the messages of a namespace are delivered and stored.
+package enum DeliveryClass: UInt8, Sendable {
+    /// The owner puts messages in order, but does not store them.
+    case bestEffort = 0
+    /// Messages are stored in the replicated log, can be replayed, and are acknowledged.
+    case guaranteed = 1
+    /// Like `guaranteed`, for rooms whose messages are kept for a long time.
+    case retained = 2
+
+    package var isLogged: Bool { self != .bestEffort }
+}
+
+/// Which rooms are served first when a connection or link is congested. Smaller values come first.
+package enum RoomPriority: UInt8, Sendable, Comparable {
+    case critical = 0
+    case high = 1
+    case normal = 2
+    case low = 3
+
+    package static func < (a: RoomPriority, b: RoomPriority) -> Bool { a.rawValue < b.rawValue }
+}
+
+/// The settings of all rooms whose names begin with `prefix`. The longest matching prefix applies, and the empty prefix
+/// is the default.
+package struct NamespacePolicy: Equatable, Sendable {
+    package var prefix: [UInt8]
+    package var deliveryClass: DeliveryClass
+    package var priority: RoomPriority
+    /// Number of messages kept per room, or 0 for no limit.
+    package var retentionCount: UInt64
+    /// Bytes of message bodies kept per room, or 0 for no limit.
+    package var retentionBytes: UInt64
+    /// Milliseconds for which a message is kept, or 0 for no limit.
+    package var retentionMilliseconds: UInt64
+    /// Time to live in milliseconds of messages that do not specify one, or 0 for none.
+    package var messageTimeToLive: UInt64
+
+    package init(
+        prefix: [UInt8] = [],
+        deliveryClass: DeliveryClass = .guaranteed,
+        priority: RoomPriority = .normal,
+        retentionCount: UInt64 = 0,
+        retentionBytes: UInt64 = 0,
+        retentionMilliseconds: UInt64 = 0,
+        messageTimeToLive: UInt64 = 0
+    ) {
+        self.prefix = prefix
+        self.deliveryClass = deliveryClass
+        self.priority = priority
+        self.retentionCount = retentionCount
+        self.retentionBytes = retentionBytes
+        self.retentionMilliseconds = retentionMilliseconds
+        self.messageTimeToLive = messageTimeToLive
+    }
+}
+
+/// Limits for the state of a partition. They are replicated with the namespaces, because all replicas must forget the
+/// same things.
+package struct RoomLimits: Equatable, Sendable {
+    package var roomsPerPartition: Int
+    /// Idempotent producers per room.
+    package var producersPerRoom: Int
+    /// Idempotency keys per room.
+    package var keysPerRoom: Int
+    /// Milliseconds for which an idempotency key is remembered.
+    package var keyWindow: UInt64
+
+    package init(
+        roomsPerPartition: Int = 65_536,
+        producersPerRoom: Int = 1024,
+        keysPerRoom: Int = 10_000,
+        keyWindow: UInt64 = 5 * 60 * 1000
+    ) {
+        self.roomsPerPartition = roomsPerPartition
+        self.producersPerRoom = producersPerRoom
+        self.keysPerRoom = keysPerRoom
+        self.keyWindow = keyWindow
+    }
+}
+
+/// All namespaces and the limits that are replicated with them.
+package struct NamespaceTable: Equatable, Sendable {
+    /// Longest prefix first. The last one has the empty prefix and is the default.
+    package let policies: [NamespacePolicy]
+    package let limits: RoomLimits
+    private let index: PrefixIndex
+
+    package init(_ policies: [NamespacePolicy], limits: RoomLimits = RoomLimits()) {
+        self.limits = limits
+        var sorted = policies.sorted {
+            $0.prefix.count != $1.prefix.count
+                ? $0.prefix.count > $1.prefix.count : $0.prefix.lexicographicallyPrecedes($1.prefix)
+        }
+        if sorted.last?.prefix.isEmpty != true { sorted.append(NamespacePolicy()) }
+        self.policies = sorted
+        index = PrefixIndex(sorted.map(\.prefix))
+    }
+
+    package func policy(for room: RoomName) -> NamespacePolicy { policies[row(of: room)] }
+
+    /// Same as `policy(for:).deliveryClass`, but does not copy the policy.
+    package func deliveryClass(of room: RoomName) -> DeliveryClass { policies[row(of: room)].deliveryClass }
+
+    private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(policies.count))
+        for policy in policies {
+            writer.writeBytes(policy.prefix)
+            writer.write(policy.deliveryClass.rawValue)
+            writer.write(policy.priority.rawValue)
+            writer.writeVarint(policy.retentionCount)
+            writer.writeVarint(policy.retentionBytes)
+            writer.writeVarint(policy.retentionMilliseconds)
+            writer.writeVarint(policy.messageTimeToLive)
+        }
+        writer.writeVarint(UInt64(limits.roomsPerPartition))
+        writer.writeVarint(UInt64(limits.producersPerRoom))
+        writer.writeVarint(UInt64(limits.keysPerRoom))
+        writer.writeVarint(limits.keyWindow)
+    }
+
+    package init(from reader: inout ByteReader) throws(DecodeError) {
+        let count = try reader.readCount(limit: 4096, "namespaces")
+        var policies: [NamespacePolicy] = []
+        for _ in 0..<count {
+            let prefix = try reader.readBytes(limit: 255, "prefix")
+            let classTag = try reader.readByte()
+            guard let deliveryClass = DeliveryClass(rawValue: classTag) else {
+                throw .unknown(field: "delivery class", value: UInt64(classTag))
+            }
+            let priorityTag = try reader.readByte()
+            guard let priority = RoomPriority(rawValue: priorityTag) else {
+                throw .unknown(field: "priority", value: UInt64(priorityTag))
+            }
+            policies.append(
+                NamespacePolicy(
+                    prefix: prefix,
+                    deliveryClass: deliveryClass,
+                    priority: priority,
+                    retentionCount: try reader.readVarint(),
+                    retentionBytes: try reader.readVarint(),
+                    retentionMilliseconds: try reader.readVarint(),
+                    messageTimeToLive: try reader.readVarint()
+                )
+            )
+        }
+        let limits = RoomLimits(
+            roomsPerPartition: try reader.readCount(limit: 1 << 30, "rooms per partition"),
+            producersPerRoom: try reader.readCount(limit: ProducerRegistry.decodedMax, "producers per room"),
+            keysPerRoom: try reader.readCount(limit: ProducerRegistry.decodedMax, "keys per room"),
+            keyWindow: try reader.readVarint()
+        )
+        self.init(policies, limits: limits)
+    }
+}

@@ -1,0 +1,221 @@
+import DequeModule
+import Primitives
+
+extension PartitionState {
+    private var hasSlots: Bool { format > PartitionState.firstFormat }
+    private var hasIdentity: Bool { format >= PartitionState.identityFormat }
+
+    /// Encodes the state at `applied`, without the messages. Equal replicas produce equal bytes.
+    ///
+    /// Formats:
+    /// - 1 can only be read.
+    /// - 2 stores for each cursor whether it belongs to a former epoch.
+    /// - 3 adds eras and free room slots, and stores for each anchor whether its messages were moved.
+    /// - 4 stores for each cursor whether it has no user yet.
+    /// - 5 adds former epochs, the details of cursors, schedule receipts, and the users of rooms, producers,
+    ///   idempotency keys and scheduled messages.
+    ///
+    /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
+    package func encodeSnapshot() -> [UInt8] {
+        var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
+        writer.write(format)
+        writer.writeVarint(UInt64(partition.rawValue))
+        writer.writeVarint(applied)
+        writer.writeVarint(now)
+        writer.write(epochSeed)
+        writer.write(UInt8(namespaces == nil ? 0 : 1))
+        namespaces?.encode(into: &writer)
+        writer.writeVarint(UInt64(rooms.count))
+        if hasSlots {
+            writer.writeVarint(UInt64(freeSlots.count))
+            for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
+            eras.encode(into: &writer)
+            writer.writeVarint(written)
+            writer.writeVarint(UInt64(milestones.count))
+            for milestone in milestones {
+                writer.writeVarint(milestone.index)
+                writer.writeVarint(milestone.written)
+                writer.writeVarint(milestone.clock)
+            }
+        }
+        let kinds = StateKind.allCases
+        for room in rooms where room.epoch != 0 {
+            for kind in kinds { encode(kind, of: room, into: &writer) }
+        }
+        for kind in kinds { encode(kind, into: &writer) }
+        return writer.bytes
+    }
+
+    private func encode(_ kind: StateKind, of room: Room, into writer: inout ByteWriter) {
+        switch kind {
+        case .rooms:
+            writer.writeBytes(room.name.bytes)
+            writer.write(room.epoch)
+        case .messages:
+            writer.writeVarint(room.first)
+            writer.writeVarint(room.next)
+            writer.writeVarint(room.bytes)
+            writer.writeVarint(room.lastTime)
+            writer.writeVarint(UInt64(room.anchors.count))
+            for anchor in room.anchors {
+                writer.writeVarint(anchor.offset)
+                writer.writeVarint(anchor.index)
+                writer.writeVarint(UInt64(anchor.ordinal))
+                writer.writeVarint(anchor.timestamp)
+                writer.writeVarint(anchor.bytesBefore)
+                if hasSlots { writer.write(UInt8(anchor.isMoved ? 1 : 0)) }
+            }
+            if hasIdentity {
+                room.lineage.encode(into: &writer)
+                writer.writeVarint(room.creator.rawValue)
+            }
+        case .deduplication: room.producers.encode(into: &writer, withUsers: hasIdentity)
+        case .cursors:
+            writer.writeVarint(UInt64(room.cursors.count))
+            for cursor in room.cursors.rows {
+                writer.writeBytes(cursor.consumer)
+                writer.writeVarint(cursor.offset)
+                writer.writeVarint(cursor.lastTime)
+                writer.write(UInt8(cursor.isOfFormerEpoch ? 1 : 0) | (cursor.isUnowned ? 2 : 0))
+                if hasIdentity { cursor.details.encode(into: &writer) }
+            }
+        case .scheduled, .tableKeys, .keys, .functions, .users, .revocations: break
+        }
+    }
+
+    /// Encodes what the partition keeps for all rooms together.
+    private func encode(_ kind: StateKind, into writer: inout ByteWriter) {
+        switch kind {
+        case .deduplication:
+            relays.encode(into: &writer)
+            writer.writeVarint(UInt64(rejected.count))
+            for row in rejected {
+                writer.writeVarint(row.index)
+                writer.writeVarint(UInt64(row.ordinal))
+            }
+        case .scheduled:
+            if hasIdentity { receipts.encode(into: &writer) }
+            if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
+        case .tableKeys: if !tables.isEmpty { encodeTables(into: &writer) }
+        case .rooms, .messages, .cursors, .keys, .functions, .users, .revocations: break
+        }
+    }
+
+    package init(
+        partition: PartitionID,
+        snapshot: [UInt8],
+        tailBytesMax: Int = 4 << 20
+    ) throws(DecodeError) {
+        self.init(partition: partition, tailBytesMax: tailBytesMax)
+        var decoded = self
+        let outcome = snapshot.withUnsafeBytes { raw -> Result<Void, DecodeError> in
+            do throws(DecodeError) {
+                try decoded.restore(raw)
+                return .success(())
+            } catch {
+                return .failure(error)
+            }
+        }
+        try outcome.get()
+        self = decoded
+    }
+
+    private mutating func restore(_ raw: UnsafeRawBufferPointer) throws(DecodeError) {
+        var reader = ByteReader(raw)
+        let version = try reader.readByte()
+        guard (1...PartitionState.newestFormat).contains(version) else {
+            throw .unknown(field: "partition snapshot version", value: UInt64(version))
+        }
+        format = max(version, PartitionState.firstFormat)
+        guard try reader.readVarint() == UInt64(partition.rawValue) else { throw .malformed("snapshot's partition") }
+        applied = try reader.readVarint()
+        now = try reader.readVarint()
+        epochSeed = try reader.read()
+        if try reader.readByte() == 1 { namespaces = try NamespaceTable(from: &reader) }
+        // A room takes several bytes, a free slot at least one.
+        let count = try reader.readCount(limit: min(1 << 30, reader.remaining), "rooms")
+        rooms = Array(repeating: .free, count: count)
+        var isFree = [Bool](repeating: false, count: count)
+        if hasSlots {
+            for _ in 0..<(try reader.readCount(limit: count, "free slots")) {
+                let slot = try reader.readCount(limit: count, "free slot")
+                guard slot < count, !isFree[slot] else { throw .malformed("free slot") }
+                isFree[slot] = true
+                freeSlots.append(Int32(slot))
+            }
+            eras = try RoomEras(from: &reader)
+            written = try reader.readVarint()
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "milestones")) {
+                let (index, before) = (try reader.readVarint(), try reader.readVarint())
+                guard before <= written else { throw .malformed("milestone") }
+                milestones.append(Milestone(index: index, written: before, clock: try reader.readVarint()))
+            }
+        }
+        for slot in rooms.indices where !isFree[slot] {
+            let name = RoomName(try reader.readBytes(limit: 1024, "room"))
+            var room = Room(
+                name: name,
+                epoch: try reader.read(),
+                policy: namespaces?.policy(for: name) ?? NamespacePolicy()
+            )
+            room.first = try reader.readVarint()
+            room.next = try reader.readVarint()
+            room.bytes = try reader.readVarint()
+            room.lastTime = try reader.readVarint()
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "anchors")) {
+                room.anchors.append(
+                    Anchor(
+                        offset: try reader.readVarint(),
+                        index: try reader.readVarint(),
+                        ordinal: UInt32(clamping: try reader.readVarint()),
+                        timestamp: try reader.readVarint(),
+                        bytesBefore: try reader.readVarint(),
+                        isMoved: hasSlots ? try reader.readByte() != 0 : false
+                    )
+                )
+            }
+            if hasIdentity {
+                room.lineage = try EpochLineage(from: &reader)
+                room.creator = UserKey(rawValue: try reader.readVarint())
+                countRooms(of: room.creator, by: 1)
+            }
+            room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity)
+            for _ in 0..<(try reader.readCount(limit: PartitionState.cursorsPerRoom, "cursors")) {
+                let consumer = try reader.readBytes(limit: ConsumerName.limit, "consumer")
+                let (offset, lastTime) = (try reader.readVarint(), try reader.readVarint())
+                let flags = version == 1 ? 0 : try reader.readByte()
+                room.cursors.append(
+                    RoomCursors.Cursor(
+                        consumer: consumer,
+                        offset: offset,
+                        lastTime: lastTime,
+                        isOfFormerEpoch: flags & 1 != 0,
+                        isUnowned: flags & 2 != 0,
+                        details: hasIdentity ? try CursorDetails(from: &reader) : CursorDetails()
+                    )
+                )
+            }
+            let isSound =
+                room.epoch != 0 && room.first <= room.next && room.next < 1 << 40 && room.bytes < 1 << 50
+                && room.anchors.allSatisfy { $0.offset < room.next && $0.bytesBefore <= room.bytes }
+            guard isSound, roomIndex[name] == nil else { throw .malformed("room") }
+            roomIndex[name] = slot
+            rooms[slot] = room
+            noteLogStart(slot)
+            // The next housekeeping finds everything that is due, by time or by new rules.
+            expiries.set(slot, to: 0)
+            if room.isEmpty { vacancies.set(slot, to: now) }
+            retainedBytes += room.retainedBytes
+        }
+        relays = try RelayStreams(from: &reader)
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {
+            rejected.append(
+                Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))
+            )
+        }
+        if hasIdentity { receipts = try ScheduleReceipts(from: &reader) }
+        if !reader.isAtEnd { schedule = try Schedule(from: &reader, withUsers: hasIdentity) }
+        if !reader.isAtEnd { try restoreTables(from: &reader) }
+        try reader.expectEnd()
+    }
+}

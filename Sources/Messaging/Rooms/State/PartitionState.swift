@@ -1,0 +1,645 @@
+import DequeModule
+import Primitives
+
+/// The replicated state machine of one partition of rooms. It contains their offsets and retention limits, their
+/// producers, cursors and tables, scheduled messages, and the streams of relays. Offsets, duplicates, retention and
+/// expiry are decided when an entry is applied, from the log alone. Replicas that have applied the same entries are
+/// therefore byte-for-byte identical (see `encodeSnapshot` and `digest`).
+///
+/// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
+/// and for clients that resume.
+package struct PartitionState: Sendable {
+    /// The maximum number of offsets between two of a room's *anchors*, which record where its messages are in the log.
+    /// Retention by time and size drops messages up to an anchor, and reads from the log start at one.
+    package static let anchorInterval: UInt64 = 64
+    /// In a room with retention by time, there are about this many anchors per retention period.
+    static let anchorsPerRetention: UInt64 = 64
+    package static let cursorsPerRoom = 10_000
+    /// A named cursor is kept for this time after its last use, or for the retention time of its room if that is
+    /// longer.
+    package static let cursorIdle: UInt64 = 7 * 24 * 3600 * 1000
+    /// If a room has the maximum number of cursors, a new one may replace a cursor that was unused for this time.
+    static let cursorReplaceableAfter: UInt64 = 24 * 3600 * 1000
+    /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
+    static let firstFormat: UInt8 = 2
+    /// From this format on, rooms can be deleted and messages can be moved.
+    package static let deletionFormat: UInt8 = 3
+    /// From this format on, the positions of consumers belong to users.
+    static let userFormat: UInt8 = 4
+    /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
+    package static let identityFormat: UInt8 = 5
+    package static let newestFormat = identityFormat
+
+    /// The newest format that all nodes at a feature level can read.
+    package static func format(at featureLevel: UInt16) -> UInt8 {
+        switch featureLevel {
+        case ...1: firstFormat
+        case 2: deletionFormat
+        case 3: userFormat
+        default: identityFormat
+        }
+    }
+
+    package let partition: PartitionID
+    package internal(set) var applied: LogIndex = 0
+    /// The log's time. It never goes back, whatever the owners' clocks do.
+    package internal(set) var now: Timestamp = 0
+    package internal(set) var namespaces: NamespaceTable?
+    /// The seed for the epochs of rooms, or 0 until the first owner has configured the partition.
+    package internal(set) var epochSeed: UInt64 = 0
+    /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
+    /// running different versions agree.
+    package internal(set) var format = PartitionState.firstFormat
+    var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
+    /// True if messages of the room go through the log.
+    package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
+    /// By slot. A room keeps its slot until it is deleted.
+    var rooms: [Room] = []
+    var freeSlots: [Int32] = []
+    var roomIndex: [RoomName: Int] = [:]
+    var eras = RoomEras()
+    var relays = RelayStreams<PublishOutcome>()
+    var schedule = Schedule()
+    var receipts = ScheduleReceipts()
+    var tables = KeyedRoomTables()
+    /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
+    var rejected: Deque<Rejected> = []
+
+    /// Positions in the log, from its floor on, with the number of bytes written before them.
+    var milestones: Deque<Milestone> = []
+    /// Bytes of all entries so far.
+    var written: UInt64 = 0
+
+    struct Milestone: Equatable, Sendable {
+        var index: LogIndex
+        /// Bytes of all entries before this one.
+        var written: UInt64
+        /// The log's time at this entry.
+        var clock: Timestamp
+
+        static let spacing: UInt64 = 256 << 10
+    }
+
+    // The following is derived from the rooms, so that nothing has to search all of them.
+    /// By room: when something expires next.
+    var expiries = SlotQueue()
+    /// By room: the first log entry that it needs.
+    var logStarts = SlotQueue()
+    /// Empty rooms: when they became empty, or when their cursors will have expired.
+    var vacancies = SlotQueue()
+    /// By room: no key of its table expires before this.
+    var keyExpiries = SlotQueue()
+    /// The number of rooms by creator.
+    private var roomsOfUsers: [UserKey: Int] = [:]
+    /// Approximate size of all retained messages in the log.
+    package internal(set) var retainedBytes = 0
+    /// Approximate size of all messages that were dropped since this value was created.
+    package internal(set) var forgottenBytes = 0
+    /// How many times entries have visited a room without publishing to it. This measures the cost of commands that are
+    /// small but touch many rooms.
+    package private(set) var roomVisits = 0
+
+    struct Rejected: Equatable, Sendable {
+        var index: LogIndex
+        var ordinal: UInt32
+    }
+
+    /// The slot of the room of each message in memory, oldest message first.
+    private var tailOrder: Deque<Int32> = []
+    private var tailBytes = 0
+    private static let tailRowBytes = 64
+    private let tailBytesMax: Int
+
+    package init(partition: PartitionID, tailBytesMax: Int = 4 << 20) {
+        self.partition = partition
+        self.tailBytesMax = tailBytesMax
+    }
+
+    // MARK: Apply
+
+    /// A command's position in the stream of the relay that sent it. Replicas recognize retries by it.
+    struct Origin {
+        let relay: RelayID
+        let sequence: UInt64
+        /// The relay has seen the outcomes of all its commands below this sequence number.
+        let acknowledgedBelow: UInt64
+    }
+
+    /// An effect of an applied entry.
+    package enum Effect: Sendable {
+        /// A publish was decided. `publication` is set only if this entry has appended it.
+        case published(
+            relay: RelayID,
+            sequence: UInt64,
+            room: RoomName,
+            outcome: PublishOutcome,
+            publication: Publication?
+        )
+        /// A scheduled message was published.
+        case released(RoomName, epoch: UInt64, Publication)
+        /// A change that the owner has proposed was decided. Without a publication, its terms did not hold.
+        case changed(RoomName, epoch: UInt64, Publication?)
+        /// The number of cursors that have moved.
+        case cursorsMoved(Int)
+        /// The number of rooms that an `end` command has removed.
+        case roomsDeleted(Int)
+        /// Messages were moved. They no longer need the log below this entry.
+        case moved(upTo: LogIndex)
+    }
+
+    /// Applies one committed entry of kind `.command`. Throws if this build cannot decode the entry. The replica must
+    /// then stop, because it would differ from others if it skipped the entry.
+    package mutating func apply(
+        index: LogIndex,
+        data: [UInt8],
+        into effects: inout [Effect]
+    ) throws(DecodeError) {
+        precondition(index > applied, "entries are applied once, in order")
+        applied = index
+        guard !data.isEmpty else { return }
+        let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
+            do throws(DecodeError) {
+                try applyCommands(raw, of: data, index: index, into: &effects)
+                return .success(())
+            } catch {
+                return .failure(error)
+            }
+        }
+        try outcome.get()
+        trimTail()
+    }
+
+    /// Marks entries without commands (no-ops, membership changes) up to `index` as applied.
+    package mutating func skip(to index: LogIndex) {
+        applied = max(applied, index)
+    }
+
+    private mutating func applyCommands(
+        _ raw: UnsafeRawBufferPointer,
+        of data: [UInt8],
+        index: LogIndex,
+        into effects: inout [Effect]
+    ) throws(DecodeError) {
+        var reader = ByteReader(raw)
+        let version = try reader.readByte()
+        guard version == RoomEntryWriter.version else {
+            throw .unknown(field: "command batch version", value: UInt64(version))
+        }
+        now = max(now, try reader.readVarint())
+        if format > PartitionState.firstFormat { noteWritten(bytes: data.count, at: index, isMove: false) }
+        var ordinal: UInt32 = 0
+        var movedRuns: UInt32 = 0
+        while !reader.isAtEnd {
+            let tag = try reader.readByte()
+            switch RoomEntryWriter.Tag(rawValue: tag) {
+            case .publish:
+                let origin = Origin(
+                    relay: RelayID(rawValue: try reader.read()),
+                    sequence: try reader.readVarint(),
+                    acknowledgedBelow: try reader.readVarint()
+                )
+                let count = try reader.readCount(limit: reader.remaining, "publish command")
+                let start = reader.position
+                let bytes = try reader.readRaw(count: count)
+                if RoomPart.isEncoded(in: bytes) {
+                    let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
+                    applyPart(part, from: origin, index: index, ordinal: movedRuns, into: &effects)
+                    if !part.publications.isEmpty { movedRuns += 1 }
+                    continue
+                }
+                if RoomOperation.isEncoded(in: bytes) {
+                    applyOperation(try RoomOperation(decoding: bytes), from: origin, into: &effects)
+                    continue
+                }
+                let command = try PublishCommand(decoding: bytes, of: data[start..<(start + count)])
+                applyPublish(command, from: origin, index: index, ordinal: ordinal, into: &effects)
+                ordinal += 1
+            case .release:
+                applyRelease(try Release(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
+                ordinal += 1
+            case .change:
+                applyChange(try PublishCommand(from: &reader, of: data), index: index, ordinal: ordinal, into: &effects)
+                ordinal += 1
+            case .cursors, .detailedCursors:
+                let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
+                if hasDetails { adopt(PartitionState.identityFormat) }
+                let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
+                effects.append(.cursorsMoved(updates.count { applyCursor($0) }))
+            case .configure:
+                let seed = try reader.read(UInt64.self)
+                if epochSeed == 0 { epochSeed = seed }
+                let table = try NamespaceTable(from: &reader)
+                namespaces = table
+                roomVisits += rooms.count
+                for slot in rooms.indices where rooms[slot].epoch != 0 {
+                    rooms[slot].policy = table.policy(for: rooms[slot].name)
+                    // The next housekeeping removes what the new rules no longer retain.
+                    expiries.set(slot, to: 0)
+                }
+            case .housekeeping:
+                while let due = expiries.first, due.key <= now { expire(due.slot) }
+                finishExpiry()
+            case .expire: try applyExpire(&reader)
+            case .recover:
+                beginEpochs(try reader.read(UInt64.self))
+            case .adopt:
+                let format = try reader.readByte()
+                guard format <= PartitionState.newestFormat else {
+                    throw .unknown(field: "partition format", value: UInt64(format))
+                }
+                adopt(format)
+            case .end:
+                try applyDeletion(&reader, into: &effects)
+            case .move:
+                let (upTo, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+                noteWritten(bytes: 0, at: index, isMove: true)
+                for room in rooms {
+                    applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
+                    movedRuns += UInt32(room.runs.count)
+                }
+                dropBelowFloor()
+                effects.append(.moved(upTo: upTo))
+            case nil:
+                throw .unknown(field: "command", value: UInt64(tag))
+            }
+        }
+    }
+
+    /// A command that needs a format also adopts it. Its sender knows that the cluster has the feature level, and may
+    /// have learned that before the owner.
+    mutating func adopt(_ newer: UInt8) {
+        guard newer > format else { return }
+        if newer >= PartitionState.userFormat, format < PartitionState.userFormat {
+            for slot in rooms.indices { rooms[slot].cursors.disown() }
+        }
+        format = newer
+    }
+
+    /// Decides a command that a relay may have sent before, and answers a retry with the first outcome.
+    mutating func applyOnce(
+        in room: RoomName,
+        from origin: Origin,
+        into effects: inout [Effect],
+        decide: (inout PartitionState) -> PublishOutcome
+    ) {
+        relays.resumeLooks(now: now)
+        let outcome: PublishOutcome
+        switch relays.verdict(origin.relay, origin.sequence) {
+        case .fresh:
+            outcome = decide(&self)
+            relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
+        case .repeated(let first?): outcome = first
+        case .repeated(nil), .outOfOrder: return
+        }
+        effects.append(
+            .published(relay: origin.relay, sequence: origin.sequence, room: room, outcome: outcome, publication: nil)
+        )
+    }
+
+    private mutating func applyPublish(
+        _ command: PublishCommand,
+        from origin: Origin,
+        index: LogIndex,
+        ordinal: UInt32,
+        into effects: inout [Effect]
+    ) {
+        if command.author.isKnown { adopt(PartitionState.identityFormat) }
+        if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
+        switch relays.verdict(origin.relay, origin.sequence) {
+        case .fresh: break
+        case .repeated(let first):
+            rejected.append(Rejected(index: index, ordinal: ordinal))
+            if let first {
+                effects.append(
+                    .published(
+                        relay: origin.relay,
+                        sequence: origin.sequence,
+                        room: command.room,
+                        outcome: first,
+                        publication: nil
+                    )
+                )
+            }
+            return
+        case .outOfOrder:
+            rejected.append(Rejected(index: index, ordinal: ordinal))
+            return
+        }
+        let outcome: PublishOutcome
+        var publication: Publication?
+        if let slot = room(command.room, by: command.author) {
+            if let verdict = rooms[slot].producers.verdict(
+                producer: command.producer,
+                key: command.idempotencyKey,
+                of: command.author.user,
+                epoch: rooms[slot].epoch,
+                limits: limits
+            ) {
+                outcome = verdict
+            } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
+                outcome = refusal
+            } else {
+                let appended = append(command, to: slot, index: index, ordinal: ordinal)
+                if let terms = command.terms { updateTable(with: appended, terms: terms, in: slot) }
+                publication = appended
+                outcome = .appended(Position(epoch: rooms[slot].epoch, offset: appended.offset))
+            }
+        } else {
+            outcome = refusalOfRoom(by: command.author) ?? .limitReached
+        }
+        if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
+        relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
+        effects.append(
+            .published(
+                relay: origin.relay,
+                sequence: origin.sequence,
+                room: command.room,
+                outcome: outcome,
+                publication: publication
+            )
+        )
+    }
+
+    /// Returns why the user cannot create another room, or nil if they can.
+    func refusalOfRoom(by author: Author) -> PublishOutcome? {
+        let limit = author.limits.rooms
+        if limit > 0, roomsOfUsers[author.user, default: 0] >= limit { return .tooManyRoomsOfUser }
+        return roomCount < limits.roomsPerPartition ? nil : .limitReached
+    }
+
+    mutating func countRooms(of creator: UserKey, by change: Int) {
+        guard creator != .unknown else { return }
+        let count = roomsOfUsers[creator, default: 0] + change
+        assert(count >= 0, "each room is counted once")
+        roomsOfUsers[creator] = count > 0 ? count : nil
+    }
+
+    /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
+    mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
+        if let slot = roomIndex[name] { return slot }
+        guard refusalOfRoom(by: author) == nil else { return nil }
+        let owned = name.compacted()
+        let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
+        let era = eras.begin(owned)
+        var room = Room(name: owned, epoch: epoch(of: owned, in: era), policy: policy)
+        if author.limits.rooms > 0 { room.creator = author.user }
+        countRooms(of: room.creator, by: 1)
+        let slot: Int
+        if let free = freeSlots.popLast() {
+            slot = Int(free)
+            room.droppedFromTail = rooms[slot].droppedFromTail
+            rooms[slot] = room
+        } else {
+            slot = rooms.count
+            rooms.append(room)
+        }
+        roomIndex[owned] = slot
+        schedule.unblock(owned)
+        vacancies.set(slot, to: now)
+        return slot
+    }
+
+    mutating func append(
+        _ command: PublishCommand,
+        to slot: Int,
+        index: LogIndex,
+        ordinal: UInt32
+    ) -> Publication {
+        tailOrder.append(Int32(slot))
+        tailBytes += command.body.count + PartitionState.tailRowBytes
+        let before = rooms[slot].anchors.first
+        let retained = rooms[slot].retainedBytes
+        let publication = rooms[slot].append(
+            command,
+            index: index,
+            ordinal: ordinal,
+            now: now,
+            limits: limits,
+            isTimed: format > PartitionState.firstFormat
+        )
+        let added = command.body.count + command.room.count + 48
+        noteRetained(slot, before: retained, added: added)
+        if rooms[slot].anchors.first != before { noteLogStart(slot) }
+        if rooms[slot].isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
+        var due = Timestamp.max
+        let retention = rooms[slot].policy.retentionMilliseconds
+        if retention > 0 { due = now.later(by: retention) }
+        // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
+        if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
+        if !command.idempotencyKey.isEmpty { due = min(due, now.later(by: limits.keyWindow)) }
+        if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
+        // Keep an earlier due time: `expire` then finds out what is due next.
+        if due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
+        return publication
+    }
+
+    mutating func noteLogStart(_ slot: Int) {
+        if let start = rooms[slot].logStart { logStarts.set(slot, to: start) } else { logStarts.remove(slot) }
+    }
+
+    /// Updates the sizes after messages were dropped or one of `added` bytes was appended.
+    mutating func noteRetained(_ slot: Int, before: Int, added: Int = 0) {
+        let after = rooms[slot].retainedBytes
+        retainedBytes += after - before
+        forgottenBytes += max(0, before + added - after)
+    }
+
+    private mutating func beginEpochs(_ seed: UInt64) {
+        epochSeed = seed
+        for slot in rooms.indices where rooms[slot].epoch != 0 {
+            if format >= PartitionState.identityFormat {
+                let head = head(of: rooms[slot].name)
+                rooms[slot].lineage.close(
+                    at: Position(epoch: head.epoch, offset: head.next - 1),
+                    retainingFrom: head.first
+                )
+            }
+            rooms[slot].epoch = epoch(of: rooms[slot].name)
+            rooms[slot].cursors.beginEpoch()
+        }
+    }
+
+    mutating func finishExpiry() {
+        relays.expire(now: now)
+        receipts.expire(now: now, window: limits.keyWindow)
+        dropBelowFloor()
+    }
+
+    /// Removes everything in one room that has expired.
+    mutating func expire(_ slot: Int) {
+        roomVisits += 1
+        let before = rooms[slot].anchors.first
+        let retained = rooms[slot].retainedBytes
+        rooms[slot].cursors.releaseHolds(unusedSince: now - min(now, PartitionState.cursorIdle))
+        rooms[slot].trim(now: now)
+        noteRetained(slot, before: retained)
+        if !rooms[slot].producers.isEmpty { rooms[slot].producers.expire(now: now, limits: limits) }
+        if rooms[slot].anchors.first != before { noteLogStart(slot) }
+        if rooms[slot].isEmpty, vacancies.key(of: slot) == nil { vacancies.set(slot, to: now) }
+        let next = rooms[slot].nextExpiry(limits)
+        if next < .max { expiries.set(slot, to: max(next, now + 1)) } else { expiries.remove(slot) }
+    }
+
+    private mutating func dropBelowFloor() {
+        let floor = logFloor
+        while let oldest = rejected.first, oldest.index < floor { rejected.removeFirst() }
+        while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
+    }
+
+    mutating func noteWritten(bytes count: Int, at index: LogIndex, isMove: Bool) {
+        let isDue = milestones.last.map { written - $0.written >= Milestone.spacing } ?? true
+        if isDue || isMove, milestones.last?.index != index {
+            milestones.append(Milestone(index: index, written: written, clock: now))
+        }
+        written += UInt64(count)
+    }
+
+    /// Approximate size of the log from its floor on.
+    package var logBytes: Int { Int(clamping: written - (milestones.first?.written ?? written)) }
+
+    /// The log's time at an entry to which messages were moved.
+    func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
+
+    private mutating func trimTail() {
+        while tailBytes > tailBytesMax, let row = tailOrder.popFirst() {
+            tailBytes -= PartitionState.tailRowBytes
+            let slot = Int(row)
+            if rooms[slot].droppedFromTail > 0 {
+                rooms[slot].droppedFromTail -= 1
+            } else {
+                tailBytes -= rooms[slot].tail.removeFirst().body.count
+            }
+        }
+    }
+
+    /// Subtracts the messages of a deleted room from the size of the tail. Returns how many rows of `tailOrder` still
+    /// refer to them.
+    mutating func dropTail(_ slot: Int) -> Int {
+        tailBytes -= rooms[slot].tail.reduce(0) { $0 + $1.body.count }
+        return rooms[slot].droppedFromTail + rooms[slot].tail.count
+    }
+
+    // MARK: Reads
+
+    package var roomCount: Int { roomIndex.count }
+    package var roomNames: [RoomName] { Array(roomIndex.keys) }
+
+    /// The maximum number of rooms.
+    package var roomLimit: Int { limits.roomsPerPartition }
+
+    /// The oldest log entry that contains a retained message, or `applied + 1` if there is none.
+    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, applied + 1) }
+
+    /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
+    /// the era in which the room is created.
+    private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room)) }
+
+    private func epoch(of room: RoomName, in era: UInt64) -> UInt64 {
+        var mix = SplitMix64.mix(epochSeed)
+        for byte in room.bytes { mix = SplitMix64.mix(mix ^ UInt64(byte)) }
+        if era > 0 { mix = SplitMix64.mix(mix ^ era) }
+        return mix | 1
+    }
+
+    /// The epoch of a room, its first stored offset and its next one.
+    package func head(of room: RoomName) -> RoomHead {
+        guard let slot = roomIndex[room] else { return RoomHead(epoch: epoch(of: room), first: 1, next: 1) }
+        return RoomHead(epoch: rooms[slot].epoch, first: rooms[slot].first, next: rooms[slot].next)
+    }
+
+    /// The head of a room at `time`, which may be later than the log's time. Leaves out expired messages even if no
+    /// entry has removed them yet. For retention by time, the first offset is rounded down to the start of a run, and
+    /// `read` skips the remaining expired messages.
+    package func head(of room: RoomName, at time: Timestamp) -> RoomHead {
+        var head = head(of: room)
+        guard let slot = roomIndex[room] else { return head }
+        let horizon = rooms[slot].horizon(at: time)
+        if rooms[slot].isHeld {
+            head.first = rooms[slot].firstRetained(at: time)
+        } else if rooms[slot].lastTime < horizon {
+            head.first = head.next
+        } else {
+            for anchor in rooms[slot].anchors {
+                guard anchor.timestamp < horizon else { break }
+                head.first = max(head.first, anchor.offset)
+            }
+        }
+        return head
+    }
+
+    /// Messages of the room with an earlier timestamp have expired at `time`.
+    package func horizon(of room: RoomName, at time: Timestamp) -> Timestamp {
+        roomIndex[room].map { rooms[$0].horizon(at: time) } ?? 0
+    }
+
+    package func lineage(of room: RoomName) -> EpochLineage {
+        roomIndex[room].map { rooms[$0].lineage } ?? EpochLineage()
+    }
+
+    package enum TailRead: Sendable {
+        case publications([Publication])
+        /// The messages are older than those in memory. Read them from the log with this scan.
+        case log(LogScan)
+    }
+
+    /// Reads up to `limit` messages (and about `maxBytes`) from `offset` on, without those that have expired at `time`.
+    package func read(
+        _ room: RoomName,
+        from offset: UInt64,
+        limit: Int,
+        maxBytes: Int,
+        at time: Timestamp = 0
+    ) -> TailRead {
+        guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
+        let from = max(offset, rooms[slot].first)
+        let horizon = rooms[slot].horizon(at: time)
+        let tail = rooms[slot].tail
+        if let oldest = tail.first?.offset, oldest <= from {
+            var result: [Publication] = []
+            var bytes = 0
+            for publication in tail[Int(from - oldest)...] where publication.timestamp >= horizon {
+                if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
+                bytes += publication.body.count
+                result.append(publication)
+            }
+            return .publications(result)
+        }
+        let scan = LogScan(
+            rooms[slot],
+            from: from,
+            horizon: horizon,
+            limit: limit,
+            maxBytes: maxBytes,
+            rejected: rejected
+        )
+        return scan.map { TailRead.log($0) } ?? .publications([])
+    }
+
+    /// PLANTED BUG, with which the simulator proves that it finds bugs. Not called anywhere else.
+    package mutating func forgetProducers() {
+        for slot in roomIndex.values { rooms[slot].producers = ProducerRegistry() }
+    }
+
+    /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).
+    package var digest: UInt64 {
+        let bytes = encodeSnapshot()
+        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+        for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        return hash
+    }
+}
+
+/// The current position of a room.
+package struct RoomHead: Equatable, Sendable {
+    package var epoch: UInt64
+    /// The first retained offset, or `next` if there is none.
+    package var first: UInt64
+    /// The offset of the next message.
+    package var next: UInt64
+
+    package init(epoch: UInt64, first: UInt64, next: UInt64) {
+        self.epoch = epoch
+        self.first = first
+        self.next = next
+    }
+}

@@ -1,0 +1,275 @@
+import DequeModule
+import Primitives
+
+extension PartitionState {
+    /// The position in the log at which a run of a room's messages begins.
+    struct Anchor: Equatable, Sendable {
+        /// The first offset of the run.
+        var offset: UInt64
+        /// The log entry with the first message of the run, and the position of that message among the entry's
+        /// publishes. For a moved run, the position among the runs that were moved to the entry. If the log before this
+        /// entry was dropped, the message may be in a later entry: it is then the room's first one from here on.
+        var index: LogIndex
+        var ordinal: UInt32
+        /// No message before this run has a later timestamp.
+        var timestamp: Timestamp
+        /// Bytes of all message bodies of the room before this run.
+        var bytesBefore: UInt64
+        var isMoved = false
+    }
+
+    /// One room of a partition.
+    struct Room: Sendable {
+        var name: RoomName
+        var epoch: UInt64
+        /// The first retained offset, or `next` if there is none.
+        var first: UInt64 = 1
+        /// The offset of the next message.
+        var next: UInt64 = 1
+        var bytes: UInt64 = 0
+        var lastTime: Timestamp = 0
+        /// Sorted by offset. Moved runs come first.
+        var anchors: Deque<Anchor> = []
+        var producers = ProducerRegistry()
+        var cursors = RoomCursors()
+        var lineage = EpochLineage()
+        /// The user whose limit the room counts against, if there was a limit.
+        var creator = UserKey.unknown
+        var policy: NamespacePolicy
+        /// The newest messages, up to `next - 1` without holes. Not part of the replicated state.
+        var tail: Deque<Publication> = []
+        /// The number of rows in `tailOrder` whose messages were already removed.
+        var droppedFromTail = 0
+        var hasTable = false
+
+        init(name: RoomName, epoch: UInt64, policy: NamespacePolicy) {
+            self.name = name
+            self.epoch = epoch
+            self.policy = policy
+        }
+
+        /// Marks a free slot.
+        static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: NamespacePolicy())
+
+        /// Whether only subscribers would notice if the room were deleted.
+        var isEmpty: Bool { first == next && producers.isEmpty && !hasTable }
+
+        /// The first log entry that the room needs, or nil.
+        var logStart: LogIndex? {
+            guard let first = anchors.first, first.isMoved else { return anchors.first?.index }
+            return anchors.reduce(first.index) { min($0, $1.index) }
+        }
+
+        /// The anchor of the first run that was not moved.
+        var firstInPlace: Anchor? {
+            var low = 0
+            var high = anchors.count
+            while low < high {
+                let middle = (low + high) / 2
+                if anchors[middle].isMoved { low = middle + 1 } else { high = middle }
+            }
+            return low < anchors.count ? anchors[low] : nil
+        }
+
+        /// Approximate size of the retained messages in the log.
+        var retainedBytes: Int { anchors.first.map(size(from:)) ?? 0 }
+
+        private func size(from anchor: Anchor) -> Int {
+            Int(bytes - anchor.bytesBefore) + Int(next - anchor.offset) * (name.count + 48)
+        }
+
+        /// Messages with an earlier timestamp have expired at `time`.
+        func horizon(at time: Timestamp) -> Timestamp {
+            policy.retentionMilliseconds == 0 ? 0 : time - min(time, policy.retentionMilliseconds)
+        }
+
+        /// When something in this room expires next, or `.max` for never.
+        func nextExpiry(_ limits: RoomLimits) -> Timestamp {
+            var due = min(nextTrim, producers.isEmpty ? .max : producers.nextExpiry(limits))
+            for holder in cursors.holders { due = min(due, holder.lastTime.later(by: PartitionState.cursorIdle)) }
+            return due
+        }
+
+        /// When retention by time next removes messages, or `.max` for never.
+        var nextTrim: Timestamp {
+            guard policy.retentionMilliseconds > 0, first < firstHeld else { return .max }
+            let oldest = anchors.count > 1 ? min(anchors[1].timestamp, lastTime) : lastTime
+            return oldest.later(by: policy.retentionMilliseconds)
+        }
+
+        /// Appends a message. If `isTimed` is true, runs also cover a limited time, so that expired messages can be
+        /// separated from others.
+        mutating func append(
+            _ command: PublishCommand,
+            index: LogIndex,
+            ordinal: UInt32,
+            now: Timestamp,
+            limits: RoomLimits,
+            isTimed: Bool
+        ) -> Publication {
+            let offset = next
+            if beginsRun(offset, now, after: anchors.last, isTimed: isTimed) || anchors.last?.isMoved == true {
+                anchors.append(
+                    Anchor(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
+                )
+            }
+            let publication = Publication(offset: offset, timestamp: now, body: command.body)
+            next = offset + 1
+            bytes += UInt64(command.body.count)
+            lastTime = now
+            if command.producer != nil || !command.idempotencyKey.isEmpty {
+                producers.record(
+                    producer: command.producer,
+                    key: command.idempotencyKey,
+                    of: command.author.user,
+                    offset: offset,
+                    now: now,
+                    limits: limits
+                )
+            }
+            tail.append(publication)
+            trim(now: now)
+            return publication
+        }
+
+        /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.
+        mutating func append(run publications: [Publication], index: LogIndex, ordinal: UInt32) {
+            let run = MovedRoom.Run(bytesBefore: bytes, publications: publications)
+            anchors.append(contentsOf: runAnchors(of: run, index: index, ordinal: ordinal))
+            for publication in publications {
+                bytes += UInt64(publication.body.count)
+                lastTime = max(lastTime, publication.timestamp)
+            }
+            next += UInt64(publications.count)
+        }
+
+        /// Drops all messages. The next one has this offset.
+        mutating func skip(to offset: UInt64) {
+            anchors.removeAll()
+            (first, next) = (offset, offset)
+        }
+
+        private func runAnchors(of run: MovedRoom.Run, index: LogIndex, ordinal: UInt32) -> [Anchor] {
+            var rows: [Anchor] = []
+            var before = run.bytesBefore
+            for publication in run.publications {
+                if beginsRun(publication.offset, publication.timestamp, after: rows.last, isTimed: true) {
+                    rows.append(
+                        Anchor(
+                            offset: publication.offset,
+                            index: index,
+                            ordinal: ordinal,
+                            timestamp: publication.timestamp,
+                            bytesBefore: before,
+                            isMoved: true
+                        )
+                    )
+                }
+                before += UInt64(publication.body.count)
+            }
+            return rows
+        }
+
+        private func beginsRun(_ offset: UInt64, _ time: Timestamp, after anchor: Anchor?, isTimed: Bool) -> Bool {
+            guard let anchor else { return true }
+            if offset >= anchor.offset + PartitionState.anchorInterval { return true }
+            guard isTimed, policy.retentionMilliseconds > 0, time > anchor.timestamp else { return false }
+            return time - anchor.timestamp >= policy.retentionMilliseconds / PartitionState.anchorsPerRetention
+        }
+
+        /// Applies retention, except to messages that a cursor holds.
+        mutating func trim(now: Timestamp) {
+            let retained = firstRetained(at: now)
+            let floor = retained > first && isHeld ? min(retained, firstHeld) : retained
+            guard floor > first else { return }
+            first = floor
+            dropAnchors()
+        }
+
+        /// The first offset that the policy retains. This is exact for a limit by count, while limits by time and size
+        /// remove whole runs.
+        func firstRetained(at now: Timestamp) -> UInt64 {
+            let (count, size, time) = (policy.retentionCount, policy.retentionBytes, policy.retentionMilliseconds)
+            if time > 0, lastTime + time < now { return next }
+            let floor = count > 0 && next > count ? max(first, next - count) : first
+            let run = lastLaterRun {
+                size > 0 && bytes - $0.bytesBefore >= size || time > 0 && $0.timestamp + time < now
+            }
+            return max(floor, run?.offset ?? 0)
+        }
+
+        /// Returns the last of the consecutive runs after the first one for which `isPassed` is true.
+        private func lastLaterRun(where isPassed: (Anchor) -> Bool) -> Anchor? {
+            guard anchors.count > 1, isPassed(anchors[1]) else { return nil }
+            var (low, high) = (1, anchors.count)
+            while high - low > 1 {
+                // Only a held room has enough runs beyond its retention to make a binary search worthwhile.
+                let probe = isHeld ? (low + high) / 2 : low + 1
+                if isPassed(anchors[probe]) { low = probe } else { high = probe }
+            }
+            return anchors[low]
+        }
+
+        /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
+        var isHeld: Bool { cursors.hasHolders }
+
+        /// The first offset that a cursor holds within its backlog limit, or `next`.
+        private var firstHeld: UInt64 {
+            cursors.holders.reduce(next) { floor, holder in
+                let run = lastLaterRun { size(from: $0) >= holder.details.backlogLimit }
+                return min(floor, max(holder.offset + 1, run?.offset ?? 0))
+            }
+        }
+
+        func backlog(after cursor: UInt64, at now: Timestamp) -> ConsumerBacklog {
+            let start = max(cursor + 1, first)
+            guard start < next, let run = lastLaterRun(where: { $0.offset <= start }) ?? anchors.first else {
+                return ConsumerBacklog()
+            }
+            return ConsumerBacklog(
+                messages: next - start,
+                bytes: UInt64(size(from: run)) / (next - run.offset) * (next - start),
+                exceedsRetention: start < firstRetained(at: now)
+            )
+        }
+
+        private mutating func dropAnchors() {
+            while anchors.count > 1, anchors[1].offset <= first { anchors.removeFirst() }
+            if first == next { anchors.removeAll() }
+        }
+
+        /// Replaces everything that the room had below entry `upTo` by the runs in entry `index`. Their positions there
+        /// begin with `ordinal`.
+        mutating func move(
+            _ moved: MovedRoom,
+            to index: LogIndex,
+            ordinal: UInt32,
+            upTo: LogIndex,
+            clock: Timestamp
+        ) {
+            guard
+                moved.runs.allSatisfy({ $0.publications.last!.offset < next && $0.bytesBefore <= bytes }),
+                moved.rest.map({ $0.bytesBefore <= bytes }) ?? true
+            else { return assertionFailure("a move contains messages that the room never had") }
+            var rows = anchors.filter { $0.index >= upTo }
+            for (number, run) in moved.runs.enumerated() {
+                rows += runAnchors(of: run, index: index, ordinal: ordinal + UInt32(number))
+            }
+            if let rest = moved.rest, rest.offset < next, !rows.contains(where: { $0.offset == rest.offset }) {
+                rows.append(
+                    Anchor(
+                        offset: rest.offset,
+                        index: upTo,
+                        ordinal: 0,
+                        timestamp: clock,
+                        bytesBefore: rest.bytesBefore
+                    )
+                )
+            }
+            anchors = Deque(rows.sorted { $0.offset < $1.offset })
+            // Messages that were not moved have expired.
+            first = max(first, anchors.first?.offset ?? next)
+            dropAnchors()
+        }
+    }
+}

@@ -1,0 +1,215 @@
+import Console
+import Glibc
+import LogStorage
+import RESP
+import RedisImport
+
+/// What an import reads: a server, or files that follow each other.
+enum ImportSource {
+    case server(RedisEndpoint)
+    case files([String], name: String)
+
+    /// Parses the URL of a server, or the path of an RDB file, an AOF file or a multi-part AOF directory.
+    init(_ text: String) throws(ImportFailure) {
+        if text.hasPrefix("redis://") || text.hasPrefix("rediss://") {
+            let url: RedisURL
+            do throws(RedisURL.Malformed) {
+                url = try RedisURL(text)
+            } catch {
+                throw .source("the source URL \(error.reason)")
+            }
+            self = .server(RedisEndpoint(url))
+            return
+        }
+        var information = stat()
+        guard stat(text, &information) == 0 else {
+            let isAddress = text.contains(":") && !text.contains("/")
+            throw .source(
+                isAddress
+                    ? "for a server, write redis://\(text)"
+                    : "cannot read \(text): \(String(cString: strerror(errno)))"
+            )
+        }
+        var manifest = text
+        if information.st_mode & S_IFMT == S_IFDIR {
+            let names = (try? PosixDisk().list(text)) ?? []
+            guard let name = names.first(where: { $0.hasSuffix(".manifest") }) else {
+                throw .source("\(text) contains no AOF manifest: name a file, or the directory appendonlydir")
+            }
+            manifest = "\(text)/\(name)"
+        } else if !text.hasSuffix(".manifest") {
+            let isFile = information.st_mode & S_IFMT == S_IFREG
+            self = .files([isFile ? text : try ImportSource.spool(text)], name: text)
+            return
+        }
+        guard let parts = AOFManifest.files(of: try ImportSource.text(of: manifest)), !parts.isEmpty else {
+            throw .source("\(manifest) is not an AOF manifest")
+        }
+        let directory = manifest.lastIndex(of: "/").map { manifest[...$0] } ?? ""
+        self = .files(parts.map { directory + $0 }, name: text)
+    }
+
+    /// Spools a pipe to an unlinked temporary file, because a source may be read twice.
+    private static func spool(_ path: String) throws(ImportFailure) -> String {
+        let folder = ProcessEnvironment.all["TMPDIR"] ?? "/tmp"
+        var template = Array("\(folder)/vencejo-import-XXXXXX".utf8CString)
+        let copy = mkstemp(&template)
+        func failed(_ what: String) -> ImportFailure { .source("\(what): \(String(cString: strerror(errno)))") }
+        guard copy >= 0 else { throw failed("cannot buffer \(path) in $TMPDIR") }
+        unlink(template)
+        let input = try FileInput([path])
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
+        defer { buffer.deallocate() }
+        while let bytes = input.receive(buffer) {
+            var rest = bytes[...]
+            while !rest.isEmpty {
+                let count = write(copy, UnsafeRawBufferPointer(rebasing: rest).baseAddress, rest.count)
+                guard count > 0 else { throw failed("cannot buffer \(path) in \(folder)") }
+                rest = rest.dropFirst(count)
+            }
+        }
+        return "/proc/self/fd/\(copy)"
+    }
+
+    private static func text(of path: String) throws(ImportFailure) -> String {
+        let file = try FileInput([path])
+        var bytes = [UInt8](repeating: 0, count: 64 << 10)
+        let count = bytes.withUnsafeMutableBytes { file.receive($0)?.count ?? 0 }
+        return String(decoding: bytes[..<count], as: UTF8.self)
+    }
+
+    /// The address or the path, without a password.
+    var name: String {
+        switch self {
+        case .server(let endpoint): endpoint.name
+        case .files(_, let name): name
+        }
+    }
+
+    var isServer: Bool { if case .server = self { true } else { false } }
+
+    /// True if commands may follow the snapshot.
+    var hasCommands: Bool {
+        switch self {
+        case .server: true
+        case .files(let paths, _): paths.count > 1 || !paths.allSatisfy { $0.hasSuffix(".rdb") }
+        }
+    }
+
+    /// Reads all files without importing anything. Throws if one is damaged or truncated.
+    func check(limit: Int, _ stop: ImportStop) throws(ImportFailure) {
+        guard case .files(let paths, _) = self else { return }
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
+        defer { buffer.deallocate() }
+        for path in paths {
+            let file = try FileInput([path])
+            var reader = SourceReader(limit: limit)
+            var isInTransaction = false
+            while let bytes = file.receive(buffer) {
+                guard stop.count == 0 else { throw .source("the import was stopped before it began") }
+                reader.feed(bytes)
+                do throws(SourceError) {
+                    while let event = try reader.next() {
+                        guard case .command(let words) = event else { continue }
+                        let name = String(decoding: words[0], as: UTF8.self).uppercased()
+                        isInTransaction = name == "MULTI" || isInTransaction && name != "EXEC"
+                    }
+                } catch {
+                    throw ImportFailure(error)
+                }
+            }
+            guard reader.isAtBoundary, !isInTransaction else {
+                throw .source(
+                    "\(path) is truncated, so no keys were deleted. If it is an AOF file, redis-check-aof --fix "
+                        + "removes what is incomplete at its end"
+                )
+            }
+        }
+    }
+
+    /// Opens the source. A server is asked to resume from `position`.
+    func open(
+        from position: ReplicationPosition?,
+        limit: Int
+    ) throws(ImportFailure) -> (any ImportInput, SourceReader) {
+        switch self {
+        case .files(let paths, _): return (try FileInput(paths), SourceReader(limit: limit))
+        case .server(let endpoint):
+            do throws(ImportSocketError) {
+                let socket = try ImportSocket(endpoint)
+                let reader = SourceReader(
+                    limit: limit,
+                    user: endpoint.user,
+                    password: endpoint.password,
+                    from: position
+                )
+                return (ServerInput(socket), reader)
+            } catch {
+                throw .sourceLost(error.description)
+            }
+        }
+    }
+}
+
+/// Where the bytes of a source come from.
+protocol ImportInput {
+    /// Nil for files.
+    var socket: ImportSocket? { get }
+    func send(_ bytes: inout [UInt8]) throws(ImportSocketError)
+    /// Returns nil if nothing has arrived, and at the end of a file.
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportSocketError) -> UnsafeRawBufferPointer?
+    /// True if a file has been read to its end.
+    var isAtEnd: Bool { get }
+    /// True if no other file follows.
+    var isLast: Bool { get }
+    /// Opens the next file. Returns false if there is none.
+    func openNext() throws(ImportFailure) -> Bool
+}
+
+final class ServerInput: ImportInput {
+    private let connection: ImportSocket
+
+    init(_ connection: ImportSocket) { self.connection = connection }
+
+    var socket: ImportSocket? { connection }
+    var isAtEnd: Bool { false }
+    var isLast: Bool { true }
+    func openNext() -> Bool { false }
+    func send(_ bytes: inout [UInt8]) throws(ImportSocketError) { try connection.send(&bytes) }
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportSocketError) -> UnsafeRawBufferPointer? {
+        try connection.receive(buffer)
+    }
+}
+
+final class FileInput: ImportInput {
+    private var paths: ArraySlice<String>
+    private var descriptor: Int32 = -1
+    private(set) var isAtEnd = false
+
+    init(_ paths: [String]) throws(ImportFailure) {
+        self.paths = paths[...]
+        _ = try openNext()
+    }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+
+    var socket: ImportSocket? { nil }
+    var isLast: Bool { paths.isEmpty }
+
+    func openNext() throws(ImportFailure) -> Bool {
+        guard let path = paths.popFirst() else { return false }
+        if descriptor >= 0 { close(descriptor) }
+        descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw .source("cannot read \(path): \(String(cString: strerror(errno)))") }
+        isAtEnd = false
+        return true
+    }
+
+    func send(_ bytes: inout [UInt8]) {}
+
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) -> UnsafeRawBufferPointer? {
+        let count = read(descriptor, buffer.baseAddress, buffer.count)
+        isAtEnd = count <= 0
+        return count > 0 ? UnsafeRawBufferPointer(rebasing: buffer[..<count]) : nil
+    }
+}

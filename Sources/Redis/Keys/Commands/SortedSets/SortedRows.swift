@@ -1,0 +1,251 @@
+/// The rows of a sorted set, ordered by score and then by the bytes of the member. They are stored in sorted chunks,
+/// and the number of rows in each chunk is stored separately. The position of a row in the order is its rank. A range
+/// of scores or members is a range of ranks.
+///
+/// Every operation looks at O(log n) rows. To find a rank, the counts of the chunks are added up. They are next to each
+/// other in memory, so this takes some microseconds for a million rows.
+struct SortedRows: Sendable {
+    struct Row: Sendable {
+        var score: Double
+        var member: [UInt8]
+
+        static func precedes(_ a: Row, _ b: Row) -> Bool {
+            a.score != b.score ? a.score < b.score : SortedRows.precedes(a.member, b.member)
+        }
+    }
+
+    private static let chunkMax = 128
+    /// The number of rows per chunk when many rows are added at once.
+    private static let chunkFill = 96
+
+    /// No chunk is empty.
+    private var chunks: [[Row]] = []
+    private var counts: [Int32] = []
+    private(set) var count = 0
+
+    init() {}
+
+    /// `rows` must be in order.
+    init(sorted rows: [Row]) {
+        var start = 0
+        while start < rows.count {
+            let end = min(rows.count, start + SortedRows.chunkFill)
+            chunks.append(Array(rows[start..<end]))
+            counts.append(Int32(end - start))
+            start = end
+        }
+        count = rows.count
+    }
+
+    private static func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
+        a.withUnsafeBufferPointer { a in b.withUnsafeBufferPointer { a.precedes($0) } }
+    }
+
+    // MARK: Positions
+
+    /// Returns the first position whose row is not `before`. `before` must be true for the first rows and false for all
+    /// others.
+    private func place(_ before: (Row) -> Bool) -> (chunk: Int, index: Int) {
+        var low = 0
+        var high = chunks.count
+        while low < high {
+            let middle = (low + high) / 2
+            if before(chunks[middle][chunks[middle].count - 1]) { low = middle + 1 } else { high = middle }
+        }
+        guard low < chunks.count else { return (low, 0) }
+        let chunk = low
+        low = 0
+        high = chunks[chunk].count - 1
+        while low < high {
+            let middle = (low + high) / 2
+            if before(chunks[chunk][middle]) { low = middle + 1 } else { high = middle }
+        }
+        return (chunk, low)
+    }
+
+    /// Returns how many rows are `before`.
+    func rank(_ before: (Row) -> Bool) -> Int {
+        let place = place(before)
+        return rowsBefore(chunk: place.chunk) + place.index
+    }
+
+    func rank(of row: Row) -> Int { rank { Row.precedes($0, row) } }
+
+    private func rowsBefore(chunk: Int) -> Int {
+        // Adds up the counts on the shorter side.
+        if chunk > counts.count / 2 {
+            var sum = 0
+            for index in chunk..<counts.count { sum += Int(counts[index]) }
+            return count - sum
+        }
+        var sum = 0
+        for index in 0..<chunk { sum += Int(counts[index]) }
+        return sum
+    }
+
+    /// The position of a rank below `count`.
+    private func place(rank: Int) -> (chunk: Int, index: Int) {
+        if rank >= count / 2 {
+            var chunk = counts.count - 1
+            var start = count - Int(counts[chunk])
+            while start > rank {
+                chunk -= 1
+                start -= Int(counts[chunk])
+            }
+            return (chunk, rank - start)
+        }
+        var left = rank
+        var chunk = 0
+        while left >= Int(counts[chunk]) {
+            left -= Int(counts[chunk])
+            chunk += 1
+        }
+        return (chunk, left)
+    }
+
+    subscript(rank: Int) -> Row {
+        let place = place(rank: rank)
+        return chunks[place.chunk][place.index]
+    }
+
+    /// Calls `body` for the rows with these ranks, from last to first if `reversed` is true.
+    func forEach<Failure: Error>(
+        _ ranks: Range<Int>,
+        reversed: Bool = false,
+        _ body: (Row) throws(Failure) -> Void
+    ) throws(Failure) {
+        guard !ranks.isEmpty else { return }
+        var left = ranks.count
+        var (chunk, index) = place(rank: reversed ? ranks.upperBound - 1 : ranks.lowerBound)
+        while left > 0 {
+            try body(chunks[chunk][index])
+            left -= 1
+            if reversed {
+                index -= 1
+                if index < 0, left > 0 {
+                    chunk -= 1
+                    index = chunks[chunk].count - 1
+                }
+            } else {
+                index += 1
+                if index == chunks[chunk].count {
+                    chunk += 1
+                    index = 0
+                }
+            }
+        }
+    }
+
+    // MARK: Mutation
+
+    /// Adds a row that does not exist yet.
+    mutating func insert(_ row: Row) {
+        count += 1
+        guard !chunks.isEmpty else {
+            chunks = [[row]]
+            counts = [1]
+            return
+        }
+        var (chunk, index) = place { Row.precedes($0, row) }
+        if chunk == chunks.count {
+            // The row belongs after the last one. A full chunk is not divided here, so that chunks that are filled in
+            // order stay full.
+            chunk -= 1
+            if counts[chunk] >= SortedRows.chunkMax {
+                chunks.append([row])
+                counts.append(1)
+                return
+            }
+            index = chunks[chunk].count
+        }
+        chunks[chunk].insert(row, at: index)
+        counts[chunk] += 1
+        if counts[chunk] > SortedRows.chunkMax { divide(chunk) }
+    }
+
+    private mutating func divide(_ chunk: Int) {
+        let half = chunks[chunk].count / 2
+        let upper = Array(chunks[chunk][half...])
+        chunks[chunk].removeSubrange(half...)
+        counts[chunk] = Int32(half)
+        chunks.insert(upper, at: chunk + 1)
+        counts.insert(Int32(upper.count), at: chunk + 1)
+    }
+
+    /// Removes a row that exists.
+    mutating func remove(_ row: Row) {
+        let place = place { Row.precedes($0, row) }
+        chunks[place.chunk].remove(at: place.index)
+        counts[place.chunk] -= 1
+        count -= 1
+        join(place.chunk)
+    }
+
+    /// Changes the score of a row that exists.
+    mutating func move(_ row: Row, to score: Double) {
+        let place = place { Row.precedes($0, row) }
+        let moved = Row(score: score, member: row.member)
+        if fits(moved, place.chunk, place.index) {
+            chunks[place.chunk][place.index].score = score
+        } else {
+            remove(row)
+            insert(moved)
+        }
+    }
+
+    /// Returns true if the row fits between its neighbours at this position of the chunk.
+    private func fits(_ row: Row, _ chunk: Int, _ index: Int) -> Bool {
+        let rows = chunks[chunk]
+        let follows = index > 0 ? Row.precedes(rows[index - 1], row) : chunk == 0
+        return follows && (index + 1 < rows.count ? Row.precedes(row, rows[index + 1]) : chunk == chunks.count - 1)
+    }
+
+    /// Removes and returns the rows with these ranks.
+    mutating func remove(_ ranks: Range<Int>) -> [Row] {
+        guard !ranks.isEmpty else { return [] }
+        var removed: [Row] = []
+        removed.reserveCapacity(ranks.count)
+        var left = ranks.count
+        var (chunk, index) = place(rank: ranks.lowerBound)
+        let first = chunk
+        var emptied = 0
+        while left > 0 {
+            let taken = min(left, chunks[chunk].count - index)
+            removed.append(contentsOf: chunks[chunk][index..<(index + taken)])
+            chunks[chunk].removeSubrange(index..<(index + taken))
+            counts[chunk] -= Int32(taken)
+            if counts[chunk] == 0 { emptied += 1 }
+            left -= taken
+            chunk += 1
+            index = 0
+        }
+        count -= ranks.count
+        if emptied > 0 {
+            // All chunks that were changed are empty, except the first and the last.
+            let from = counts[first] == 0 ? first : first + 1
+            chunks.removeSubrange(from..<(from + emptied))
+            counts.removeSubrange(from..<(from + emptied))
+        }
+        if first < chunks.count { join(first) }
+        return removed
+    }
+
+    /// Prevents many small chunks. An empty chunk is removed, and two neighbours that together fill at most half a
+    /// chunk are joined.
+    private mutating func join(_ chunk: Int) {
+        if counts[chunk] == 0 {
+            chunks.remove(at: chunk)
+            counts.remove(at: chunk)
+            return
+        }
+        guard counts[chunk] < SortedRows.chunkMax / 4 else { return }
+        for lower in [chunk - 1, chunk] where lower >= 0 && lower + 1 < chunks.count {
+            guard Int(counts[lower] + counts[lower + 1]) <= SortedRows.chunkMax / 2 else { continue }
+            chunks[lower].append(contentsOf: chunks[lower + 1])
+            counts[lower] += counts[lower + 1]
+            chunks.remove(at: lower + 1)
+            counts.remove(at: lower + 1)
+            return
+        }
+    }
+}

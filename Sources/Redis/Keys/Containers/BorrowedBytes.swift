@@ -1,0 +1,103 @@
+import Primitives
+
+/// A key, a member or an element where it is stored. It is only valid within the closure that gets it.
+typealias BorrowedBytes = UnsafeBufferPointer<UInt8>
+
+extension BorrowedBytes {
+    static var nothing: BorrowedBytes { BorrowedBytes(start: nil, count: 0) }
+
+    @inline(__always)
+    func part(_ range: Range<Int>) -> BorrowedBytes { BorrowedBytes(rebasing: self[range]) }
+
+    /// Reads a number at any offset.
+    @inline(__always)
+    func load<T: BitwiseCopyable>(_: T.Type, at offset: Int) -> T {
+        UnsafeRawBufferPointer(self).loadUnaligned(fromByteOffset: offset, as: T.self)
+    }
+
+    /// Compares eight bytes at a time.
+    @inline(__always)
+    func equals(_ other: BorrowedBytes) -> Bool {
+        guard count == other.count else { return false }
+        // Names that share a prefix, such as `user:17` and `user:18`, usually differ at the end.
+        var end = count
+        while end >= 8 {
+            end -= 8
+            guard load(UInt64.self, at: end) == other.load(UInt64.self, at: end) else { return false }
+        }
+        while end > 0 {
+            end -= 1
+            guard self[end] == other[end] else { return false }
+        }
+        return true
+    }
+
+    /// Compares bytes as unsigned numbers. A prefix precedes the longer string.
+    func precedes(_ other: BorrowedBytes) -> Bool {
+        let common = Swift.min(count, other.count)
+        var position = 0
+        while position + 8 <= common {
+            let mine = UInt64(bigEndian: load(UInt64.self, at: position))
+            let theirs = UInt64(bigEndian: other.load(UInt64.self, at: position))
+            if mine != theirs { return mine < theirs }
+            position += 8
+        }
+        while position < common {
+            if self[position] != other[position] { return self[position] < other[position] }
+            position += 1
+        }
+        return count < other.count
+    }
+}
+
+extension UnsafeMutableRawBufferPointer {
+    @inline(__always)
+    func put(_ content: BorrowedBytes, at offset: Int) {
+        UnsafeMutableRawBufferPointer(rebasing: self[offset..<offset + content.count])
+            .copyMemory(from: UnsafeRawBufferPointer(content))
+    }
+
+    @inline(__always)
+    func move(_ part: Range<Int>, by shift: Int) {
+        guard shift != 0, !part.isEmpty else { return }
+        put(BorrowedBytes(rebasing: assumingMemoryBound(to: UInt8.self)[part]), at: part.lowerBound + shift)
+    }
+}
+
+extension ByteWriter {
+    /// Writes a varint length, then the bytes.
+    mutating func writeBytes(_ content: BorrowedBytes) {
+        writeVarint(UInt64(content.count))
+        writeRaw(UnsafeRawBufferPointer(content))
+    }
+}
+
+extension ByteReader {
+    /// Reads what `writeBytes` wrote, without a copy.
+    mutating func borrowBytes(_ name: StaticStringName) throws(DecodeError) -> BorrowedBytes {
+        try readRaw(count: try readCount(limit: remaining, name)).assumingMemoryBound(to: UInt8.self)
+    }
+}
+
+/// These keep the capacity close to the count. An array that grows by itself doubles, and a quarter of all memory would
+/// be empty.
+extension [UInt8] {
+    mutating func lengthen(by amount: Int) {
+        let wanted = count + amount
+        if wanted > capacity { reserveCapacity(wanted + Swift.max(16, wanted / 8)) }
+        append(contentsOf: repeatElement(0, count: amount))
+    }
+
+    mutating func shorten(by amount: Int) {
+        removeLast(amount)
+        if capacity > 512, count < capacity / 2 { trim() }
+    }
+
+    /// True if there is too little spare capacity to be worth freeing.
+    var isTight: Bool { capacity <= count + 32 }
+
+    /// Frees the capacity that is not used.
+    mutating func trim() {
+        if !isTight { self = withUnsafeBufferPointer { [UInt8]($0) } }
+    }
+}

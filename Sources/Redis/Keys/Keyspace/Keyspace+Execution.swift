@@ -1,0 +1,163 @@
+import Primitives
+import RESP
+
+extension Keyspace {
+    package enum Outcome: Equatable, Sendable {
+        /// The reply is written.
+        case replied
+        /// Nothing is written. The reply will be in `served`.
+        case blocked
+    }
+
+    /// Runs one command whose name and number of arguments are valid. The caller then calls `serveWaiters`; for a
+    /// transaction, only after its last command.
+    @discardableResult
+    package mutating func execute(_ call: Call, _ reply: inout RESPWriter) -> Outcome {
+        // A command that not all members know is unknown to every replica, so that old and new replicas agree.
+        guard let row = commands.find(call.arguments[0]), commands.rows[row].level <= level else {
+            reply.error("ERR unknown command '\(String(decoding: call.arguments[0], as: UTF8.self))'")
+            return .replied
+        }
+        return run(row, call, &reply)
+    }
+
+    /// Runs the command of this row, which the keyspace's feature level includes.
+    @discardableResult
+    mutating func run(_ row: Int, _ call: Call, _ reply: inout RESPWriter) -> Outcome {
+        let mark = reply.count
+        counted = (-1, -1)
+        do throws(CommandError) {
+            try commands.rows[row].run(&self, call, &reply)
+            return .replied
+        } catch {
+            reply.rollBack(to: mark)
+            if error == .blocked { return .blocked }
+            reply.error(error.text)
+            return .replied
+        }
+    }
+
+    // MARK: Waiting
+
+    /// Lets the command wait until one of `keys` changes or `deadline` is reached (milliseconds since 1970; 0: for
+    /// ever). Throws `.blocked`. If there is no connection that can wait, the command is answered like after a timeout.
+    ///
+    /// `call` runs again exactly as it is given here. A command that means "from now on" must therefore contain an
+    /// absolute position (XREAD `$`). It only runs if the value of the changed key has the given `type` (as `TYPE`
+    /// names it; nil: any).
+    mutating func block(
+        _ call: Call,
+        at keys: [[UInt8]],
+        for type: String? = nil,
+        until deadline: Int64,
+        onTimeout: Waiters.Timeout,
+        wakesOnRemoval: Bool = false,
+        _ reply: inout RESPWriter
+    ) throws(CommandError) {
+        guard let waiter = call.waiter else {
+            Keyspace.writeTimeout(onTimeout, &reply)
+            return
+        }
+        guard waiters.count < Keyspace.waitersMax || call.isRetry else {
+            throw .message("ERR max number of blocked clients reached")
+        }
+        waiters.add(
+            waiter,
+            Waiters.Waiter(
+                call: call,
+                version: reply.version,
+                keys: keys.map { DatabaseKey(database: call.database, key: $0) },
+                type: type,
+                deadline: deadline,
+                onTimeout: onTimeout,
+                arrival: 0,
+                wakesOnRemoval: wakesOnRemoval
+            )
+        )
+        throw .blocked
+    }
+
+    package static let waitersMax = 100_000
+
+    /// Converts the timeout of a blocking command, in seconds with a fraction, to a deadline. 0 stays 0.
+    func blockDeadline(seconds text: [UInt8]) throws(CommandError) -> Int64 {
+        guard let seconds = Decimal.double(text) else {
+            throw .message("ERR timeout is not a float or out of range")
+        }
+        let milliseconds = (seconds * 1000).rounded(.up)
+        if milliseconds < 0 { throw .message("ERR timeout is negative") }
+        if milliseconds == 0 { return 0 }
+        guard milliseconds < 0x1p62, now < 1 << 62 else { throw .message("ERR timeout is out of range") }
+        return now + Int64(milliseconds)
+    }
+
+    /// Runs the commands that wait for changed keys, first come, first served, until none of them can proceed.
+    package mutating func serveWaiters() {
+        while waiters.hasChanged {
+            for key in waiters.takeChanged() { serveWaiters(at: key) }
+        }
+    }
+
+    private mutating func serveWaiters(at key: DatabaseKey) {
+        var arrival: UInt64 = 0
+        while let id = waiters.next(at: key, after: arrival), let waiter = waiters.waiters[id] {
+            arrival = waiter.arrival
+            if !waiter.wakesOnRemoval {
+                guard let type = peek(key.database, key.key)?.typeName else {
+                    if waiters.wakesOnRemoval(key) { continue }
+                    return
+                }
+                if let wanted = waiter.type, wanted != type { continue }
+            }
+            var call = waiter.call
+            call.isRetry = true
+            var writer = RESPWriter(version: waiter.version)
+            let isAdmitted = admits(call.arguments)
+            if !isAdmitted { writer.error(Keyspace.outOfMemory) }
+            if !isAdmitted || execute(call, &writer) == .replied {
+                waiters.remove(id)
+                served.append(ServedWaiter(waiter: id, reply: writer.bytes))
+            }
+        }
+    }
+
+    /// Answers the waiters that have timed out.
+    package mutating func timeOutWaiters() {
+        while let id = waiters.firstDue(now) { unblock(id) }
+    }
+
+    /// The earliest deadline of a waiter, in milliseconds since 1970.
+    package var nextTimeout: Int64? { waiters.nextDeadline }
+    package var waiterCount: Int { waiters.count }
+
+    /// Ends a wait with an error (CLIENT UNBLOCK), or like a timeout. Returns false if there is no such wait.
+    @discardableResult
+    package mutating func unblock(_ id: WaiterID, error: String? = nil) -> Bool {
+        guard let waiter = waiters.remove(id) else { return false }
+        var writer = RESPWriter(version: waiter.version)
+        if let error { writer.error(error) } else { Keyspace.writeTimeout(waiter.onTimeout, &writer) }
+        served.append(ServedWaiter(waiter: id, reply: writer.bytes))
+        return true
+    }
+
+    package func isWaiting(_ id: WaiterID) -> Bool { waiters.waiters[id] != nil }
+
+    /// Ends a wait without an answer, because the connection is gone.
+    package mutating func forget(_ id: WaiterID) {
+        waiters.remove(id)
+        parts.forget(id)
+    }
+
+    /// Ends all waits of a relay without a reply, and drops its incomplete multi-part commands.
+    package mutating func forget(relay: UInt64) {
+        for id in waiters.of(relay: relay) { waiters.remove(id) }
+        parts.forget(relay: relay)
+    }
+
+    private static func writeTimeout(_ timeout: Waiters.Timeout, _ reply: inout RESPWriter) {
+        switch timeout {
+        case .null: reply.null()
+        case .nullArray: reply.nullArray()
+        }
+    }
+}

@@ -1,0 +1,157 @@
+import Primitives
+
+/// Writes the data of a key partition's log entries. One entry contains everything that the owner gathered in a turn,
+/// with the time and the random seed that the owner chose for it. Therefore all replicas that apply it get the same
+/// state and the same replies.
+///
+/// Bytes: version u8 = 1, time varint (ms since 1970), random seed u64, then the commands, each with a tag u8 and a
+/// body.
+package struct KeyEntryWriter {
+    package static let version: UInt8 = 1
+    package private(set) var writer: ByteWriter
+    package private(set) var count = 0
+
+    enum Tag: UInt8 {
+        /// A batch of a relay.
+        case batch = 1
+        /// The partition's first command, with the seed of its hash tables.
+        case begin = 2
+        /// Removes keys past their deadlines, and ends waits that have timed out.
+        case expire = 3
+        /// Forgets relays whose node is gone. Their waits end without an answer.
+        case forget = 4
+        /// Reports keys that clients have read at the owner.
+        case uses = 5
+        /// Forgets the streams of relays that have been idle for long.
+        case housekeeping = 6
+        /// Sets `maxmemory` and its policy as in cluster.toml.
+        case memoryLimit = 7
+        /// A new owner begins. Its predecessor may have sent replies to commands that are lost.
+        case takeOver = 8
+        /// All replicas have reached a feature level. Its commands and rules apply from here on.
+        case level = 9
+        /// Sets the key categories as in cluster.toml. Since feature level 2.
+        case categories = 10
+    }
+
+    package init(timestamp: Timestamp, randomSeed: UInt64) {
+        writer = ByteWriter(capacity: 512)
+        writer.write(KeyEntryWriter.version)
+        writer.writeVarint(timestamp)
+        writer.write(randomSeed)
+    }
+
+    package var isEmpty: Bool { count == 0 }
+    package var bytes: [UInt8] { writer.bytes }
+    package var byteCount: Int { writer.count }
+
+    /// Adds the batch with number `sequence` of the relay's stream. The relay has seen the results of all batches below
+    /// `acknowledgedBelow`.
+    package mutating func batch(
+        relay: RelayID,
+        sequence: UInt64,
+        acknowledgedBelow: UInt64,
+        _ batch: ArraySlice<UInt8>
+    ) {
+        begin(.batch)
+        writer.write(relay.rawValue)
+        writer.writeVarint(sequence)
+        writer.writeVarint(acknowledgedBelow)
+        writer.writeBytes(batch)
+    }
+
+    package mutating func begin(seed: UInt64) {
+        begin(.begin)
+        writer.write(seed)
+    }
+
+    package mutating func expire() { begin(.expire) }
+    package mutating func housekeeping() { begin(.housekeeping) }
+    package mutating func takeOver() { begin(.takeOver) }
+
+    package mutating func forget(_ relays: [RelayID]) {
+        begin(.forget)
+        writer.writeVarint(UInt64(relays.count))
+        for relay in relays { writer.write(relay.rawValue) }
+    }
+
+    package mutating func uses(_ keys: [(database: Int, key: [UInt8])]) {
+        begin(.uses)
+        writer.writeVarint(UInt64(keys.count))
+        for (database, key) in keys {
+            writer.writeVarint(UInt64(database))
+            writer.writeBytes(key)
+        }
+    }
+
+    package mutating func memoryLimit(_ limit: MemoryLimit) {
+        begin(.memoryLimit)
+        limit.encode(into: &writer)
+    }
+
+    package mutating func categories(_ categories: KeyCategories) {
+        begin(.categories)
+        categories.encode(into: &writer)
+    }
+
+    package mutating func level(_ level: UInt16) {
+        begin(.level)
+        writer.writeVarint(UInt64(level))
+    }
+
+    private mutating func begin(_ tag: Tag) {
+        count += 1
+        writer.write(tag.rawValue)
+    }
+}
+
+extension KeyEntryWriter {
+    /// Replaces the time of an entry that is not in the log yet.
+    package static func setTime(_ time: Timestamp, of entry: inout [UInt8]) {
+        let (former, end) = entry.withUnsafeBytes { bytes in
+            var reader = ByteReader(bytes)
+            _ = try? reader.readByte()
+            return (try? reader.readVarint(), reader.position)
+        }
+        guard former != time else { return }
+        var writer = ByteWriter(capacity: 10)
+        writer.writeVarint(time)
+        entry.replaceSubrange(1..<end, with: writer.bytes)
+    }
+
+    /// Cuts an entry at the end of a batch. Returns the rest as an entry whose time is still to be set.
+    package static func split(_ entry: inout [UInt8], at length: Int, randomSeed: UInt64) -> [UInt8] {
+        defer { entry = Array(entry[..<length]) }
+        return KeyEntryWriter(timestamp: 0, randomSeed: randomSeed).bytes + entry[length...]
+    }
+
+    /// Visits the batches of an entry, each with the position of its end.
+    static func forEachBatch(
+        in entry: UnsafeRawBufferPointer,
+        _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void
+    ) throws(DecodeError) {
+        var reader = ByteReader(entry)
+        func readBytes() throws(DecodeError) -> UnsafeRawBufferPointer {
+            try reader.readRaw(count: try reader.readCount(limit: .max, "bytes"))
+        }
+        _ = (try reader.readByte(), try reader.readVarint(), try reader.read(UInt64.self))
+        while !reader.isAtEnd {
+            switch Tag(rawValue: try reader.readByte()) {
+            case .batch:
+                _ = try KeyPartition.readBatchHead(&reader)
+                visit(try readBytes(), reader.position)
+            case .begin: _ = try reader.read(UInt64.self)
+            case .expire, .housekeeping, .takeOver: break
+            case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))
+            case .uses:
+                for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
+                    _ = (try reader.readVarint(), try readBytes())
+                }
+            case .memoryLimit: _ = try MemoryLimit(from: &reader)
+            case .level: _ = try reader.readVarint()
+            case .categories: _ = try KeyCategories(from: &reader)
+            case nil: return
+            }
+        }
+    }
+}

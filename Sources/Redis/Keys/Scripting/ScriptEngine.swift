@@ -1,0 +1,148 @@
+import Lua
+import Primitives
+
+/// A keyspace's Lua interpreter and compiled scripts. None of it is replicated state, and clients cannot see what is in
+/// it.
+///
+/// Copies of a keyspace share it. Only one of them may run or estimate scripts at a time; the copies that other threads
+/// encode as snapshots run none.
+final class ScriptEngine: @unchecked Sendable {
+    /// The limits for one script. This many instructions take about a second if most are spent on commands, and less
+    /// otherwise. A script that adds or removes a job in a queue needs a few thousand.
+    static let limits = LuaLimits(instructions: 100_000_000, bytes: 128 << 20, depth: 16_000)
+    /// The size limit for compiled scripts. Above it, all are dropped and recompiled on demand.
+    private static let compiledBytesMax = 64 << 20
+
+    /// Running the code of a library only registers its functions.
+    private static let loadLimits = LuaLimits(instructions: 10_000_000, bytes: 128 << 20, depth: 16_000)
+
+    private static let environment = LuaEnvironment(ScriptLibrary.modules)
+    private static let functionEnvironment = LuaEnvironment(ScriptLibrary.modules + [ScriptLibrary.registration])
+
+    let interpreter = LuaInterpreter(ScriptEngine.environment)
+    /// A separate interpreter, because libraries get `redis.register_function`, which scripts must not see.
+    private lazy var functionInterpreter = LuaInterpreter(ScriptEngine.functionEnvironment)
+    /// The run in progress, to which the functions of `ScriptLibrary` belong.
+    let run = UnsafeMutablePointer<ScriptRun>.allocate(capacity: 1)
+    private var compiled: [SHA1: CompiledScript] = [:]
+    private var compiledBytes = 0
+    /// The script last requested by its source. Avoids hashing it when clients repeat the same EVAL.
+    private var last: CompiledScript?
+    /// Limits what scripts may call. Nil means unrestricted.
+    var caller: ScriptCaller?
+    /// True if scripts note what they call.
+    var reportsCalls = false
+    /// Limits what scripts may publish: encoded `ChannelLimits`.
+    var channelLimits: [UInt8] = []
+    private(set) var history = ScriptHistory()
+    /// The last rules, which most scripts share.
+    private var lastCaller: (rules: ArraySlice<[UInt8]>, caller: ScriptCaller)?
+    /// The last library that was used.
+    private var lastLibrary: (source: [UInt8], code: LuaScript)?
+
+    init() { run.initialize(to: ScriptRun()) }
+
+    deinit {
+        run.deinitialize(count: 1)
+        run.deallocate()
+    }
+
+    /// Limits what scripts may call from here on.
+    func limit(to rules: ArraySlice<[UInt8]>) {
+        if lastCaller?.rules != rules { lastCaller = (rules, ScriptCaller(rules)) }
+        caller = lastCaller?.caller
+    }
+
+    func script(_ source: [UInt8]) throws(CommandError) -> CompiledScript {
+        if let last, last.source == source { return last }
+        let script = try script(source, SHA1(source))
+        last = script
+        return script
+    }
+
+    func script(_ source: [UInt8], _ digest: SHA1) throws(CommandError) -> CompiledScript {
+        if let known = compiled[digest] { return known }
+        let script = try CompiledScript(source, digest)
+        if compiledBytes > ScriptEngine.compiledBytesMax {
+            compiled = [:]
+            compiledBytes = 0
+        }
+        compiled[digest] = script
+        compiledBytes += script.code.byteEstimate
+        return script
+    }
+
+    /// Notes how long the script or function of this call has just taken.
+    func noteRun(_ call: Call, _ input: ScriptHistory.Input, isFunction: Bool) {
+        let instructions = (isFunction ? functionInterpreter : interpreter).usedInstructions
+        history.note(call[1], input, instructions: instructions, visits: run.pointee.visits)
+    }
+
+    // MARK: Functions
+
+    func library(_ source: [UInt8]) throws(CommandError) -> LuaScript {
+        if let lastLibrary, lastLibrary.source == source { return lastLibrary.code }
+        let header = try FunctionLibraries.Header(source)
+        do throws(LuaSyntaxError) {
+            let code = try LuaScript(Array(source[header.length...]), name: "user_function")
+            lastLibrary = (source, code)
+            return code
+        } catch {
+            throw .message("ERR Error compiling function: \(error.message)")
+        }
+    }
+
+    /// Runs the code of a library, and returns the functions that it registers, sorted by name.
+    func functions(of library: LuaScript, seed: UInt64) throws(LuaError) -> [FunctionLibraries.Function] {
+        run.pointee.beginLoading()
+        defer { run.pointee.end() }
+        _ = try functionInterpreter.run(
+            library,
+            limits: ScriptEngine.loadLimits,
+            random: seed,
+            host: UnsafeMutableRawPointer(run)
+        )
+        return run.pointee.registered.map(\.function).sorted { $0.name.lexicographicallyPrecedes($1.name) }
+    }
+
+    /// Calls a function of a library.
+    func call(
+        _ name: [UInt8],
+        of library: LuaScript,
+        _ call: Call,
+        keys count: Int,
+        seed: UInt64,
+        _ run: UnsafeMutablePointer<ScriptRun>
+    ) throws(LuaError) -> LuaValue {
+        run.pointee.isLoading = true
+        let host = UnsafeMutableRawPointer(run)
+        _ = try functionInterpreter.run(library, limits: ScriptEngine.limits, random: seed, host: host)
+        run.pointee.isLoading = false
+        guard let function = run.pointee.registered.first(where: { $0.function.name == name }) else {
+            preconditionFailure("a library registers the same functions each time")
+        }
+        return try functionInterpreter.call(
+            function.callback,
+            keys: call.arguments[3..<3 + count],
+            arguments: call.arguments[(3 + count)...]
+        )
+    }
+}
+
+final class CompiledScript: Sendable {
+    let source: [UInt8]
+    let digest: SHA1
+    let header: ScriptHeader
+    let code: LuaScript
+
+    init(_ source: [UInt8], _ digest: SHA1) throws(CommandError) {
+        self.source = source
+        self.digest = digest
+        header = try ScriptHeader(source)
+        do throws(LuaSyntaxError) {
+            code = try LuaScript(header.length == 0 ? source : Array(source[header.length...]))
+        } catch {
+            throw .message("ERR Error compiling script (new function): \(error.message)")
+        }
+    }
+}

@@ -1,0 +1,201 @@
+import Primitives
+
+/// Appends replies in RESP2 or RESP3, whichever the connection has negotiated with HELLO.
+///
+/// Types that RESP2 does not have are written as Redis writes them there: a map as a flat array, a set as an array, a
+/// double as a bulk string, a boolean as 0 or 1, and a push as an array.
+///
+/// Source: https://redis.io/docs/latest/develop/reference/protocol-spec/
+package struct RESPWriter: Sendable {
+    package var bytes: [UInt8] = []
+    /// 2 or 3.
+    package var version: UInt8
+
+    package init(version: UInt8 = 2) { self.version = version }
+
+    package var isRESP3: Bool { version >= 3 }
+    @inlinable package var count: Int { bytes.count }
+
+    /// Removes everything that was written since `count` was `mark`.
+    package mutating func rollBack(to mark: Int) { bytes.removeSubrange(mark...) }
+
+    // MARK: Scalars
+
+    package mutating func ok() { bytes += RESPWriter.okLine }
+    private static let okLine = Array("+OK\r\n".utf8)
+
+    package mutating func simple(_ text: StaticString) {
+        bytes.append(UInt8(ascii: "+"))
+        text.withUTF8Buffer { bytes.append(contentsOf: $0) }
+        endLine()
+    }
+
+    package mutating func simple(_ text: String) {
+        bytes.append(UInt8(ascii: "+"))
+        bytes.append(contentsOf: text.utf8)
+        endLine()
+    }
+
+    /// `text` begins with the error's code (`ERR`, `WRONGTYPE`). Line ends within the text become spaces.
+    package mutating func error(_ text: String) {
+        bytes.append(UInt8(ascii: "-"))
+        for byte in text.utf8 { bytes.append(byte == 13 || byte == 10 ? 32 : byte) }
+        endLine()
+    }
+
+    package mutating func integer(_ value: some FixedWidthInteger) { integer(Int64(value)) }
+    // A concrete overload, because the generic one is not specialized across modules.
+    package mutating func integer(_ value: Int) { integer(Int64(value)) }
+    package mutating func integer(_ value: Int64) { line(UInt8(ascii: ":"), value) }
+
+    package mutating func bulk(_ content: [UInt8]) {
+        line(UInt8(ascii: "$"), Int64(content.count))
+        bytes.append(contentsOf: content)
+        endLine()
+    }
+
+    package mutating func bulk(_ content: ArraySlice<UInt8>) {
+        line(UInt8(ascii: "$"), Int64(content.count))
+        bytes.append(contentsOf: content)
+        endLine()
+    }
+
+    package mutating func bulk(_ content: UnsafeBufferPointer<UInt8>) {
+        line(UInt8(ascii: "$"), Int64(content.count))
+        bytes.append(contentsOf: content)
+        endLine()
+    }
+
+    package mutating func bulk(_ text: String) {
+        line(UInt8(ascii: "$"), Int64(text.utf8.count))
+        bytes.append(contentsOf: text.utf8)
+        endLine()
+    }
+
+    /// Writes an integer as a bulk string.
+    package mutating func bulk(_ value: Int64) {
+        shortBulk { text, end in Decimal.write(value, before: end, in: text) }
+    }
+
+    /// Writes a bulk string of at most 48 bytes, from back to front. `content` writes the text so that it ends before
+    /// `end`, and returns where it begins.
+    package mutating func shortBulk(_ content: (_ text: UnsafeMutableBufferPointer<UInt8>, _ end: Int) -> Int) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 64) { text in
+            let end = RESPWriter.endLine(text, 64)
+            var start = content(text, end)
+            let length = UInt64(end - start)
+            start = Decimal.write(length, before: RESPWriter.endLine(text, start), in: text) - 1
+            text[start] = UInt8(ascii: "$")
+            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+        }
+    }
+
+    /// Writes text that RESP3 clients may show unchanged (INFO, CLIENT LIST, LATENCY DOCTOR). In RESP2, it is a bulk
+    /// string.
+    package mutating func verbatim(_ text: String) {
+        guard isRESP3 else {
+            bulk(text)
+            return
+        }
+        line(UInt8(ascii: "="), Int64(text.utf8.count + 4))
+        bytes.append(contentsOf: "txt:".utf8)
+        bytes.append(contentsOf: text.utf8)
+        endLine()
+    }
+
+    /// As above, with a format of three characters.
+    package mutating func verbatim(_ content: UnsafeBufferPointer<UInt8>, format: UnsafeBufferPointer<UInt8>) {
+        guard isRESP3 else { return bulk(content) }
+        line(UInt8(ascii: "="), Int64(content.count + 4))
+        for index in 0..<3 { bytes.append(index < format.count ? format[index] : 32) }
+        bytes.append(UInt8(ascii: ":"))
+        bytes.append(contentsOf: content)
+        endLine()
+    }
+
+    /// Writes a line of any type: a simple string, an error or a big number. Line ends within the text become spaces.
+    package mutating func line(_ kind: UInt8, _ text: UnsafeBufferPointer<UInt8>) {
+        bytes.append(kind)
+        for byte in text { bytes.append(byte == 13 || byte == 10 ? 32 : byte) }
+        endLine()
+    }
+
+    /// Writes a null: `_` in RESP3, a null bulk string in RESP2.
+    package mutating func null() {
+        if isRESP3 { raw("_\r\n") } else { raw("$-1\r\n") }
+    }
+
+    /// Writes a null where an array was expected: `_` in RESP3, a null array in RESP2.
+    package mutating func nullArray() {
+        if isRESP3 { raw("_\r\n") } else { raw("*-1\r\n") }
+    }
+
+    package mutating func boolean(_ value: Bool) {
+        if isRESP3 { raw(value ? "#t\r\n" : "#f\r\n") } else { raw(value ? ":1\r\n" : ":0\r\n") }
+    }
+
+    /// Writes a double in RESP3, and a bulk string in RESP2. The text is `inf`, `-inf`, or the shortest form that
+    /// round-trips.
+    package mutating func double(_ value: Double) { double(text: Decimal.text(of: value)) }
+
+    /// Writes a double that is already formatted.
+    package mutating func double(text: String) {
+        if isRESP3 {
+            bytes.append(UInt8(ascii: ","))
+            bytes.append(contentsOf: text.utf8)
+            endLine()
+        } else {
+            bulk(text)
+        }
+    }
+
+    // MARK: Headers of aggregates, whose elements follow
+
+    package mutating func array(_ count: Int) { line(UInt8(ascii: "*"), Int64(count)) }
+
+    /// `count` pairs follow.
+    package mutating func map(_ count: Int) {
+        if isRESP3 { line(UInt8(ascii: "%"), Int64(count)) } else { line(UInt8(ascii: "*"), Int64(count) * 2) }
+    }
+
+    package mutating func set(_ count: Int) {
+        line(isRESP3 ? UInt8(ascii: "~") : UInt8(ascii: "*"), Int64(count))
+    }
+
+    package mutating func push(_ count: Int) {
+        line(isRESP3 ? UInt8(ascii: ">") : UInt8(ascii: "*"), Int64(count))
+    }
+
+    /// Writes the header of an array whose length is only known after its elements. The elements begin at `mark`.
+    package mutating func insertArray(_ count: Int, at mark: Int) { insert(UInt8(ascii: "*"), count, at: mark) }
+
+    private mutating func insert(_ kind: UInt8, _ count: Int, at mark: Int) {
+        var header = RESPWriter(version: version)
+        header.line(kind, Int64(count))
+        bytes.insert(contentsOf: header.bytes, at: mark)
+    }
+
+    /// Appends bytes that are already encoded.
+    package mutating func raw(_ text: StaticString) { text.withUTF8Buffer { bytes.append(contentsOf: $0) } }
+    package mutating func raw(_ content: [UInt8]) { bytes.append(contentsOf: content) }
+    package mutating func raw(_ content: ArraySlice<UInt8>) { bytes.append(contentsOf: content) }
+
+    /// Appends the line in one piece, because every mutation of the array has a fixed cost.
+    private mutating func line(_ kind: UInt8, _ value: Int64) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 24) { text in
+            let start = Decimal.write(value, before: RESPWriter.endLine(text, 24), in: text) - 1
+            text[start] = kind
+            bytes.append(contentsOf: UnsafeBufferPointer(rebasing: text[start...]))
+        }
+    }
+
+    private mutating func endLine() { raw("\r\n") }
+
+    /// Writes the end of a line before `end`, and returns where it begins.
+    @inline(__always)
+    private static func endLine(_ text: UnsafeMutableBufferPointer<UInt8>, _ end: Int) -> Int {
+        text[end - 2] = 13
+        text[end - 1] = 10
+        return end - 2
+    }
+}

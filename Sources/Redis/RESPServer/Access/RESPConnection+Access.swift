@@ -1,0 +1,196 @@
+import Hubs
+import Keys
+import Primitives
+
+/// Authentication and permissions.
+extension RESPConnection {
+    private var user: RedisUser { client.user }
+
+    // MARK: Logging in
+
+    /// Returns false if there is no such user, or the password is wrong.
+    func logIn(_ name: [UInt8], _ password: [UInt8]) -> Bool {
+        // Hashed for unknown users too, so that timing does not reveal which names exist.
+        let digest = shard.node.actions.digest(password)
+        guard let found = shard.users[name], found.accepts(digest) else {
+            note(.auth, currentCommand.arguments.first ?? [], user: name)
+            return false
+        }
+        client.logIn(as: found)
+        return true
+    }
+
+    /// Called when users have changed. Disconnects the client if its user was removed, or may no longer use a channel
+    /// that it is subscribed to.
+    func follow(_ users: UserRegistry) {
+        // A client that changes users gets its reply first.
+        if case .users = pipeline.awaited { return }
+        guard let changed = users[user.name] else { return close() }
+        guard changed !== user else { return }
+        client.follow(changed)
+        if !subscriptions.areAllowed(to: changed) { close() }
+    }
+
+    // MARK: Changing users
+
+    typealias UserChange = (UserRegistry) throws(RedisUser.RuleRefusal) -> [RESPUserChange]
+
+    /// Changes users across the cluster. `change` computes the changes, and is called again after a concurrent update.
+    /// `done` receives the number of changed users.
+    func changeUsers(_ change: @escaping UserChange, done: @escaping (Int) -> Void) {
+        let changes: [RESPUserChange]
+        do throws(RedisUser.RuleRefusal) {
+            changes = try change(shard.users)
+        } catch {
+            return fail("ERR \(error.text)")
+        }
+        if changes.isEmpty { return done(0) }
+        pipeline.wait(for: .users)
+        shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
+            if case .done = outcome { self.audit(changes) }
+            self.shard.node.gatherAfterChanges(from: self.shard, { $0.ticketsOfRemovedUsers }) { tickets in
+                self.awaitEnd(of: Array(tickets.joined())) {
+                    guard self.isOpen else { return }
+                    self.pipeline.endWait()
+                    switch outcome {
+                    case .done: done(changes.count)
+                    case .outdated: self.changeUsers(change, done: done)
+                    case .failed(let reason): self.fail("ERR \(reason)")
+                    }
+                    self.completeChangeOfUsers()
+                }
+            }
+        }
+    }
+
+    private func completeChangeOfUsers() {
+        if case .users = pipeline.awaited { return }
+        completeCommand()
+        // The client may have removed or changed its own user.
+        if shard.users[user.name] == nil { finish() } else { follow(shard.users) }
+    }
+
+    private func audit(_ changes: [RESPUserChange]) {
+        func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
+        for change in changes {
+            // Password hashes are omitted, because they could be brute-forced.
+            let rules = change.rules.map { $0.split(separator: 32).filter { $0.first != UInt8(ascii: "#") } }
+            let words = rules.map { ["SETUSER", text(change.name)] + $0.map { text(Array($0)) } }
+            let command = (["ACL"] + (words ?? ["DELUSER", text(change.name)])).joined(separator: " ")
+            shard.node.actions.audit?(command, text(user.name), client.address)
+        }
+    }
+
+    @inline(__always)
+    func isAudited(_ row: Int) -> Bool { shard.auditsKeys || registry.rows[row].traits.contains(.audited) }
+
+    func audit(_ row: Int, _ arguments: [[UInt8]]) {
+        let command = registry.commands[row]
+        let subcommand = command.subcommands.isEmpty || arguments.count < 2 ? nil : command.subcommand(arguments[1])
+        shard.node.actions.commandAudit?.note(subcommand ?? command, arguments, by: client)
+    }
+
+    // MARK: Checks
+
+    func mayCall(_ row: Int, _ arguments: [[UInt8]]) -> Bool {
+        if user.allowsEverything { return true }
+        let (command, number) = registry.aclSubject(row, arguments.count > 1 ? arguments[1] : [])
+        return user.refusal(number, command, arguments) == nil && sortRefusal(command, number, arguments) == nil
+    }
+
+    /// Returns why the user may not run a command, or nil, and records a refusal for ACL LOG. `row` is the command's,
+    /// not a subcommand's.
+    func permissionError(_ row: Int, _ arguments: [[UInt8]]) -> String? {
+        let (command, number) = registry.aclSubject(row, arguments.count > 1 ? arguments[1] : [])
+        guard let refusal = user.refusal(number, command, arguments) else {
+            return sortRefusal(command, number, arguments)
+        }
+        let who = "NOPERM this user has no permissions to"
+        switch refusal {
+        case .command:
+            note(.command, Array(command.name.utf8))
+            return "\(who) run the '\(command.name)' command"
+        case .key(let index):
+            note(.key, arguments[index])
+            return "\(who) access one of the keys used as arguments"
+        case .channel(let index):
+            note(.channel, arguments[index])
+            return "\(who) access one of the channels used as arguments"
+        }
+    }
+
+    private func sortRefusal(_ command: Command, _ number: Int, _ arguments: [[UInt8]]) -> String? {
+        guard command.name == "sort" || command.name == "sort_ro",
+            !user.mayReadEveryKey(number, command, arguments)
+        else { return nil }
+        return SortOptions.refusal(arguments).map { "ERR " + $0 }
+    }
+
+    /// Prepends the script rules if the command runs a script.
+    func withScriptRules(_ row: Int, _ arguments: [[UInt8]]) -> [[UInt8]] {
+        registry.rows[row].traits.contains(.script) ? scriptRules(needsLimits: true).arguments + arguments : arguments
+    }
+
+    /// The user's permissions, the channels' message size limits and, if a client is running MONITOR, a request to
+    /// report the script's calls.
+    func scriptRules(needsLimits: Bool) -> ScriptRules {
+        var rules = user.allowsEverything ? [] : ScriptCaller.limiting([], to: user.scriptRules)
+        guard shard.broker.featureLevel >= FeatureLevel.scriptLimits else {
+            return ScriptRules(arguments: rules, hasLimits: false)
+        }
+        if shard.isMonitored { rules = ScriptCaller.telling(rules) }
+        if needsLimits { rules = rules.isEmpty ? shard.scriptLimits : shard.scriptLimits + rules }
+        return ScriptRules(arguments: rules, hasLimits: true)
+    }
+
+    /// Strips the script notes from a batch's replies, and passes them on to ACL LOG, the audit trail and monitors.
+    func withoutNotes(_ replies: [UInt8]) -> [UInt8] {
+        guard replies.last != UInt8(ascii: "\n") else { return replies }
+        var replies = replies
+        for note in ScriptNote.take(from: &replies) {
+            switch note {
+            case .refusal(.command, let object): self.note(.command, object, in: .lua)
+            case .refusal(.key, let object): self.note(.key, object, in: .lua)
+            case .refusal(.channel, let object): self.note(.channel, object, in: .lua)
+            case .flush(let flush): shard.node.actions.commandAudit?.note(flush, by: client)
+            case .call(let database, let arguments):
+                showMonitors("\(database) lua", arguments.map(RESPConnection.quoted))
+            }
+        }
+        return replies
+    }
+
+    /// Neither keys nor unknown user names are logged: keys often contain session ids, and an unknown name may be a
+    /// password typed into the wrong field.
+    private func logRefusal(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
+        switch reason {
+        case .auth:
+            shard.note(.credentials) {
+                guard let name, let known = shard.users[name] else { return "\(client.address): no such user" }
+                let quoted = RESPConnection.shown(known.name)
+                return "\(client.address): wrong password for the user \(quoted), or it is disabled"
+            }
+        case .command: note(.permission, "no permission to run \(RESPConnection.shown(object))")
+        case .key, .channel: note(.permission, "no permission for a \(reason) (see ACL LOG)")
+        }
+    }
+
+    private func note(
+        _ reason: AccessLog.Entry.Reason,
+        _ object: [UInt8],
+        user name: [UInt8]? = nil,
+        in context: AccessLog.Entry.Context? = nil
+    ) {
+        logRefusal(reason, object, user: name)
+        shard.node.noteRefusal(
+            AccessLog.Entry(
+                reason: reason,
+                context: context ?? (transaction.isOpen || mixedTransaction != nil ? .multi : .toplevel),
+                object: Array(object.prefix(1024)),
+                user: Array((name ?? user.name).prefix(1024)),
+                client: description,
+                time: shard.wall
+            )
+        )
+    }
+}

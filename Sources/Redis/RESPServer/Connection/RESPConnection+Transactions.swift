@@ -1,0 +1,274 @@
+import Hubs
+import Keys
+import Primitives
+import RESP
+
+/// MULTI, WATCH and EXEC.
+extension RESPConnection {
+    func multi() {
+        guard !transaction.isOpen else { return fail("ERR MULTI calls can not be nested") }
+        transaction.open()
+        reply.ok()
+    }
+
+    func discard() {
+        guard transaction.isOpen else { return fail("ERR DISCARD without MULTI") }
+        forgetTransaction()
+        reply.ok()
+    }
+
+    func forgetTransaction() {
+        transaction.take()
+        dropParts()
+    }
+
+    func unwatch() {
+        transaction.unwatch()
+        reply.ok()
+    }
+
+    /// Queues a command of a transaction.
+    func enqueue(_ row: Int, _ arguments: [[UInt8]]) {
+        let isKeys = registry.rows[row].traits.contains(.keys)
+        let size = Transaction.size(of: arguments)
+        let isLong = isKeys && isLong(size, inTransaction: true)
+        if let error = refusalInTransaction(row, arguments, size: isLong ? 0 : size) {
+            _ = refuse(row, error)
+            return
+        }
+        shard.metrics.commandsTotal += 1
+        if isLong { return enqueueLong(row, arguments) }
+        transaction.add(Transaction.Queued(row: row, arguments: arguments, isKeys: isKeys))
+        reply.simple("QUEUED")
+        flushReply()
+    }
+
+    private func refusalInTransaction(_ row: Int, _ arguments: [[UInt8]], size: Int) -> String? {
+        if registry.rows[row].flags.contains(.noMulti) { return "ERR Command not allowed inside a transaction" }
+        guard transaction.hasCapacity(for: size, settings) else {
+            return "ERR transaction too large: the limits are \(settings.transactionCommands) commands and "
+                + "\(settings.transactionBytes) bytes"
+        }
+        guard registry.rows[row].traits.contains(.keys), case .refused(let text) = route(row, arguments) else {
+            return nil
+        }
+        return text
+    }
+
+    /// Sends a long command of a transaction to the key partition immediately, where it waits for EXEC.
+    private func enqueueLong(_ row: Int, _ arguments: [[UInt8]]) {
+        var home = 0
+        let route = route(row, arguments)
+        if case .partition(let partition, _) = route { home = partition }
+        // Only the names of keys are needed from here on, for CLIENT TRACKING.
+        let short = arguments.map { $0.count > 64 << 10 ? [] : $0 }
+        currentCommand = CurrentCommand(row: row, started: shard.loop.now, arguments: short)
+        transaction.beginLongCommand()
+        let user = client.user
+        sendParts(of: withScriptRules(row, arguments), to: home) { run in
+            self.transaction.add(
+                Transaction.Queued(row: row, arguments: short, isKeys: true, run: run, user: user, route: route)
+            )
+            self.reply.simple("QUEUED")
+            self.flushReply()
+            self.proceed()
+        }
+    }
+
+    private func route(_ row: Int, _ arguments: [[UInt8]]) -> ListenerRole.Route {
+        guard listenerRole.routesByKey else { return .partition(0, slot: nil) }
+        return listenerRole.route(row, arguments, readsReplicas: client.has(.readsReplicas))
+    }
+
+    // MARK: WATCH
+
+    func watch(_ arguments: [[UInt8]]) {
+        guard !transaction.isOpen else { return fail("ERR WATCH inside MULTI is not allowed") }
+        var wanted: [WatchedKey] = []
+        let database = client.database
+        var known = Set(transaction.watches.lazy.filter { $0.watch.database == database }.map(\.watch.key))
+        for key in arguments.dropFirst() {
+            let slot = HashSlot.slot(of: key)
+            let home = listenerRole.partition(ofSlot: slot)
+            if listenerRole.kind == .cluster {
+                if let first = wanted.first, first.slot != slot {
+                    return fail(ListenerRole.crossSlot)
+                }
+                if case .refused(let text) = listenerRole.route(of: slot, mayReadReplica: false) { return fail(text) }
+            }
+            guard known.insert(key).inserted else { continue }
+            guard transaction.watches.count + wanted.count < settings.watchedKeys else {
+                return fail("ERR too many watched keys: at most \(settings.watchedKeys)")
+            }
+            let watch = KeyBatch.Watch(database: database, key: key, version: 0)
+            wanted.append(WatchedKey(partition: home, slot: slot, watch: watch))
+        }
+        askVersions(Dictionary(grouping: wanted, by: \.partition).sorted { $0.key > $1.key }.map(\.value))
+    }
+
+    /// Asks one key partition after the other, the last first. Usually there is only one.
+    private func askVersions(_ wanted: [[WatchedKey]]) {
+        var others = wanted
+        guard var here = others.popLast(), let home = here.first?.partition else {
+            reply.ok()
+            return completeCommand()
+        }
+        var batch = KeyBatch(kind: .versions)
+        batch.keys = here.map { ($0.watch.database, $0.watch.key) }
+        ask([home], batch.encoded(), isReadOnly: true) { replies in
+            let isWhole = replies[0].withUnsafeBytes { raw in
+                var reader = ByteReader(raw)
+                for index in here.indices {
+                    guard let version = try? reader.read(UInt64.self) else { return false }
+                    here[index].watch.version = version
+                }
+                return true
+            }
+            guard isWhole else { return self.closeInDoubt() }
+            self.transaction.watch(here)
+            self.askVersions(others)
+        }
+    }
+
+    // MARK: EXEC
+
+    /// EXEC ends a transaction even if it is itself refused, for example because it has arguments.
+    func abortTransaction(_ refusal: String) {
+        forgetTransaction()
+        let reason = refusal.hasPrefix("ERR ") ? String(refusal.dropFirst(4)) : refusal
+        reply.error("EXECABORT Transaction discarded because of: \(reason)")
+    }
+
+    func execute() {
+        guard transaction.isOpen else { return fail("ERR EXEC without MULTI") }
+        let refusal = permissionError(transaction)
+        let transaction = transaction.take()
+        // No parts are left if the transaction was sent, because the key partition then owns them.
+        defer { dropParts() }
+        let watched = transaction.watches
+        if transaction.isRefused {
+            return fail("EXECABORT Transaction discarded because of previous errors.")
+        }
+        if let refusal { return fail("EXECABORT Transaction discarded because of: \(refusal)") }
+        var home: (partition: Int, slot: UInt32?)?
+        for queued in transaction.queue where queued.isKeys {
+            switch queued.route ?? route(queued.row, queued.arguments) {
+            case .partition(let partition, let slot):
+                guard let slot else { continue }
+                if let known = home, known.partition != partition || listenerRole.kind == .cluster && known.slot != slot
+                {
+                    return fail(ListenerRole.crossSlot)
+                }
+                home = (partition, slot)
+            case .everywhere:
+                if listenerRole.keyPartitions > 1 {
+                    return fail(
+                        "ERR \(registry.commands[queued.row].name) in a transaction needs a single key partition"
+                    )
+                }
+            case .refused(let text): return fail("EXECABORT Transaction discarded because of: \(text)")
+            }
+        }
+        let partition = home?.partition ?? watched.first?.partition ?? 0
+        guard watched.allSatisfy({ $0.partition == partition }) else {
+            return fail(ListenerRole.crossSlot)
+        }
+        runTransaction(transaction.queue, watched, partition)
+    }
+
+    /// The user's rules may have changed since the commands were queued.
+    private func permissionError(_ transaction: Transaction) -> String? {
+        // A long script was staged together with the rules at that time.
+        if transaction.queue.contains(where: { $0.run != nil && $0.user !== client.user }) {
+            return "ERR the user's permissions have changed since MULTI: try again"
+        }
+        guard !client.user.allowsEverything, !transaction.isRefused else { return nil }
+        return transaction.queue.lazy.compactMap { queued in
+            self.permissionError(self.registry.container(of: queued.row), queued.arguments)
+        }.first
+    }
+
+    private func runTransaction(_ queue: [Transaction.Queued], _ watched: [WatchedKey], _ partition: Int) {
+        var commands: [(database: Int, arguments: [[UInt8]])] = []
+        var current = client.database
+        var isReadOnly = true
+        for queued in queue {
+            if queued.isKeys {
+                if isAudited(queued.row) { audit(queued.row, queued.arguments) }
+                commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
+                let isLogged = registry.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
+                if isLogged || queued.run != nil { isReadOnly = false }
+            } else if registry.commands[queued.row].name == "select",
+                let number = databaseNumber(queued.arguments[1])
+            {
+                current = number
+            }
+        }
+        if commands.isEmpty, watched.isEmpty { return beginMixedTransaction(queue, keyReplies: []) }
+        var sent = KeyBatch(kind: .commands)
+        sent.isRESP3 = version >= 3
+        sent.items = [.transaction(watches: watched.map(\.watch), commands: commands)]
+        _ = pipeline.takeParts()
+        let rows = [UInt16(currentCommand.row)]
+        send(
+            Batch(
+                rows: rows,
+                bytes: sent.encoded(),
+                partition: partition,
+                ticket: 0,
+                isReadOnly: isReadOnly,
+                started: shard.now
+            )
+        )
+        pipeline.awaitTransaction(queue)
+        // It is safe to track the reads after sending, because no change can be reported within this turn.
+        if tracking.isOn { for queued in queue where queued.isKeys { rememberReads(queued.row, queued.arguments) } }
+    }
+
+    func transactionAnswered(_ queue: [Transaction.Queued], _ bytes: [UInt8], since started: Instant) {
+        guard let elements = ReplyScanner.elements(bytes) else {
+            // A watched key has changed.
+            reply.raw(bytes)
+            return completeCommand()
+        }
+        let replies = elements.map { Array(bytes[$0]) }
+        let each = (shard.now - started).nanoseconds / 1000 / UInt64(max(1, replies.count))
+        var next = 0
+        for queued in queue where queued.isKeys && next < replies.count {
+            if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
+            shard.metrics.count(queued.row, microseconds: each, reply: replies[next])
+            count(queued.row)
+            next += 1
+        }
+        if queue.allSatisfy(\.isKeys) {
+            reply.raw(bytes)
+            completeCommand()
+        } else {
+            beginMixedTransaction(queue, keyReplies: replies)
+        }
+    }
+
+    private func beginMixedTransaction(_ queue: [Transaction.Queued], keyReplies: [[UInt8]]) {
+        reply.array(queue.count)
+        holdMessages()
+        mixedTransaction = MixedTransaction(queue, keyReplies: keyReplies, exec: currentCommand)
+        continueTransaction()
+    }
+
+    /// Runs the transaction's commands until one must wait. Called again when that command has its reply.
+    func continueTransaction() {
+        guard let mixed = mixedTransaction else { return }
+        mixed.advance {
+            while pipeline.isIdle {
+                switch mixed.next(mark: reply.count) {
+                case .reply(let bytes): reply.raw(bytes)
+                case .run(let command): run(command.row, command.arguments)
+                case .finish(let exec):
+                    mixedTransaction = nil
+                    currentCommand = exec
+                    return completeCommand()
+                }
+            }
+        }
+    }
+}

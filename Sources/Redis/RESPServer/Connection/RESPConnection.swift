@@ -1,0 +1,449 @@
+import FanOut
+import Hubs
+import Keys
+import Primitives
+import RESP
+
+/// One Redis client, from accept to close. Confined to its shard's loop.
+///
+/// Its parts keep the state and make the decisions, and know neither each other nor the broker. The connection parses
+/// commands, feeds them to its parts, and carries out what they return.
+final class RESPConnection: ByteStreamHandler {
+    private enum Phase {
+        case open
+        /// The last reply was written, and the peer gets time to read it.
+        case finishing
+        case closed
+    }
+
+    let shard: RESPEdge
+    let stream: any ByteStreamOutput
+    let session: SessionID
+    let listenerRole: ListenerRole
+
+    var client: RESPClientState
+    var pipeline = CommandPipeline()
+    var transaction = Transaction()
+    /// Set while the shard runs the commands of an EXEC.
+    var mixedTransaction: MixedTransaction?
+    var subscriptions = Subscriptions()
+    var tracking = Tracking()
+    var output = ClientOutput()
+
+    /// The current command, if the shard itself answers it.
+    var currentCommand = CurrentCommand()
+    /// The reply to the current command, in the client's version of the protocol. It moves to `output` when it is
+    /// complete.
+    var reply = RESPWriter()
+
+    private var phase = Phase.open
+    private var parser = RESPRequestParser()
+    private var isTakingInput = false
+    /// The number of command handlers on the stack. If a handler gets its answer while it runs, `run` finishes the
+    /// command.
+    private var handlersRunning = 0
+    /// True once a drain has selected this client. No more commands are accepted, except those of an open transaction.
+    private var isLeaving = false
+
+    init(
+        shard: RESPEdge,
+        stream: any ByteStreamOutput,
+        session: SessionID,
+        listenerRole: ListenerRole,
+        client: RESPClientState
+    ) {
+        self.shard = shard
+        self.stream = stream
+        self.session = session
+        self.listenerRole = listenerRole
+        self.client = client
+    }
+
+    var isOpen: Bool { phase == .open }
+    var id: UInt64 { client.id }
+    var settings: RESPSettings { shard.settings }
+    var registry: CommandRegistry { shard.registry }
+    var version: UInt8 { reply.version }
+    var isSubscriber: Bool { !subscriptions.isEmpty }
+    var context: CommandContext { CommandContext(self) }
+
+    func token(_ request: UInt64) -> RequestToken { RequestToken(session: session, command: request) }
+
+    // MARK: Input
+
+    func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
+        shard.readClock()
+        guard isOpen else { return bytes.count }
+        client.recordActivity(at: shard.now)
+        shard.metrics.largestInput = max(shard.metrics.largestInput, bytes.count)
+        var consumed = 0
+        var isHeldBack = false
+        isTakingInput = true
+        taking: while isOpen, consumed < bytes.count {
+            switch takeCommand(UnsafeRawBufferPointer(rebasing: bytes[consumed...])) {
+            case .taken(let used): consumed += used
+            case .incomplete: break taking
+            case .heldBack:
+                isHeldBack = true
+                break taking
+            }
+        }
+        sendBatch()
+        isTakingInput = false
+        if !isOpen { consumed = bytes.count }
+        shard.metrics.bytesIn &+= UInt64(consumed)
+        // The rest of an incomplete command is read, whatever is in flight.
+        if isOpen, isHeldBack, pipeline.holdBack() { stream.pauseReading() }
+        shard.finishInput()
+        return consumed
+    }
+
+    /// What happened to the next command in the input.
+    private enum Offer {
+        /// The command was taken. It had this many bytes.
+        case taken(Int)
+        case incomplete
+        /// The command is offered again when earlier ones are answered, or when there is capacity for it.
+        case heldBack
+    }
+
+    private var mayTakeCommand: Bool {
+        pipeline.takesCommands && mixedTransaction == nil && (!isLeaving || transaction.isOpen) && !isBackedUp
+    }
+
+    /// Parses one command and runs, queues or sends it.
+    private func takeCommand(_ bytes: UnsafeRawBufferPointer) -> Offer {
+        guard mayTakeCommand else { return .heldBack }
+        do throws(RESPProtocolError) {
+            let isAuthenticated = client.isAuthenticated
+            let limits = isAuthenticated ? shard.settings.request : RESPLimits.unauthenticated
+            guard
+                case .command(let consumed) = try parser.parse(bytes, limits: limits, isAuthenticated: isAuthenticated)
+            else { return .incomplete }
+            if parser.arguments.isEmpty { return .taken(consumed) }
+            let isTaken =
+                parser.isInline
+                ? parser.inline.withUnsafeBytes { dispatch($0) } : dispatch(bytes)
+            return isTaken ? .taken(consumed) : .heldBack
+        } catch {
+            // Earlier commands are answered first.
+            guard settle() else { return .heldBack }
+            protocolFailed(error)
+            return .taken(bytes.count)
+        }
+    }
+
+    /// Returns true if everything before the command in the parser is answered. The current batch is sent first, and
+    /// may be answered immediately.
+    func settle() -> Bool {
+        sendBatch()
+        return pipeline.admitAlone()
+    }
+
+    /// Called after an answer. Offers the rest of the input again if it was held back for that answer.
+    func proceed() {
+        guard !isTakingInput, mayTakeCommand else { return }
+        if pipeline.isHoldingBack {
+            if pipeline.resume(shard.budget) { stream.resumeReading() }
+        } else if pipeline.isIdle {
+            finishIfEnded()
+        }
+    }
+
+    private func protocolFailed(_ error: RESPProtocolError) {
+        noteProtocolError(error.text)
+        if let text = error.text {
+            var writer = RESPWriter()
+            writer.error(text)
+            emit(writer.bytes)
+        }
+        finish()
+    }
+
+    // MARK: Dispatch
+
+    /// Returns false if the command in `parser.arguments` was not taken. It is then offered again.
+    private func dispatch(_ input: UnsafeRawBufferPointer) -> Bool {
+        let ranges = parser.arguments
+        guard let called = registry.find(UnsafeRawBufferPointer(rebasing: input[ranges[0]])), listenerRole.shows(called)
+        else {
+            return refuse(nil, unknownCommand(input, ranges))
+        }
+        guard registry.rows[called].accepts(argumentCount: ranges.count) else {
+            return refuse(called, "ERR wrong number of arguments for '\(registry.commands[called].name)' command")
+        }
+        var row = called
+        if registry.rows[called].traits.contains(.container) {
+            if let error = subcommandError(called, input, ranges) { return refuse(called, error) }
+            row = registry.effective(called, ranges.count > 1 ? [UInt8](input[ranges[1]].prefix(64)) : nil)
+        }
+        let command = ParsedCommand(row: row, input: input, ranges: ranges)
+        let traits = registry.rows[row].traits
+        if traits.contains(.leveled) || listenerRole.isReadOnly, let error = listenerRole.refusal(of: command) {
+            return refuse(called, error)
+        }
+        if !client.isAuthenticated, !registry.rows[called].flags.contains(.noAuth) {
+            guard settle() else { return false }
+            note(.credentials, "sent \(registry.commands[called].name.uppercased()) before AUTH")
+            return refuse(called, "NOAUTH Authentication required.")
+        }
+        if !client.user.allowsEverything, !mayCall(called, command.arguments) {
+            // Earlier commands get their replies first. The command may be offered repeatedly until then, so the
+            // refusal is only recorded afterwards.
+            guard settle() else { return false }
+            if let error = permissionError(called, command.arguments) { return refuse(called, error) }
+        }
+        if isSubscriber, version < 3, !traits.contains(.subscriber) {
+            // A RESP2 client could not tell a reply from a message.
+            let shown = registry.commands[called].name
+            return refuse(
+                called,
+                "ERR Can't execute '\(shown)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
+                    + "are allowed in this context"
+            )
+        }
+        if transaction.isOpen, !traits.contains(.immediate) {
+            guard settle() else { return false }
+            enqueue(row, command.arguments)
+            return true
+        }
+        if shard.pause != nil, isPaused(row) { return waitForPause() }
+        if traits.contains(.keys) { return addToBatch(command) }
+        if traits.contains(.publish) { return takePublish(command) }
+        guard settle() else { return false }
+        run(row, command.arguments)
+        return true
+    }
+
+    /// For a Redis command that is deliberately unsupported, the error gives the reason.
+    private func unknownCommand(_ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String {
+        let name = String(decoding: input[ranges[0]].prefix(128), as: UTF8.self)
+        if let refusal = ServerCommands.refused[name.lowercased()] {
+            if transaction.isOpen, !refusal.mayQueue {
+                return "ERR Command not allowed inside a transaction"
+            }
+            return "ERR unknown command '\(name)': not supported by Vencejo: \(refusal.reason)"
+        }
+        var shown = ""
+        for range in ranges.dropFirst() where shown.utf8.count < 128 {
+            shown += "'\(String(decoding: input[range].prefix(128 - shown.utf8.count), as: UTF8.self))' "
+        }
+        return "ERR unknown command '\(name)', with args beginning with: \(shown)"
+    }
+
+    private func subcommandError(_ row: Int, _ input: UnsafeRawBufferPointer, _ ranges: [Range<Int>]) -> String? {
+        guard ranges.count > 1 else { return nil }
+        let container = registry.commands[row].name
+        let name = [UInt8](input[ranges[1]].prefix(128))
+        guard let found = registry.commands[row].subcommand(name) else {
+            let word = String(decoding: name, as: UTF8.self)
+            return "ERR unknown subcommand '\(word)'. Try \(container.uppercased()) HELP."
+        }
+        guard found.accepts(argumentCount: ranges.count) else {
+            return "ERR wrong number of arguments for '\(found.name)' command"
+        }
+        return nil
+    }
+
+    private func isPaused(_ row: Int) -> Bool {
+        if transaction.isOpen, registry.commands[row].name == "exec" {
+            return transaction.queue.contains { shard.isPaused(registry.rows[$0.row].traits) }
+        }
+        return shard.isPaused(registry.rows[row].traits)
+    }
+
+    private func waitForPause() -> Bool {
+        guard settle() else { return false }
+        pipeline.wait(for: .pause)
+        shard.waitForPause(self)
+        return false
+    }
+
+    func pauseEnded() {
+        pipeline.endWait()
+        proceed()
+    }
+
+    /// Answers a command with an error instead of running it. Returns false if earlier commands must be answered first.
+    func refuse(_ row: Int?, _ text: String) -> Bool {
+        guard settle() else { return false }
+        if let row { shard.metrics.commands[row].rejected += 1 }
+        transaction.refuse()
+        shard.metrics.commandsTotal += 1
+        if let row, registry.commands[row].name == "exec" { abortTransaction(text) } else { reply.error(text) }
+        shard.metrics.countError(reply.bytes)
+        flushReply()
+        return true
+    }
+
+    /// Counts a command that was taken from the input without a copy of its arguments, and shows it to monitors.
+    @inline(__always)
+    func noteTaken(_ command: ParsedCommand) {
+        client.recordCommand(command.row)
+        count(command.row)
+        if isAudited(command.row) { audit(command.row, command.arguments) }
+        if shard.isMonitored { feedMonitors(command.row, command.arguments) }
+    }
+
+    func count(_ row: Int) {
+        shard.metrics.commandsTotal &+= 1
+        shard.metrics.commandsByUse[registry.rows[row].use.rawValue] &+= 1
+    }
+
+    // MARK: Commands that run alone
+
+    func run(_ row: Int, _ arguments: [[UInt8]]) {
+        begin(row, arguments)
+        guard let handler = registry.handlers[row] else { return }
+        handlersRunning += 1
+        handler(self, arguments)
+        handlersRunning -= 1
+        if pipeline.isIdle { finishCommand() }
+    }
+
+    func begin(_ row: Int, _ arguments: [[UInt8]]) {
+        currentCommand = CurrentCommand(row: row, started: shard.loop.now, arguments: arguments)
+        if registry.rows[row].traits.contains(.container), arguments.count > 1 {
+            client.recordCommand(row, subcommand: arguments[1])
+        } else {
+            client.recordCommand(row)
+        }
+        count(row)
+        if isAudited(row) { audit(row, arguments) }
+        // EXEC is shown after the commands that it ran.
+        if shard.isMonitored, registry.commands[row].name != "exec" { feedMonitors(row, arguments) }
+    }
+
+    /// Called when the current command had to wait and has its reply.
+    func completeCommand() {
+        pipeline.endWait()
+        if handlersRunning == 0, isOpen { finishCommand() }
+    }
+
+    private func finishCommand() {
+        let mark = mixedTransaction?.mark ?? 0
+        let microseconds = (shard.loop.now - currentCommand.started).nanoseconds / 1000
+        shard.metrics.count(currentCommand.row, microseconds: microseconds, reply: reply.bytes.dropFirst(mark))
+        noteSlow(microseconds, RESPConnection.shortened(currentCommand.arguments))
+        if shard.isMonitored, registry.commands[currentCommand.row].name == "exec" {
+            feedMonitors(currentCommand.row, currentCommand.arguments)
+        }
+        currentCommand.arguments = []
+        forgetChoice(currentCommand.row)
+        if mixedTransaction != nil { return continueTransaction() }
+        flushReply()
+        releaseMessages()
+        proceed()
+    }
+
+    /// Answers the current command with an error.
+    func fail(_ text: String) { reply.error(text) }
+
+    // MARK: Time
+
+    /// Called about once a second.
+    func sweep() {
+        guard isOpen, !sweepOutput() else { return }
+        finishIfEnded()
+        let timeout = settings.idleTimeout
+        if timeout > 0, !isSubscriber, pipeline.isIdle, shard.now - client.lastActivity > .seconds(timeout) { close() }
+    }
+
+    // MARK: Drain
+
+    func beginLeaving() {
+        isLeaving = true
+        // A blocked client could wait forever. Its wait ends with the error that Redis sends when an instance changes
+        // its role. The owner decides whether a push or this error came first, so nothing that was popped is lost.
+        guard let ticket = pipeline.ticket else { return }
+        shard.broker.unblock(
+            // Request 0 does not exist, so the answer is ignored.
+            token(0),
+            ticket: ticket.number,
+            keyPartition: ticket.partition,
+            error: Array("UNBLOCKED force unblock from blocking operation, this node is draining".utf8)
+        )
+        shard.calledBroker()
+    }
+
+    /// Closes the connection if all its commands are answered and the kernel has the replies. Returns true if it is
+    /// closed.
+    func leaveWhenIdle() -> Bool {
+        guard isOpen else { return true }
+        guard pipeline.isIdle || pipeline.isSuspended, !pipeline.isGathering, !transaction.isOpen,
+            mixedTransaction == nil, !hasUnsentOutput
+        else { return false }
+        shard.metrics.moved += 1
+        finish()
+        return true
+    }
+
+    // MARK: End
+
+    /// True if a client that has closed its sending side still waits for replies. As in Redis, it gets the replies to
+    /// all its commands. The exception is a command that waits for a key or for replicas, because that may take
+    /// forever.
+    var owesAnswer: Bool { isOpen && (pipeline.owesReply || hasUnsentOutput || pipeline.isHoldingBack && !isLeaving) }
+
+    func finishIfEnded() {
+        if stream.hasEnded, !owesAnswer { finish() }
+    }
+
+    /// Closes the connection after all output has been sent.
+    func finish() {
+        guard isOpen else { return }
+        flush()
+        guard isOpen else { return }
+        phase = .finishing
+        leave()
+        stream.finish(linger: .seconds(1))
+    }
+
+    /// Closes the connection immediately.
+    func close() {
+        guard phase != .closed else { return }
+        let wasOpen = isOpen
+        phase = .closed
+        if wasOpen { leave() }
+        stream.close()
+    }
+
+    /// Closes the connection because a write is in doubt. Sending no reply is safer than sending a wrong one.
+    func closeInDoubt() {
+        shard.metrics.unknownOutcomes += 1
+        close()
+    }
+
+    func closed(_ reason: StreamCloseReason) {
+        if reason == .tailOverflow { noteOverflow() }
+        guard isOpen else {
+            phase = .closed
+            return
+        }
+        shard.readClocks()
+        phase = .closed
+        leave()
+        shard.finishInput()
+    }
+
+    /// Removes the connection from the broker and the shard.
+    private func leave() {
+        // Nothing may be popped for a client that is gone.
+        if let ticket = pipeline.ticket {
+            shard.broker.cancel(ticket: ticket.number, keyPartition: ticket.partition)
+            shard.calledBroker()
+            shard.endTicket(ticket.number)
+        }
+        dropParts()
+        if pipeline.isSuspended { shard.leavePause(self) }
+        forgetSubscriptions()
+        endTracking()
+        let wasHoldingBack = pipeline.isHoldingBack
+        pipeline.close(&shard.budget)
+        if wasHoldingBack { stream.resumeReading() }
+        transaction.take()
+        mixedTransaction = nil
+        output.discard()
+        shard.remove(self)
+    }
+}

@@ -1,0 +1,164 @@
+import FanOut
+import Hubs
+import Keys
+import Primitives
+import RESP
+import Rooms
+
+/// The patterns that connections of a shard are subscribed to.
+struct PatternIndex {
+    struct Row {
+        var glob: Glob
+        /// Sessions, in the order of their subscriptions.
+        var subscribers: [UInt32]
+    }
+
+    private(set) var rows: [Row] = []
+    private var index: [Glob: Int] = [:]
+
+    mutating func add(_ glob: Glob, _ slot: UInt32) {
+        if let row = index[glob] {
+            rows[row].subscribers.append(slot)
+        } else {
+            index[glob] = rows.count
+            rows.append(Row(glob: glob, subscribers: [slot]))
+        }
+    }
+
+    mutating func remove(_ glob: Glob, _ slot: UInt32) {
+        guard let row = index[glob] else { return }
+        rows[row].subscribers.removeAll { $0 == slot }
+        guard rows[row].subscribers.isEmpty else { return }
+        index[glob] = nil
+        rows.swapAt(row, rows.count - 1)
+        rows.removeLast()
+        if row < rows.count { index[rows[row].glob] = row }
+    }
+}
+
+/// Distinguishes the rooms of shard channels from those of ordinary channels.
+package enum ChannelName {
+    package static let shardPrefix = KeyPublication.shardPrefix
+
+    package static func isReserved(_ name: some Collection<UInt8>) -> Bool { name.starts(with: shardPrefix) }
+}
+
+/// A message for subscribers, in one version of the protocol.
+struct PushFrame: SharedFrame {
+    let bytes: [UInt8]
+}
+
+/// A message for the subscribers of a channel or a pattern.
+struct PushMessage {
+    private enum Form {
+        case message(kind: StaticString, name: ArraySlice<UInt8>)
+        case pattern([UInt8], name: ArraySlice<UInt8>)
+    }
+
+    private let form: Form
+    private let payload: ArraySlice<UInt8>
+
+    init(channel: RESPEdge.Channel, payload: ArraySlice<UInt8>) {
+        form = .message(kind: channel.kind == .channel ? "message" : "smessage", name: channel.name[...])
+        self.payload = payload
+    }
+
+    init(pattern: [UInt8], name: ArraySlice<UInt8>, payload: ArraySlice<UInt8>) {
+        form = .pattern(pattern, name: name)
+        self.payload = payload
+    }
+
+    func bytes(isRESP3: Bool) -> [UInt8] {
+        var writer = RESPWriter(version: isRESP3 ? 3 : 2)
+        writer.bytes.reserveCapacity(payload.count + 96)
+        switch form {
+        case .message(let kind, let name):
+            writer.push(3)
+            writer.bulk(kind.description)
+            writer.bulk(name)
+        case .pattern(let pattern, let name):
+            writer.push(4)
+            writer.bulk("pmessage")
+            writer.bulk(pattern)
+            writer.bulk(name)
+        }
+        writer.bulk(payload)
+        return writer.bytes
+    }
+}
+
+extension RESPEdge {
+    /// Stores the name of a room that a connection has joined, by the number that the broker gave it.
+    func note(_ room: HubRoomID, _ name: RoomName) {
+        while channels.count <= Int(room) { channels.append(nil) }
+        if let known = channels[Int(room)], known.room == name { return }
+        channels[Int(room)] = channel(name)
+    }
+
+    func room(_ kind: RESPNode.ChannelKind, _ name: [UInt8]) -> RoomName {
+        kind == .channel ? settings.channelNames.room(of: name) : RoomName(ChannelName.shardPrefix + name)
+    }
+
+    func channel(_ room: RoomName) -> Channel {
+        if ChannelName.isReserved(room.bytes) {
+            let name = Array(room.bytes.dropFirst(ChannelName.shardPrefix.count))
+            return Channel(room: room.compacted(), name: name, kind: .shard)
+        }
+        return Channel(room: room.compacted(), name: Array(settings.channelNames.channel(of: room)), kind: .channel)
+    }
+
+    private func channel(of room: HubRoomID) -> Channel {
+        if Int(room) < channels.count, let known = channels[Int(room)] { return known }
+        return channel(broker.roomName(of: room))
+    }
+
+    private func payload(of publication: Publication) -> ArraySlice<UInt8>? {
+        guard !publication.isStale(at: wall) else { return nil }
+        return try? MessageBody(decoding: publication.body).payload
+    }
+
+    func broadcast(_ room: HubRoomID, _ publication: Publication) {
+        let subscribers = broker.liveSubscribers(of: room)
+        guard subscribers.contains(where: { delivery.isOpen($0) }), let payload = payload(of: publication) else {
+            return
+        }
+        let message = PushMessage(channel: channel(of: room), payload: payload)
+        spread(message, to: subscribers)
+    }
+
+    /// Adds a message to the list of each of these sessions that belongs to the RESP server.
+    private func spread(_ message: PushMessage, to subscribers: [UInt32]) {
+        let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(isRESP3: $0 >= 3)) }
+        metrics.deliveries &+= UInt64(served + delivery.congested.count)
+        if !delivery.congested.isEmpty { hold(message) }
+    }
+
+    /// Passes a message to the connections that are holding messages back until a reply is complete.
+    private func hold(_ message: PushMessage) {
+        var encoded: [UInt8: [UInt8]] = [:]
+        for slot in delivery.congested {
+            guard let connection = session(at: slot) else { continue }
+            let bytes = encoded[connection.version] ?? message.bytes(isRESP3: connection.version >= 3)
+            encoded[connection.version] = bytes
+            connection.hold(bytes)
+        }
+    }
+
+    /// Delivers a message to one connection.
+    func deliver(_ publication: Publication, _ room: HubRoomID, to connection: RESPConnection) {
+        guard let payload = payload(of: publication) else { return }
+        let message = PushMessage(channel: channel(of: room), payload: payload)
+        spread(message, to: [connection.session.slot])
+    }
+
+    /// Delivers a message to the subscribers of all matching patterns, once for each pattern.
+    func deliverPattern(_ room: RoomName, _ publication: Publication) {
+        guard !patterns.rows.isEmpty, !ChannelName.isReserved(room.bytes), let payload = payload(of: publication)
+        else { return }
+        let channel = settings.channelNames.channel(of: room)
+        for row in patterns.rows where row.glob.matches(channel) {
+            let message = PushMessage(pattern: row.glob.pattern, name: channel, payload: payload)
+            spread(message, to: row.subscribers)
+        }
+    }
+}

@@ -1,0 +1,50 @@
+/// Why a Redis client was refused or disconnected. Normal closes, such as those of a drain, do not count.
+package enum RESPRefusal: Int, CaseIterable, Sendable {
+    /// Its password is wrong, or it has not logged in.
+    case credentials
+    /// Its user may not use a command, a key or a channel.
+    case permission
+    /// The node has too many clients.
+    case limit
+    /// It reads too slowly.
+    case slow
+    /// It violates the protocol, or overflows the query buffer.
+    case request
+}
+
+extension RESPEdge {
+    /// Counts and logs a refusal.
+    ///
+    /// - Parameter text: describes the client and the reason. Only called if the refusal is logged.
+    func note(_ refusal: RESPRefusal, _ text: () -> String) {
+        metrics.refusals[refusal.rawValue] &+= 1
+        node.actions.refused?(refusal, text)
+    }
+}
+
+extension RESPConnection {
+    func note(_ refusal: RESPRefusal, _ reason: @autoclosure () -> String) {
+        shard.note(refusal) {
+            let user = client.isAuthenticated ? ", user " + RESPConnection.shown(client.user.name) : ""
+            return "\(client.address)\(user): \(reason())"
+        }
+    }
+
+    /// Quotes bytes that a client has supplied, to prevent log injection.
+    static func shown(_ bytes: [UInt8]) -> String { quoted(Array(bytes.prefix(128))) }
+
+    func noteSlowReading() {
+        if isSubscriber { shard.metrics.slowSubscribers += 1 } else { shard.metrics.slowNormal += 1 }
+        note(.slow, "reads too slowly and exceeded resp.\(isSubscriber ? "subscriber_buffer" : "output_buffer")")
+    }
+
+    func noteOverflow() {
+        shard.metrics.queryBufferOverflows += 1
+        note(.request, "input exceeded resp.query_buffer")
+    }
+
+    func noteProtocolError(_ text: String?) {
+        shard.metrics.protocolErrors += 1
+        note(.request, text.map { RESPConnection.shown(Array($0.utf8)) } ?? "not speaking the Redis protocol")
+    }
+}

@@ -1,0 +1,284 @@
+import Hubs
+import Primitives
+import RESP
+import Rooms
+
+/// The backplane of a node in Redis mode, without I/O. To the hubs of the node's shards it acts as the owner of every
+/// room, and it keeps the rooms in Redis.
+///
+/// Best-effort rooms are Pub/Sub channels. Guaranteed and retained rooms are streams (see `StreamPosition`). Hubs send
+/// the same `RoomRequest`s as to the relays of a cluster, so the code for subscriptions, windows, named consumers,
+/// pauses and gaps is the same in every mode.
+///
+/// This type routes requests and replies to its parts, and sequences the steps that involve several of them. No part
+/// calls back into it. Inputs are methods, and `outbox` holds the work for the caller, in order. Confined to one
+/// thread.
+package final class Backplane {
+    private let context: BackplaneContext
+    private let linkMonitor: LinkMonitor
+    private let peers: PeerRegistry
+    private let pubSub: PubSubRooms
+    private let history: HistoryMonitor
+    private let renewal: EpochRenewal
+    private let streams: StreamRegistry
+    private let readers: StreamReaders
+    private let retention: StreamRetention
+    private let appender: StreamAppender
+    private let fetcher: StreamFetcher
+    private let cursors: CursorWriter
+    private var nextSweep = Instant.zero
+
+    package init(settings: BackplaneSettings, now: Instant, wall: Timestamp) {
+        context = BackplaneContext(settings: settings, now: now, wall: wall)
+        linkMonitor = LinkMonitor(context)
+        peers = PeerRegistry(context)
+        pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel)
+        history = HistoryMonitor(context)
+        renewal = EpochRenewal(context, history: history)
+        streams = StreamRegistry(context)
+        readers = StreamReaders(context, rooms: streams)
+        retention = StreamRetention(context, rooms: streams)
+        appender = StreamAppender(context, rooms: streams, retention: retention)
+        fetcher = StreamFetcher(context, rooms: streams, renewal: renewal)
+        cursors = CursorWriter(context)
+    }
+
+    package var outbox: [BackplaneDirective] {
+        get { context.outbox }
+        _modify { yield &context.outbox }
+    }
+
+    package var settings: BackplaneSettings { context.settings }
+    package var counters: BackplaneCounters { context.counters }
+    package var link: LinkState { context.link }
+    /// The time from publishing a probe to receiving it. Nil before the first one.
+    package var probeLatency: Interval? { linkMonitor.probeLatency }
+    /// Peers that are up, but not registered in this Redis.
+    package var foreignPeers: [String] { peers.foreignPeers }
+    /// Why Redis refused the last guaranteed message, or nil if it accepted it. The refusal is forgotten after a
+    /// minute: an unhealthy node may get no more traffic, and would otherwise never become healthy again.
+    package var refusal: String? { appender.refusal }
+
+    // MARK: Time
+
+    /// Advances the clock. Call it before each batch of inputs.
+    package func advance(now: Instant, wall: Timestamp) { context.advance(now: now, wall: wall) }
+
+    /// Does the periodic work. Call it about every 10 ms.
+    package func tick() {
+        linkMonitor.tick()
+        pubSub.tick()
+        if context.isUp {
+            linkMonitor.probeIfDue()
+            history.pollIfDue()
+            peers.registerIfDue()
+        }
+        cursors.flushIfDue()
+        readers.tick()
+        if context.now >= nextSweep { sweepStreams() }
+    }
+
+    private func sweepStreams() {
+        nextSweep = context.now + .milliseconds(100)
+        retention.trimIfDue()
+        streams.sweep { room in
+            if room.state == .closed, room.isNeeded { streams.open(room) }
+            if context.isUp, room.isBeingRead { retention.refreshExpiry(of: room) }
+            appender.sweep(room)
+        }
+    }
+
+    /// Sends one WAIT for all appends since the last one. Call it at the end of each turn.
+    package func settle() { appender.waitForReplicas() }
+
+    /// Flushes the consumers' cursors. Returns true once Redis has replied to everything that concerns stored rooms.
+    package func settleStreams() -> Bool {
+        cursors.flush()
+        return appender.isIdle && cursors.isIdle && !context.hasPoolRequests
+    }
+
+    // MARK: Link
+
+    /// All dedicated connections are established, and their handshakes are done.
+    ///
+    /// - Parameters:
+    ///   - clients: the ids of the readers' connections on the server.
+    ///   - server: the server's address.
+    ///   - witness: the history that the previous server reports, if the server has changed and the old one responds.
+    package func onConnected(readers clients: [Int64], server: String = "", witness: ServerHistory? = nil) {
+        readers.onConnected(clients: clients)
+        linkMonitor.onConnected()
+        pubSub.onConnected()
+        history.onConnected(to: server, witness: witness)
+    }
+
+    private func finishRestoringIfReady() {
+        guard context.link.phase == .restoring, pubSub.isSubscribed, history.isKnown else { return }
+        linkMonitor.onRestored()
+        peers.onRestored()
+        pubSub.flush()
+        streams.reopenAll()
+    }
+
+    /// The link was lost, or could not be established. No more replies arrive on its connections.
+    package func onLinkLost(_ reason: String) {
+        linkMonitor.onLinkLost(reason)
+        pubSub.onLinkLost()
+        streams.closeAll()
+        appender.onLinkLost(inFlight: context.abandonCommandsInFlight())
+        readers.onLinkLost()
+        history.onLinkLost()
+        pubSub.confirmAllRegistrations()
+    }
+
+    /// A new master is known, so the next connection attempt need not wait.
+    package func onSuccessor() { linkMonitor.skipBackoff() }
+
+    /// Handles the result of `.probePeer`: whether the gateway of an unregistered peer responds.
+    package func onPeerProbed(_ peer: String, answers: Bool) { peers.onProbed(peer, isUp: answers) }
+
+    // MARK: Hubs
+
+    /// Handles a hub's request to the owner of a room.
+    package func receive(_ request: RoomRequest) {
+        switch request {
+        case .announce(_, let room, let body): pubSub.publish(body, to: room)
+        case .publish(let hub, let token, _, let command, let deadline, _):
+            appender.append(command, hub: hub, token: token, deadline: deadline)
+        case .register(let hub, _, let room, _):
+            if isStored(room) { readers.register(hub: hub, for: room) } else { pubSub.register(hub: hub, for: room) }
+        case .unregister(let hub, _, let room, _):
+            if isStored(room) {
+                readers.unregister(hub: hub, from: room)
+            } else {
+                pubSub.unregister(hub: hub, from: room)
+            }
+        case .fetch(let hub, let fetch): fetcher.fetch(fetch, for: hub)
+        case .acknowledge(_, let update, let isUrgent): cursors.record(update, isUrgent: isUrgent)
+        // Redis mode has no subscriber counts and no RESP server: Redis clients connect to Redis itself.
+        case .subscriberCount, .patterns, .announceCounted, .channelQuery: break
+        // Redis mode has neither presence nor a lifecycle room.
+        case .presence, .lifecycle: break
+        }
+    }
+
+    private func isStored(_ room: RoomName) -> Bool { context.policy(for: room).deliveryClass.isLogged }
+
+    // MARK: Replies
+
+    /// Handles a message on the subscriber connection: a publication, or the confirmation of a subscription. The format
+    /// is the same in RESP2 and RESP3.
+    package func onSubscriber(_ value: RESPValue) {
+        guard let parts = value.elements, let kind = parts.first?.text else {
+            if let error = value.errorText, pubSub.onSubscriberError(error) { finishRestoringIfReady() }
+            return
+        }
+        switch kind {
+        case "message" where parts.count == 3: onMessage(channel: parts[1].bytes ?? [], payload: parts[2].bytes ?? [])
+        case "pmessage" where parts.count == 4: onMessage(channel: parts[2].bytes ?? [], payload: parts[3].bytes ?? [])
+        case "subscribe", "psubscribe":
+            guard parts.count == 3, let name = parts[1].bytes else { return }
+            if pubSub.onSubscribed(kind == "subscribe" ? .channel : .pattern, name) { finishRestoringIfReady() }
+        default: break
+        }
+    }
+
+    private func onMessage(channel: [UInt8], payload: [UInt8]) {
+        if channel != linkMonitor.probeChannel {
+            pubSub.onMessage(channel: channel, payload: payload)
+        } else if payload.first == RedisNames.callMark {
+            context.outbox.append(.call(payload))
+        } else {
+            linkMonitor.onProbeReceived(payload)
+        }
+    }
+
+    /// Handles the reply to the oldest command in flight on a dedicated connection.
+    package func onReply(_ connection: BackplaneConnection, _ value: RESPValue) {
+        if let error = value.errorText, Backplane.isFatal(error) { return context.disconnect(error) }
+        switch connection {
+        case .publisher:
+            switch context.takePublisherPurpose() {
+            case .publish: pubSub.onPublishReply(value)
+            case .probe: linkMonitor.onProbeReply(value)
+            case .history(let query):
+                guard history.onReply(to: query, value) else { return }
+                if context.isUp { streams.reopenAll() } else { finishRestoringIfReady() }
+            case .historyPoll: history.onPollReply(value)
+            case .append(let append): appender.onAppendReply(value, for: append)
+            case .idempotencyCheck(let append): appender.onCheckReply(value, for: append)
+            case .ignored, nil: break
+            }
+        case .writer:
+            switch context.takeWriterPurpose() {
+            case .append(let append): appender.onAppendReply(value, for: append)
+            case .wait: appender.onWaitReply(value)
+            case nil: break
+            }
+        case .reader(let index): readers.onReply(reader: index, value)
+        case .subscriber: onSubscriber(value)
+        }
+    }
+
+    /// Handles the reply to a pool request: one value per command, or nil if the request failed.
+    package func onPoolReply(_ id: UInt64, _ values: [RESPValue]?) {
+        guard let purpose = context.takePoolPurpose(of: id) else { return }
+        if let error = values?.lazy.compactMap(\.errorText).first(where: Backplane.isFatal), context.isUp {
+            context.disconnect(error)
+        }
+        switch purpose {
+        case .open(let room): onOpened(room, values)
+        case .duplicateSearch(let append): appender.onSearchReply(values, for: append)
+        case .fetch(let attempt, let lineage): fetcher.onReply(to: attempt, lineage: lineage, values)
+        case .renewal(let room, .open): onRenewed(room, values)
+        case .renewal(_, .fetch(let attempt)): fetcher.onRenewed(attempt, result: values?.last)
+        case .oldest(let rooms): retention.onOldestEntries(of: rooms, values)
+        case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
+        case .registration:
+            linkMonitor.checkEvictionPolicyOnce()
+            peers.onRegistered(values)
+        case .evictionPolicy: linkMonitor.onEvictionPolicy(values?.first)
+        case .ignored: break
+        }
+    }
+
+    /// Returns the remaining commands of a transaction, to be sent on the same connection.
+    package func onTransaction(_ id: UInt64, _ values: [RESPValue]) -> [RESPCommand] {
+        guard case .renewal(let name, let continuation)? = context.poolPurpose(of: id), values.count == 3 else {
+            return [RESPCommand("UNWATCH")]
+        }
+        let room: StreamRoom? = if case .open = continuation { streams[name] } else { nil }
+        return renewal.transaction(for: name, stream: StreamHead(groups: values[1], stream: values[2]), room: room)
+    }
+
+    /// Whether the error makes the server unusable: it is not a master, is still loading, or requires a login.
+    private static func isFatal(_ error: String) -> Bool {
+        ["READONLY", "LOADING", "NOAUTH", "MASTERDOWN", "UNBLOCKED"].contains { error.hasPrefix($0) }
+    }
+
+    // MARK: Opening streams
+
+    private func onOpened(_ name: RoomName, _ values: [RESPValue]?) {
+        guard let room = streams[name], room.state == .opening else { return }
+        guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
+            return streams.failOpening(room, replies: values)
+        }
+        // The room stays in the `opening` state until the renewal has finished.
+        guard !renewal.isNeeded(for: stream, room: room) else { return renewal.start(for: name, then: .open) }
+        let isSameEpoch = room.epoch == stream.head.epoch
+        room.finishOpening(stream, at: context.now)
+        readers.onOpened(room, head: stream.head, isSameEpoch: isSameEpoch)
+        appender.flush(room)
+    }
+
+    private func onRenewed(_ name: RoomName, _ values: [RESPValue]?) {
+        guard let room = streams[name], room.state == .opening else { return }
+        // EXEC returns null if the stream has changed in the meantime, perhaps because another node has renewed it.
+        if values?.last == .null { return streams.reopen(room) }
+        let results = values?.last?.elements ?? []
+        guard results.count >= 2, results.allSatisfy({ $0.errorText == nil }) else {
+            return streams.failOpening(room, replies: values.map { $0 + results })
+        }
+        onOpened(name, [.null] + results.suffix(2))
+    }
+}

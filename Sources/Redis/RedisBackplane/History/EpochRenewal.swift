@@ -1,0 +1,107 @@
+import Primitives
+import RESP
+import Rooms
+
+/// Starts a new epoch for a room after the server's history has changed. One node does this on behalf of all.
+///
+/// After a crash or a failover, messages that subscribers have seen may be lost, and the new server would reuse their
+/// stream ids. Each stream therefore records the history in which its epoch started. A node that opens a stream from
+/// another history starts the next epoch after the surviving messages, and closes the old epoch in the same
+/// transaction. The server then rejects appends from nodes that have not noticed yet, so they reopen the stream.
+struct EpochRenewal {
+    /// The operation to resume once the stream has its new epoch.
+    enum Continuation {
+        case open
+        case fetch(StreamFetcher.Attempt)
+    }
+
+    /// The number of earlier epochs that a stream remembers. Each one is a failover or a crash within the stream's
+    /// retention.
+    private static let formerEpochLimit = 128
+
+    private let context: BackplaneContext
+    private let history: HistoryMonitor
+
+    init(_ context: BackplaneContext, history: HistoryMonitor) {
+        self.context = context
+        self.history = history
+    }
+
+    /// Returns true if the stream's epoch belongs to another history, has lost messages, or has run out of ids. Pass
+    /// `room` only if nothing is being read or appended, so that it cannot have seen a message newer than `stream`.
+    func isNeeded(for stream: StreamHead, room: StreamRoom?) -> Bool {
+        stream.isOverrun || isTruncated(stream, room: room) || !history.id.isEmpty && stream.history != history.id
+    }
+
+    /// Returns true if the stream has lost messages that this node has seen.
+    private func isTruncated(_ stream: StreamHead, room: StreamRoom?) -> Bool {
+        guard let room, room.epoch == stream.head.epoch else { return false }
+        return stream.head.next <= room.highestSeen
+    }
+
+    /// Starts an optimistic transaction by reading the stream's state. `WATCH` aborts it if another node is faster.
+    ///
+    /// Redis does not count `XSETID` and `XGROUP` as changes to a watched stream, so a second key is watched and
+    /// written too. Otherwise a node could read the old epoch and then the last id of the new one. That looks like a
+    /// stream that has run out of ids, and the node would start a new numbering without the surviving messages.
+    func start(for name: RoomName, then continuation: Continuation) {
+        let key = RESPArgument(context.names.stream(of: name))
+        let commands = [
+            RESPCommand("WATCH", key, RESPArgument(context.names.renewal(of: name))),
+            RESPCommand("XINFO", "GROUPS", key), RESPCommand("XINFO", "STREAM", key),
+        ]
+        context.startTransaction(commands, for: .renewal(name, continuation))
+    }
+
+    /// Returns the `MULTI` … `EXEC` block, given the state that `start` has read. It ends by reading the new state.
+    func transaction(for name: RoomName, stream: StreamHead?, room: StreamRoom?) -> [RESPCommand] {
+        let key = RESPArgument(context.names.stream(of: name))
+        var commands = [RESPCommand("MULTI")]
+        if let stream, isNeeded(for: stream, room: room) {
+            // The key only has to abort concurrent transactions, so it can expire.
+            let watched = RESPArgument(context.names.renewal(of: name))
+            commands.append(RESPCommand("SET", watched, RESPArgument(context.settings.node), "PX", "60000"))
+            commands += updates(for: stream, room: room, key: key)
+        }
+        return commands + [
+            RESPCommand("XINFO", "GROUPS", key), RESPCommand("XINFO", "STREAM", key), RESPCommand("EXEC"),
+        ]
+    }
+
+    private func updates(for stream: StreamHead, room: StreamRoom?, key: RESPArgument) -> [RESPCommand] {
+        func group(_ verb: RESPArgument, _ name: String, _ id: StreamID? = nil) -> RESPCommand {
+            RESPCommand(
+                ["XGROUP", verb, key, RESPArgument(name)] + (id.map { [RESPArgument($0.description)] } ?? [])
+            )
+        }
+        func former(_ epoch: StreamLineage.Epoch) -> String { StreamPosition.formerGroups + String(epoch.number) }
+        let old = stream.lineage
+        var epoch = old.current
+        var commands: [RESPCommand] = []
+        // A stream without a history is new, or was written by a program that did not store one.
+        let isTrusted = stream.history.map(history.trusts) ?? true
+        if !isTrusted || stream.isOverrun || isTruncated(stream, room: room) {
+            // A stream that contains the largest possible id cannot be used any more: the server refuses all further
+            // entries.
+            func next(_ number: UInt64) -> UInt64 { number == .max ? number : number + 1 }
+            let number = max(context.wall, next(old.current.number), next(stream.last.milliseconds))
+            // Offsets continue after the surviving messages. If entries from other programs have used up the ids, a new
+            // numbering starts.
+            epoch = StreamLineage.Epoch(number, start: stream.isOverrun ? 0 : stream.head.next - 1)
+            let end = StreamPosition.id(Position(epoch: epoch.number, offset: epoch.start))
+            // From now on, the server refuses an XADD to the old epoch.
+            commands.append(RESPCommand("XSETID", key, RESPArgument(end.description)))
+            commands.append(group("SETID", StreamPosition.epochGroup, epoch.groupID))
+            let kept = stream.isOverrun ? 0 : Self.formerEpochLimit
+            for epoch in old.epochs.dropLast().dropLast(max(0, kept - 1)) {
+                commands.append(group("DESTROY", former(epoch)))
+            }
+            if kept > 0 { commands.append(group("CREATE", former(old.current), old.current.groupID)) }
+        }
+        if !history.id.isEmpty, stream.history != history.id || epoch != old.current {
+            if let known = stream.history { commands.append(group("DESTROY", StreamPosition.historyGroups + known)) }
+            commands.append(group("CREATE", StreamPosition.historyGroups + history.id, epoch.groupID))
+        }
+        return commands
+    }
+}

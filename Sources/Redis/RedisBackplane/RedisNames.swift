@@ -1,0 +1,95 @@
+import Rooms
+
+/// The names of rooms in Redis. The channel of the global room is `prefix`, that of any other room is `prefix:room`.
+/// Keys have the form `prefix:<kind>:…`. They cannot collide with channels, which have a separate namespace.
+package struct RedisNames: Sendable {
+    private let channels: ChannelNames
+    package var prefix: [UInt8] { channels.prefix }
+    private var start: [UInt8] { channels.start }
+
+    package init(prefix: String, broadcastRoom: String) {
+        channels = ChannelNames(prefix: prefix, broadcastRoom: broadcastRoom)
+    }
+
+    package func channel(of room: RoomName) -> [UInt8] { Array(channels.channel(of: room)) }
+
+    /// Returns nil if the channel does not belong to a room.
+    package func room(of channel: [UInt8]) -> RoomName? { channels.roomWithPrefix(channel) }
+
+    /// A glob pattern for the channels of all rooms except the global one. Special characters in the prefix are
+    /// escaped.
+    package var pattern: [UInt8] { glob("") }
+    /// The same for the keys of all streams.
+    package var streamPattern: [UInt8] { glob("stream:") }
+
+    private func glob(_ kind: String) -> [UInt8] { RedisNames.glob(beginningWith: start + Array(kind.utf8)) }
+
+    private static func glob(beginningWith head: [UInt8]) -> [UInt8] {
+        var glob: [UInt8] = []
+        for byte in head {
+            if "*?[]\\^-".utf8.contains(byte) { glob.append(UInt8(ascii: "\\")) }
+            glob.append(byte)
+        }
+        return glob + [UInt8(ascii: "*")]
+    }
+
+    /// The channel for a node's own probes. The pattern does not match it, so that each probe is received only once.
+    package func probe(of node: String) -> [UInt8] { prefix + Array("~probe~\(node)".utf8) }
+    package var probePattern: [UInt8] { RedisNames.glob(beginningWith: probe(of: "")) }
+
+    package func node(ofProbe channel: [UInt8]) -> String {
+        String(decoding: channel.dropFirst(probe(of: "").count), as: UTF8.self)
+    }
+
+    /// The first byte of another node's request about client connections, which shares the probe channel. A probe is a
+    /// number.
+    package static let callMark = UInt8(ascii: "?")
+
+    /// The stream with the answers to a call.
+    package func answers(to call: UInt64) -> [UInt8] { start + Array("answers:\(call)".utf8) }
+
+    package func stream(of room: RoomName) -> [UInt8] { start + Array("stream:".utf8) + room.bytes }
+
+    /// A key that changes with the epoch of a room's stream.
+    func renewal(of room: RoomName) -> [UInt8] { start + Array("epoch:".utf8) + room.bytes }
+
+    package func room(ofStream key: [UInt8]) -> RoomName? {
+        let head = start + Array("stream:".utf8)
+        guard key.count > head.count, key.starts(with: head) else { return nil }
+        return RoomName(key[head.count...])
+    }
+
+    /// The Redis key for an idempotency key. It includes the length of the room's name, so that different pairs never
+    /// collide.
+    package func message(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
+        start + Array("message:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
+    }
+
+    /// A lock that a node holds while it takes over the abandoned reservation of an idempotency key.
+    package func claim(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
+        start + Array("claim:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
+    }
+
+    package var messagePattern: [UInt8] { glob("message:") }
+
+    /// The inverse of `message(_:in:)`.
+    package func message(ofKey key: [UInt8]) -> (room: RoomName, id: [UInt8])? {
+        let head = start + Array("message:".utf8)
+        guard key.starts(with: head), let end = key[head.count...].firstIndex(of: UInt8(ascii: ":")),
+            let count = Int(String(decoding: key[head.count..<end], as: UTF8.self)), count > 0,
+            end + 1 + count < key.count, key[end + 1 + count] == UInt8(ascii: ":")
+        else { return nil }
+        return (RoomName(key[(end + 1)...].prefix(count)), Array(key[(end + 2 + count)...]))
+    }
+
+    package func node(_ name: String) -> [UInt8] { start + Array("node:\(name)".utf8) }
+
+    /// Exists once a cluster has taken over the rooms.
+    package var takeover: [UInt8] { start + Array("taken-over".utf8) }
+
+    /// The consumer group of a named consumer.
+    package static func group(_ consumer: [UInt8]) -> [UInt8] { Array("consumer:".utf8) + consumer }
+
+    /// The consumer group that stores the failed attempts of a named consumer.
+    static func attemptsGroup(_ consumer: [UInt8]) -> [UInt8] { Array("attempts:".utf8) + consumer }
+}

@@ -1,0 +1,335 @@
+import FoundationEssentials
+
+/// The answer to `GET /status`, which `vencejo status` shows: one node's view of itself and of the cluster.
+package struct StatusReport: Codable, Sendable {
+    package struct Node: Codable, Sendable {
+        package var name: String
+        package var id: String
+        /// `self`, `up`, `suspected`, `down` or `leaving`, as seen by the reporting node.
+        package var state: String
+        package var host: String
+        package var gatewayPort: Int
+        package var zone: String
+        /// `host:port` of its admin port, if the reporting node knows it.
+        package var admin: String?
+        /// The number of partitions that it owns, as far as the reporting node knows.
+        package var owned: Int
+        /// How far its clock is ahead of the cluster's time. Nil if unknown.
+        package var clockSkewMilliseconds: Int64?
+
+        package init(
+            name: String,
+            id: String,
+            state: String,
+            host: String,
+            gatewayPort: Int,
+            zone: String,
+            admin: String? = nil,
+            owned: Int,
+            clockSkewMilliseconds: Int64? = nil
+        ) {
+            self.name = name
+            self.id = id
+            self.state = state
+            self.host = host
+            self.gatewayPort = gatewayPort
+            self.zone = zone
+            self.admin = admin
+            self.owned = owned
+            self.clockSkewMilliseconds = clockSkewMilliseconds
+        }
+    }
+
+    package struct Partition: Codable, Sendable {
+        package var id: Int
+        /// The name of the owner. Nil if unknown.
+        package var owner: String?
+        package var term: UInt64
+        package var replicas: [String]
+        /// The role of the reporting node's replica: `leader`, `follower`, …, or `none`.
+        package var role: String
+        package var commit: UInt64
+        package var applied: UInt64
+        package var firstIndex: UInt64
+        package var lastIndex: UInt64
+        package var rooms: Int
+        package var degraded: Bool
+        package var faulty: Bool
+        /// The number of up-to-date replicas that it lacks. Nil below feature level 3.
+        package var missingCopies: Int?
+
+        package init(
+            id: Int,
+            owner: String?,
+            term: UInt64,
+            replicas: [String],
+            role: String,
+            commit: UInt64,
+            applied: UInt64,
+            firstIndex: UInt64,
+            lastIndex: UInt64,
+            rooms: Int,
+            degraded: Bool,
+            faulty: Bool
+        ) {
+            self.id = id
+            self.owner = owner
+            self.term = term
+            self.replicas = replicas
+            self.role = role
+            self.commit = commit
+            self.applied = applied
+            self.firstIndex = firstIndex
+            self.lastIndex = lastIndex
+            self.rooms = rooms
+            self.degraded = degraded
+            self.faulty = faulty
+        }
+    }
+
+    /// The condition of the whole cluster, as far as the reporting node knows it.
+    package struct Health: Codable, Sendable {
+        /// Every partition has an owner, disk space, and all of its replicas.
+        package var healthy: Bool
+        /// What is wrong. Empty if healthy.
+        package var reason: String
+        /// The number of replicas that are missing or not up to date. Nil below feature level 3, and in Redis mode.
+        package var missingCopies: Int?
+        /// Replicas have diverged, or there is a split brain. Only an operator can resolve that. Nil from older
+        /// versions.
+        package var hasConflict: Bool?
+        /// Some partitions refuse writes for lack of disk space. Nil from older versions.
+        package var hasFullDisks: Bool?
+
+        package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false, hasFullDisks: Bool = false) {
+            self.hasFullDisks = hasFullDisks
+            self.hasConflict = hasConflict
+            healthy = problems.isEmpty
+            reason = problems.joined(separator: "; ")
+            self.missingCopies = missingCopies
+        }
+    }
+
+    /// The progress of a drain.
+    package struct Drain: Codable, Sendable {
+        /// `handing over`, `moving clients` or `empty`.
+        package var state: String
+        /// The number of groups that the node still leads.
+        package var owners: Int
+        /// The number of open client connections of all kinds.
+        package var clients: Int
+        /// The number of clients asked to leave so far.
+        package var moved: Int
+        /// The number of clients disconnected at the end of the budget.
+        package var cut: Int
+        package var budgetMilliseconds: UInt64
+        package var elapsedMilliseconds: UInt64
+
+        package init(
+            state: String,
+            owners: Int,
+            clients: Int,
+            moved: Int,
+            cut: Int,
+            budgetMilliseconds: UInt64,
+            elapsedMilliseconds: UInt64
+        ) {
+            self.state = state
+            self.owners = owners
+            self.clients = clients
+            self.moved = moved
+            self.cut = cut
+            self.budgetMilliseconds = budgetMilliseconds
+            self.elapsedMilliseconds = elapsedMilliseconds
+        }
+
+        package func json() -> String {
+            let encoder = JSONEncoder()
+            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+            return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
+        }
+    }
+
+    /// The load of the partitions that the node owns, per second.
+    package struct Load: Codable, Sendable {
+        package struct Partition: Codable, Sendable {
+            package var id: Int
+            /// True for a partition of keys, false for one of rooms.
+            package var isKeys: Bool
+            package var operations: UInt64
+            package var bytes: UInt64
+            /// The partition's share of the node's load.
+            package var share: Double
+            package var hot: Bool
+            /// Its busiest rooms, with the estimated number of publishes per second.
+            package var rooms: [Name]
+            /// Its busiest keys, with the estimated number of commands per second. Older versions do not send them.
+            package var keys: [Name]?
+
+            package init(
+                id: Int,
+                isKeys: Bool,
+                operations: UInt64,
+                bytes: UInt64,
+                share: Double,
+                hot: Bool,
+                rooms: [Name],
+                keys: [Name]
+            ) {
+                self.id = id
+                self.isKeys = isKeys
+                self.operations = operations
+                self.bytes = bytes
+                self.share = share
+                self.hot = hot
+                self.rooms = rooms
+                self.keys = keys
+            }
+        }
+
+        /// A room or a key.
+        package struct Name: Codable, Sendable {
+            package var name: String
+            package var rate: UInt64
+
+            package init(name: String, rate: UInt64) {
+                self.name = name
+                self.rate = rate
+            }
+        }
+
+        /// The partitions with any load.
+        package var partitions: [Partition]
+        /// How far the most loaded node is above the mean: 0.2 is 20 %. Nil except on the control group's leader.
+        package var imbalance: Double?
+
+        package init(partitions: [Partition], imbalance: Double?) {
+            self.partitions = partitions
+            self.imbalance = imbalance
+        }
+
+        package func json() -> String {
+            let encoder = JSONEncoder()
+            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+            return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
+        }
+    }
+
+    package struct Event: Codable, Sendable {
+        /// All kinds of events.
+        package static let kinds = [
+            "breaker", "clock", "control", "damage", "disk", "drain", "gossip", "load", "member", "memory", "owner",
+            "peer", "placement", "quorum", "recovery", "redis", "settings", "snapshot",
+        ]
+
+        /// Milliseconds since 1970.
+        package var time: UInt64
+        package var kind: String
+        package var text: String
+
+        package init(time: UInt64, kind: String, text: String) {
+            self.time = time
+            self.kind = kind
+            self.text = text
+        }
+    }
+
+    package var node: String
+    package var mode: String
+    package var version: String
+    package var cluster: String
+    /// The identity of the cluster, for `cluster.id`. Nil until it is known, and from older nodes.
+    package var clusterID: String?
+    package var uptimeSeconds: Int
+    /// Whether the node should get clients, and if not, why.
+    package var ready: Bool
+    package var reason: String
+    /// Nil from older versions, and in Redis mode.
+    package var health: Health?
+    package var degraded: Bool
+    package var diskHealthy: Bool
+    /// `slow`, `full` or `lost`. Nil if the disk is healthy, and before version 0.4.0.
+    package var diskProblem: String?
+    package var controlLeader: String?
+    /// The original name of `placementVersion`. It has nothing to do with a room's epoch.
+    package var placementEpoch: UInt64
+    /// The version of the placement table. Nil from older nodes.
+    package var placementVersion: UInt64?
+    /// The feature level that the cluster has agreed on. Nil from versions that do not know feature levels.
+    package var featureLevel: Int?
+    package var connections: Int
+    package var sessions: Int
+    package var publishesAccepted: UInt64
+    package var messagesSent: UInt64
+    package var logBytes: Int
+    /// The approximate size of the messages that rooms retain.
+    package var roomBytes: Int?
+    package var nodes: [Node]
+    package var partitions: [Partition]
+    package var events: [Event]
+    package var warnings: [String]
+    /// Those of `warnings` that are to be expected on a local trial cluster. `vencejo status` shows them on request.
+    /// Nil from older versions, and in Redis mode.
+    package var advice: [String]?
+    /// Nil in cluster mode, unless Redis is enabled there.
+    package var redis: RedisReport?
+    /// Nil in Redis mode, in which no node owns partitions.
+    package var load: Load?
+    /// Nil unless the node is draining or drained.
+    package var drain: Drain?
+
+    package init(
+        node: String,
+        mode: String,
+        version: String,
+        cluster: String,
+        uptimeSeconds: Int,
+        ready: Bool,
+        reason: String,
+        degraded: Bool,
+        diskHealthy: Bool,
+        controlLeader: String?,
+        placementEpoch: UInt64,
+        featureLevel: Int? = nil,
+        connections: Int,
+        sessions: Int,
+        publishesAccepted: UInt64,
+        messagesSent: UInt64,
+        logBytes: Int,
+        nodes: [Node],
+        partitions: [Partition],
+        events: [Event],
+        warnings: [String]
+    ) {
+        self.node = node
+        self.mode = mode
+        self.version = version
+        self.cluster = cluster
+        self.uptimeSeconds = uptimeSeconds
+        self.ready = ready
+        self.reason = reason
+        self.degraded = degraded
+        self.diskHealthy = diskHealthy
+        self.controlLeader = controlLeader
+        self.placementEpoch = placementEpoch
+        placementVersion = placementEpoch
+        self.featureLevel = featureLevel
+        self.connections = connections
+        self.sessions = sessions
+        self.publishesAccepted = publishesAccepted
+        self.messagesSent = messagesSent
+        self.logBytes = logBytes
+        self.nodes = nodes
+        self.partitions = partitions
+        self.events = events
+        self.warnings = warnings
+    }
+
+    package func json() -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
+    }
+
+    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(StatusReport.self, from: Data(json)) }
+}

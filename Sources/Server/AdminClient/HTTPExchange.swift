@@ -1,0 +1,161 @@
+import ChannelTLS
+import ClusterConfiguration
+import NIOCore
+import NIOPosix
+import Primitives
+import SystemOpenSSL
+import WebSocket
+
+/// A client's certificate and key for mTLS. Both paths are empty if it presents no certificate.
+package struct TLSIdentity: Equatable, Sendable {
+    private var certificate = ""
+    private var key = ""
+
+    package init() {}
+
+    /// Returns nil if requests to the admin port at `host` can do without TLS, and need no certificate.
+    init?(_ admin: ClusterConfiguration.Admin, _ host: String) {
+        let needsTLS = admin.needsTLS && !ClusterConfiguration.Node.isLoopback(host)
+        guard needsTLS || !admin.clientCertificate.isEmpty else { return nil }
+        certificate = admin.clientCertificate
+        key = admin.clientKey
+    }
+
+    fileprivate func context() throws -> TLSContext { try TLSContext(certificate: certificate, key: key) }
+}
+
+/// Sends a single HTTP/1.1 request on its own connection. This is enough for the admin port and the server API.
+package enum HTTPExchange {
+    package struct Response: Sendable {
+        package var status: Int
+        package var body: [UInt8]
+        /// The node that has answered, according to the admin port's header.
+        package var node: String?
+        package var text: String { String(decoding: body, as: UTF8.self) }
+    }
+
+    package enum Failure: Error, CustomStringConvertible {
+        case timeout
+        /// The answer is not an HTTP response, or exceeds the size limit.
+        case malformed
+
+        package var description: String {
+            switch self {
+            case .timeout: AdminClient.silence
+            case .malformed: "the answer is not HTTP"
+            }
+        }
+    }
+
+    /// Sends the request and reads the whole response. Throws NIO's connection errors or `Failure`.
+    package static func send(
+        _ method: String = "GET",
+        host: String,
+        port: Int,
+        path: String,
+        headers: [(name: String, value: String)] = [],
+        body: [UInt8] = [],
+        timeout: Interval = .seconds(3),
+        identity: TLSIdentity? = nil
+    ) async throws -> Response {
+        let context = try identity?.context()
+        var request = "\(method) \(path) HTTP/1.1\r\nHost: \(host):\(port)\r\nConnection: close\r\n"
+        for header in headers { request += "\(header.name): \(header.value)\r\n" }
+        if !body.isEmpty || method == "POST" { request += "Content-Length: \(body.count)\r\n" }
+        let bytes = Array((request + "\r\n").utf8) + body
+        let group = MultiThreadedEventLoopGroup.singleton
+        let loop = group.next()
+        let promise = loop.makePromise(of: Response.self)
+        let limit = TimeAmount.nanoseconds(Int64(timeout.nanoseconds))
+        let alarm = loop.scheduleTask(in: limit) { promise.fail(Failure.timeout) }
+        let connection = ClientBootstrap(group: loop)
+            .connectTimeout(limit)
+            .channelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    if let context {
+                        try channel.pipeline.syncOperations.addHandler(
+                            TLSHandler(connecting: context, to: ClusterConfiguration.Node.isLoopback(host) ? nil : host)
+                        )
+                    }
+                    try channel.pipeline.syncOperations.addHandler(ResponseCollector(promise))
+                }
+            }
+            .connect(host: host, port: port)
+        connection.whenSuccess { channel in
+            promise.futureResult.whenComplete { _ in channel.close(promise: nil) }
+            channel.writeAndFlush(ByteBuffer(bytes: bytes), promise: nil)
+        }
+        connection.whenFailure { promise.fail($0) }
+        defer { alarm.cancel() }
+        return try await withTaskCancellationHandler {
+            try await promise.futureResult.get()
+        } onCancel: {
+            promise.fail(CancellationError())
+        }
+    }
+}
+
+/// Collects one response until it is complete or the server closes the connection.
+final class ResponseCollector: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private static let limit = 64 << 20
+    private let promise: EventLoopPromise<HTTPExchange.Response>
+    /// `ByteWriter` appends at memcpy speed even though this module is compiled without optimization.
+    private var received = ByteWriter()
+
+    init(_ promise: EventLoopPromise<HTTPExchange.Response>) { self.promise = promise }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        unwrapInboundIn(data).withUnsafeReadableBytes { received.writeRaw($0) }
+        if received.count > ResponseCollector.limit { return promise.fail(HTTPExchange.Failure.malformed) }
+        if let response = ResponseCollector.parse(received.bytes, atEnd: false) { promise.succeed(response) }
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        if let response = ResponseCollector.parse(received.bytes, atEnd: true) {
+            promise.succeed(response)
+        } else {
+            promise.fail(HTTPExchange.Failure.malformed)
+        }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        promise.fail(error)
+        context.close(promise: nil)
+    }
+
+    /// Returns nil until the response is complete.
+    static func parse(_ bytes: [UInt8], atEnd: Bool) -> HTTPExchange.Response? {
+        let end = Array("\r\n\r\n".utf8)
+        guard let split = bytes.indices.first(where: { bytes[$0...].starts(with: end) }) else { return nil }
+        let head = String(decoding: bytes[..<split], as: UTF8.self).split(separator: "\r\n")
+        let words = head.first?.split(separator: " ") ?? []
+        guard words.count >= 2, words[0].hasPrefix("HTTP/1."), let status = Int(words[1]) else { return nil }
+        var length: Int?
+        var node: String?
+        var isChunked = false
+        for line in head.dropFirst() {
+            guard let colon = line.firstIndex(of: ":") else { continue }
+            let value = line[line.index(after: colon)...].drop { $0 == " " }
+            switch line[..<colon].lowercased() {
+            case "content-length": length = Int(value)
+            case "vencejo-node": node = String(value)
+            case "transfer-encoding": isChunked = value.lowercased() == "chunked"
+            default: break
+            }
+        }
+        let body = bytes[(split + end.count)...]
+        if isChunked {
+            // Nodes do not send chunks, but proxies and other programs do.
+            var reader = HTTPBodyReader(chunksUpTo: limit)
+            var consumed = 0
+            let whole = body.withUnsafeBytes { try? reader.read($0, consumed: &consumed) }
+            return whole.map { .init(status: status, body: $0, node: node) }
+        }
+        if let length {
+            return body.count >= length ? .init(status: status, body: Array(body.prefix(length)), node: node) : nil
+        }
+        return atEnd ? .init(status: status, body: Array(body), node: node) : nil
+    }
+}

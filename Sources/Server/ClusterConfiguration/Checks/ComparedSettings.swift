@@ -1,0 +1,51 @@
+extension ClusterConfiguration {
+    /// Settings that each node takes from its own file, and that ought to be equal on all nodes. Otherwise, what a
+    /// client may do and where its messages go depend on the node that it connects to. Settings that suit a node's
+    /// machine or its place in the network are not among them.
+    private static let comparedKeys: Set<String> = [
+        "auth.api_error_mode", "auth.connect_url", "auth.origins", "auth.stage", "auth.token_audience",
+        "auth.token_cookie", "auth.token_issuer", "auth.token_roles", "auth.user_header", "gateway.broadcast_room",
+        "keys.sync", "keys.waiter_lease", "limits.ack_window", "limits.connections_per_user", "limits.history_page",
+        "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
+        "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
+        "lifecycle.room", "lifecycle.stream", "auth.default_access",
+        "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user",
+    ]
+
+    /// The same for namespaces. The cluster agrees on their remaining settings.
+    private static let comparedNamespaceKeys: Set<String> = [
+        "publish_rate", "publish_burst", "subscribe_roles", "publish_roles", "anonymous_subscribe", "anonymous_publish",
+        "max_message_size", "presence", "join_leave", "force_push_join_leave", "presence_data", "lifecycle", "report",
+        "keyed", "key_ttl", "max_keys", "client_key", "shared_cursor_roles",
+        "cluster_connections", "cluster_publish_rate",
+    ]
+
+    /// The values of these settings by name. They include secrets, so only ever show their digests.
+    package var comparedValues: [String: String] {
+        var values = [
+            "auth.token_secret": auth.tokenSecret.text,
+            "auth.api_key": auth.apiKey.text,
+            "resp.password": resp.password.text,
+        ]
+        for line in SectionBinding.all.flatMap({ $0.lines(self) }) {
+            guard let end = line.firstRange(of: " = ") else { continue }
+            let key = String(line[..<end.lowerBound])
+            if ClusterConfiguration.comparedKeys.contains(key) { values[key] = String(line[end.upperBound...]) }
+        }
+        for setting in Namespace.settings where ClusterConfiguration.comparedNamespaceKeys.contains(setting.key) {
+            let lines = namespaces.map { setting.line(SettingText.quote($0.prefix), $0) }
+            values["namespace.\(setting.key)"] = lines.joined(separator: "\n")
+        }
+        // Version 0.3.0 has one digest for these settings of roles, so newer ones must not be part of it.
+        let joint = ["name", "connections", "connections_per_user", "publishes_per_user"]
+        let groups = Dictionary(grouping: Role.settings) { joint.contains($0.key) ? "role" : "role.\($0.key)" }
+        for (name, settings) in groups {
+            values[name] = roles.flatMap { role in settings.map { $0.line(role.name, role) } }.joined(separator: "\n")
+        }
+        values["webhook"] = webhooks.flatMap { webhook in
+            Webhook.settings.map { $0.line(webhook.name, webhook) } + ["\(key(of: webhook) ?? [])"]
+        }.joined(separator: "\n")
+        values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")
+        return values
+    }
+}

@@ -1,0 +1,502 @@
+import Primitives
+
+extension ClusterConfiguration {
+    /// `[gateway]`: connections of clients.
+    package struct Gateway: Sendable, Equatable {
+        package var listenBacklog = 4096
+        package var broadcastRoom = "ws_broadcast"
+        package var trustedProxies = ["127.0.0.0/8", "::1"]
+        package var takesProxyHeaders = false
+        package var rpcURL = ""
+        package var rpcRoutes: [String] = []
+
+        package init() {}
+    }
+
+    /// `[admin]`: metrics, health and status.
+    package struct Admin: Sendable, Equatable {
+        package var host = "127.0.0.1"
+        package var password = Secret("")
+        package var readPassword = Secret("")
+        package var clientCertificate = ""
+        package var clientKey = ""
+        package var readRoles: [String] = []
+        package var operateRoles: [String] = []
+        package var ownRoles: [String] = []
+        package var hasRoles: Bool { !readRoles.isEmpty || !operateRoles.isEmpty || !ownRoles.isEmpty }
+        package var needsTLS = false
+        package var auditLog = ""
+        package var auditsRooms = true
+        package var auditsReads = false
+        package var auditsDenials = true
+        package var auditedKeys: [String] = []
+        package var roomMetrics = 0
+        package var auditSize = 64 << 20
+        package var auditFiles = 10
+        package var logLevel = LogLevel.info
+        package var logFormat = LogFormat.text
+
+        /// Whether the admin port requires credentials.
+        var isProtected: Bool { !password.isEmpty || !readPassword.isEmpty || hasRoles }
+
+        package init() {}
+    }
+
+    /// The minimum severity of messages that are logged.
+    package enum LogLevel: String, CaseIterable, Sendable {
+        case trace, debug, info, notice, warning, error, critical
+    }
+
+    /// How log messages are written.
+    package enum LogFormat: String, CaseIterable, Sendable {
+        /// For people.
+        case text
+        /// For programs: a JSON object on each line.
+        case json
+    }
+
+    /// `[drain]`: how a node hands over its work after SIGTERM or `vencejo drain`.
+    package struct Drain: Sendable, Equatable {
+        package var budget = Interval.seconds(30)
+        package var spread = 0.4
+
+        package init() {}
+    }
+
+    /// `[auth]`: who may connect.
+    package struct Auth: Sendable, Equatable {
+        package var defaultAccess = DefaultAccess.allow
+        package var allowAnonymousOnPublic = false
+        package var origins: [String] = []
+        package var tokenSecret = Secret("")
+        package var tokenKeys = ""
+        package var tokenAudience = ""
+        package var tokenIssuer = ""
+        package var tokenRoles = "roles"
+        package var tokenCookie = ""
+        package var stage = Stage.connect
+        package var connectURL = ""
+        package var connectHeaders = ["Cookie", "Origin", "User-Agent", "X-Forwarded-For"]
+        package var emulatedHeaders = ["Authorization"]
+        package var userHeader = ""
+        package var apiKey = Secret("")
+        package var webhookSecret = Secret("")
+        package var apiErrorMode = ErrorMode.transport
+
+        /// What applies where the configuration grants nothing explicitly.
+        package enum DefaultAccess: String, CaseIterable, Sendable {
+            case allow, deny
+        }
+
+        package var deniesByDefault: Bool { defaultAccess == .deny }
+
+        /// The latest point at which a client must present its token.
+        package enum Stage: String, CaseIterable, Sendable {
+            /// In the connect command of the client protocol.
+            case connect
+            /// In the request for the WebSocket.
+            case upgrade
+        }
+
+        /// Whether a key for verifying tokens is configured.
+        package var hasTokens: Bool { !tokenSecret.isEmpty || !tokenKeys.isEmpty }
+        /// Whether clients are authenticated, by a token, a backend or a proxy.
+        package var knowsUsers: Bool { hasTokens || !connectURL.isEmpty || !userHeader.isEmpty }
+
+        package enum ErrorMode: String, CaseIterable, Sendable {
+            /// With the HTTP status and in the body.
+            case transport
+            /// Only in the body, with status 200.
+            case reply
+        }
+
+        package init() {}
+    }
+
+    /// `[slo]`: the operator's service level objectives. They appear in the metrics, so that alert rules can compare
+    /// with them.
+    package struct ServiceLevels: Sendable, Equatable {
+        package var handshakeP95 = Interval.milliseconds(250)
+        package var messageP95 = Interval.milliseconds(500)
+        package var pingP95 = Interval.milliseconds(30)
+        package var clientRecovery = Interval.seconds(10)
+        package var clusterRecovery = Interval.seconds(60)
+        package var errorRatio = 0.001
+        package var sendErrorRatio = 0.01
+        package var churnRatio = 0.05
+
+        package init() {}
+    }
+}
+
+extension ClusterConfiguration.Gateway {
+    static let settings: [Setting<Self>] = [
+        .integer(
+            "listen_backlog",
+            \.listenBacklog,
+            1...65535,
+            "Connections that may wait to be accepted, per listener. The kernel caps this at `net.core.somaxconn`."
+        ),
+        .text(
+            "broadcast_room",
+            \.broadcastRoom,
+            limit: 255,
+            mayBeEmpty: true,
+            """
+            Room that every connection joins automatically, if its namespace allows that. Messages sent on `/ws` \
+            without a room go there. Empty: none.
+            """
+        ),
+        .text(
+            "rpc_url",
+            \.rpcURL,
+            limit: 4096,
+            mayBeEmpty: true,
+            "URL of a backend that handles clients' `rpc` commands, like Centrifugo's RPC proxy. Empty: none."
+        ),
+        .list(
+            "rpc_routes",
+            \.rpcRoutes,
+            """
+            Additional RPC backends, as `KEY=URL`. Each handles the methods that start with its routing key and a \
+            colon.
+            """
+        ),
+        .list(
+            "trusted_proxies",
+            \.trustedProxies,
+            """
+            Addresses and networks of your proxies. Their `X-Forwarded-For` header is trusted as the client's address, \
+            for example by `limits.connections_per_address`.
+            """
+        ),
+        .boolean(
+            "proxy_protocol",
+            \.takesProxyHeaders,
+            """
+            Expect the PROXY protocol, version 1 or 2, from trusted proxies that forward TCP, such as HAProxy with \
+            `send-proxy-v2` or a network load balancer. All their connections to `gateway_port` must then start with \
+            it, including health checks.
+            """
+        ),
+    ]
+}
+
+extension ClusterConfiguration.Admin {
+    static let settings: [Setting<Self>] = [
+        .text(
+            "host",
+            \.host,
+            limit: 253,
+            """
+            Address to which every node binds its `admin_port`. Keep it private. Commands reach all nodes through any \
+            one of them.
+            """
+        ),
+        .boolean(
+            "tls",
+            \.needsTLS,
+            """
+            Require TLS from other machines, and use it for `vencejo` commands. `tls.certificates` must then be valid \
+            for each node's `host`. Otherwise the port accepts both plaintext and TLS with those certificates.
+            """
+        ),
+        .secret(
+            "password",
+            \.password,
+            """
+            Password for everything on the admin port except metrics and health checks. `vencejo` commands read it \
+            from this setting too. Empty: the port is open, unless `read_password` or roles are set. Prefer setting \
+            `VENCEJO_ADMIN_PASSWORD`.
+            """
+        ),
+        .secret(
+            "read_password",
+            \.readPassword,
+            "A second, read-only password: it shows the status but allows no commands. Empty: none."
+        ),
+        .text(
+            "client_certificate",
+            \.clientCertificate,
+            limit: 4096,
+            mayBeEmpty: true,
+            "PEM file with the client certificate that `vencejo` commands present to admin ports (mTLS). Empty: none."
+        ),
+        .text(
+            "client_key",
+            \.clientKey,
+            limit: 4096,
+            mayBeEmpty: true,
+            "PEM file with the private key for `client_certificate`."
+        ),
+        .list("operate_roles", \.operateRoles, "Roles that may send commands."),
+        .list(
+            "own_roles",
+            \.ownRoles,
+            """
+            Owner roles, which may also remove nodes permanently, rotate gossip keys and take backups. Empty: the same \
+            as `operate_roles`.
+            """
+        ),
+        .list("read_roles", \.readRoles, "Roles that may read the status but not send commands."),
+        .text(
+            "audit_log",
+            \.auditLog,
+            limit: 4096,
+            mayBeEmpty: true,
+            """
+            File to which the node appends operators' commands and changes to Redis users. `vencejo audit` checks it \
+            for tampering. Nodes on one machine each need their own, so set `VENCEJO_ADMIN_AUDIT_LOG` for them. Empty: \
+            no audit log. See docs/operations/audit.md.
+            """
+        ),
+        .boolean(
+            "audit_rooms",
+            \.auditsRooms,
+            "Record who publishes to and reads `retained` rooms, in a separate file with the suffix `.rooms`."
+        ),
+        .boolean(
+            "audit_reads",
+            \.auditsReads,
+            "Also record read-only requests such as `/status` and `/clients`, but not health checks and metrics."
+        ),
+        .boolean(
+            "audit_denials",
+            \.auditsDenials,
+            "Record requests denied by permissions or limits, in a separate file with the suffix `.denials`."
+        ),
+        .list(
+            "audit_keys",
+            \.auditedKeys,
+            "Record commands on Redis keys with these prefixes, in a separate file with the suffix `.keys`."
+        ),
+        .size("audit_size", \.auditSize, 4096...(1 << 40), "Size at which an audit log is rotated."),
+        .integer("audit_files", \.auditFiles, 1...1000, "Number of rotated audit logs to keep."),
+        .integer(
+            "room_metrics",
+            \.roomMetrics,
+            0...1000,
+            """
+            How many of the node's largest rooms get a connection count in `/metrics`. This exposes their names \
+            without a password, and makes each scrape scan the node's connections.
+            """
+        ),
+        .choice(
+            "log_level",
+            \.logLevel,
+            """
+            Minimum severity of the messages that nodes log to standard error. `vencejo serve --log-level` overrides \
+            this.
+            """
+        ),
+        .choice("log_format", \.logFormat, "`json` writes one JSON object per line, for log collectors."),
+    ]
+}
+
+extension ClusterConfiguration.Drain {
+    static let settings: [Setting<Self>] = [
+        .duration(
+            "budget",
+            \.budget,
+            .milliseconds(100)...(.seconds(3600)),
+            zero: "immediately",
+            """
+            Time limit for a whole drain. Transferring leaderships may take half of it, and clients that remain at the \
+            end are disconnected. Whatever kills the process must wait longer (`terminationGracePeriodSeconds`, \
+            `TimeoutStopSec`).
+            """
+        ),
+        .number(
+            "spread",
+            \.spread,
+            0...1,
+            """
+            Fraction of the budget over which clients are asked to leave, so that they do not all reconnect together. \
+            At least 200 are asked per second, so a node with few clients empties much sooner.
+            """
+        ),
+    ]
+}
+
+extension ClusterConfiguration.Auth {
+    /// Returns false for strings that look like an origin but never match one, such as a bare host or a URL with a
+    /// path.
+    static func isOriginPattern(_ text: String) -> Bool {
+        if text == "null" || text.hasPrefix("*") { return true }
+        guard let scheme = text.firstRange(of: "://") else { return false }
+        return !text[scheme.upperBound...].contains("/")
+    }
+
+    static let settings: [Setting<Self>] = [
+        .choice(
+            "default_access",
+            \.defaultAccess,
+            """
+            What applies where nothing is granted explicitly. `allow`: every user may use a namespace that lists no \
+            roles. `deny`, recommended for production: nobody may, the Redis user `default` loses `FLUSHALL`, `KEYS`, \
+            `CONFIG` and other dangerous commands, and listeners beyond loopback require TLS.
+            """
+        ),
+        .boolean(
+            "allow_anonymous_on_public",
+            \.allowAnonymousOnPublic,
+            "Start even if a node listens beyond loopback while a namespace admits clients without a token."
+        ),
+        .list(
+            "origins",
+            \.origins,
+            """
+            Origins of the web pages that may connect and publish, such as `https://example.org` or \
+            `https://*.example.org`. `*` matches any string, `?` one character, and `null` pages without an origin, \
+            such as local files. Other pages get HTTP 403. Empty: all pages.
+            """
+        ),
+        .secret(
+            "token_secret",
+            \.tokenSecret,
+            """
+            Signing key for client tokens that use HS256, HS384 or HS512. Empty: none. Prefer setting \
+            `VENCEJO_AUTH_TOKEN_SECRET`.
+            """
+        ),
+        .text(
+            "token_keys",
+            \.tokenKeys,
+            limit: 4096,
+            mayBeEmpty: true,
+            """
+            Additional keys for verifying tokens: a file with a JWK set or PEM public keys, which is reloaded when it \
+            changes, or the `https://` URL of such a set, which is polled every minute. Empty: none.
+            """
+        ),
+        .text(
+            "token_audience",
+            \.tokenAudience,
+            limit: 255,
+            mayBeEmpty: true,
+            "Required value of the `aud` claim. Empty: not checked."
+        ),
+        .text(
+            "token_issuer",
+            \.tokenIssuer,
+            limit: 255,
+            mayBeEmpty: true,
+            "Required value of the `iss` claim. Empty: not checked."
+        ),
+        .text(
+            "token_roles",
+            \.tokenRoles,
+            limit: 255,
+            "Claim that lists the client's roles. Use dots for nested claims, as in `realm_access.roles`."
+        ),
+        .text(
+            "token_cookie",
+            \.tokenCookie,
+            limit: 255,
+            mayBeEmpty: true,
+            "Cookie that may carry the token in a WebSocket upgrade request. Empty: none."
+        ),
+        .choice(
+            "stage",
+            \.stage,
+            """
+            When a client must present its token. `connect`: no later than the first command of the client protocol. \
+            `upgrade`: in the WebSocket upgrade request, which gets HTTP 401 without a valid token.
+            """
+        ),
+        .text(
+            "connect_url",
+            \.connectURL,
+            limit: 4096,
+            mayBeEmpty: true,
+            "URL of a backend that authenticates clients without a token, like Centrifugo's connect proxy. Empty: none."
+        ),
+        .list("connect_headers", \.connectHeaders, "Request headers that are forwarded to `connect_url`."),
+        .list(
+            "emulated_headers",
+            \.emulatedHeaders,
+            """
+            Headers that are forwarded to `connect_url` from the `headers` option of Centrifugo SDKs if the request \
+            lacks them, since browsers cannot set headers on a WebSocket. Clients can put anything there, so list only \
+            headers that the backend verifies.
+            """
+        ),
+        .text(
+            "user_header",
+            \.userHeader,
+            limit: 255,
+            mayBeEmpty: true,
+            """
+            Header in which an authenticating proxy passes the user, such as `X-Forwarded-User`. Only accepted from \
+            `gateway.trusted_proxies`. Empty: none.
+            """
+        ),
+        .secret(
+            "api_key",
+            \.apiKey,
+            """
+            Key for the HTTP API, which backends send as `X-API-Key` or `Authorization: apikey …`. Empty: the API only \
+            serves loopback, which includes a load balancer on the same machine. Prefer setting \
+            `VENCEJO_AUTH_API_KEY`.
+            """
+        ),
+        .secret(
+            "webhook_secret",
+            \.webhookSecret,
+            """
+            Signs the requests of webhooks that have no secret of their own. Prefer setting \
+            `VENCEJO_AUTH_WEBHOOK_SECRET`.
+            """
+        ),
+        .choice(
+            "api_error_mode",
+            \.apiErrorMode,
+            """
+            How the HTTP API reports errors. `reply`, which the starter file sets: status 200 with the error in the \
+            body, as Centrifugo's libraries (pycent, phpcent) require. `transport`: HTTP error statuses, for backends \
+            that check nothing else. A request overrides this with `Authorization: apikey` (`reply`) or \
+            `X-Centrifugo-Error-Mode: transport`. See docs/reference/http-api.md.
+            """
+        ),
+    ]
+}
+
+extension ClusterConfiguration.ServiceLevels {
+    private static let range = Interval.milliseconds(1)...Interval.seconds(3600)
+
+    static let settings: [Setting<Self>] = [
+        .duration(
+            "handshake_p95",
+            \.handshakeP95,
+            range,
+            "Time from accepting a WebSocket connection to the 101 response, 95th percentile."
+        ),
+        .duration(
+            "message_p95",
+            \.messageP95,
+            range,
+            "Time from accepting a message to writing it to a subscriber's socket, 95th percentile."
+        ),
+        .duration("ping_p95", \.pingP95, range, "Time from ping to pong within a region, 95th percentile."),
+        .duration("client_recovery", \.clientRecovery, range, "Time for a client to reconnect after its node fails."),
+        .duration(
+            "cluster_recovery",
+            \.clusterRecovery,
+            range,
+            "Time for the cluster to recover fully after a node fails."
+        ),
+        .number("error_ratio", \.errorRatio, 0...1, "Fraction of requests that may fail."),
+        .number("send_error_ratio", \.sendErrorRatio, 0...1, "Fraction of sends that may fail."),
+        .number("churn_ratio", \.churnRatio, 0...1, "Fraction of connections that may close or reconnect per minute."),
+    ]
+}
+
+extension ClusterConfiguration.Gateway {
+    /// The entries of `rpc_routes`, split into their parts. The URL is empty if an entry has none.
+    package var routes: [(key: String, url: String)] {
+        rpcRoutes.map { entry in
+            let key = entry.prefix { $0 != "=" }
+            return (String(key), String(entry.dropFirst(key.count + 1)))
+        }
+    }
+}

@@ -1,0 +1,64 @@
+import ClusterConfiguration
+import Gateway
+import Logging
+import SystemOpenSSL
+
+/// The certificates presented to clients. Reloaded when the configuration or their files change.
+struct ClientCertificates: Sendable {
+    let tls: ClientTLS
+    private let changes: FileChanges
+
+    /// Returns nil if clients cannot use TLS.
+    init?(_ configuration: ClusterConfiguration, _ live: LiveSettings) throws(NodeError) {
+        guard !configuration.tls.certificates.isEmpty else { return nil }
+        changes = FileChanges(configuration.tls.files)
+        let tls = ClientTLS(try configuration.tls.makeContext(), isRequired: configuration.tls.isRequired)
+        self.tls = tls
+        live.add(["tls.certificates", "tls.keys", "tls.client_ca", "tls.client_certificates"]) { new in
+            guard !new.tls.certificates.isEmpty else {
+                throw NodeError.certificates("turning off TLS for clients requires a restart")
+            }
+            let context = try new.tls.makeContext()
+            return { tls.use(context) }
+        }
+    }
+
+    /// Reloads the files whenever one changes. If they are invalid, the previous certificates stay in use.
+    func follow(_ live: LiveSettings, _ logger: Logger) async throws {
+        try await changes.follow {
+            live.current.tls.files
+        } _: {
+            do throws(NodeError) {
+                let context = try live.current.tls.makeContext()
+                tls.use(context)
+                let days = context.expiry.secondsLeft / 86_400
+                logger.notice("reloaded the certificates for clients", metadata: ["days.left": "\(days)"])
+            } catch {
+                logger.error("keeping the previous certificates for clients: \(error)")
+            }
+        }
+    }
+}
+
+extension ClusterConfiguration.TLS {
+    fileprivate var files: [String] { certificates + keys + [clientAuthorities] }
+
+    func makeContext() throws(NodeError) -> TLSContext {
+        do throws(OpenSSLError) {
+            let identities = zip(certificates, keys).map { (certificate: $0, key: $1) }
+            return try TLSContext(
+                serving: identities,
+                clientAuthorities: clientAuthorities,
+                needsClientCertificate: clientCertificates == .required
+            )
+        } catch {
+            let key =
+                switch error.file {
+                case .authorities: "client_ca"
+                case .key: "keys"
+                case .certificate, nil: "certificates"
+                }
+            throw .certificates("tls.\(key): \(error)")
+        }
+    }
+}

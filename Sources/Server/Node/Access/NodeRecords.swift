@@ -1,0 +1,285 @@
+import Access
+import Broker
+import EventLoops
+import Gateway
+import Locks
+import LogStorage
+import Logging
+import PeerProtocol
+import Primitives
+import RESPServer
+
+/// The cluster's records on this node: distributes them to the components that use them, saves them for the node's next
+/// start, and writes changes.
+///
+/// A node that starts knows the records from its disk, before it has found the others. Otherwise a user whose password
+/// was changed could log in with the old one for a moment.
+///
+/// Confined to shard 0's loop, except for `change`, `revoke` and `revocations`.
+final class NodeRecords: @unchecked Sendable {
+    static let file = "records"
+    /// How long a change may take before it fails.
+    private static let timeout = Interval.seconds(5)
+
+    enum Outcome: Sendable {
+        case done
+        /// Another change came first.
+        case outdated
+        case failed(String)
+    }
+
+    private struct Pending {
+        var rows: [ClusterRecords.Change.Row]
+        /// The revision that the change was made for. Nil: it does not depend on the others.
+        var revision: UInt64?
+        var deadline: Instant
+        /// The revision at which the change was sent to the control leader. Cleared if the leader replies that it did
+        /// nothing.
+        var requested: UInt64?
+        var done: @Sendable (Outcome) -> Void
+    }
+
+    private var known: ClusterRecords
+    /// The revision on the disk, or on its way there.
+    private var savedRevision: UInt64
+    private var isSaving = false
+    private var nextSave = Instant.zero
+    private var pending: [UInt64: Pending] = [:]
+    private var lastNumber: UInt64 = 0
+    private let writer: LogWriter
+    private let logger: Logger
+    private let inboxes: ShardInboxes
+    private var redis: RESPNode?
+    /// May be read by any thread.
+    let revocations = RankedLock(.registry, Revocations())
+
+    init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ logger: Logger) {
+        known = storage.records
+        savedRevision = storage.records.revision
+        writer = storage.writer
+        self.inboxes = inboxes
+        self.logger = logger
+    }
+
+    /// Called once, before the node serves clients.
+    func serve(_ redis: RESPNode) {
+        self.redis = redis
+        share(known.changes(since: ClusterRecords()))
+    }
+
+    /// Adopts the records from the control group. A replica that replays its log after a restart reports old ones
+    /// first.
+    func adopt(_ records: ClusterRecords) {
+        guard records.revision > known.revision else { return }
+        let changes = records.changes(since: known)
+        known = records
+        save(at: MonotonicClock.now())
+        share(changes)
+        for (number, row) in pending {
+            // The leader accepts one change per revision. After a failover, the accepted change may be another node's.
+            if row.requested != nil, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
+                end(number, .done)
+            } else if let revision = row.revision, revision < known.revision {
+                end(number, .outdated)
+            } else if let requested = row.requested, requested < known.revision {
+                pending[number]?.requested = nil
+            }
+        }
+    }
+
+    /// Saves the records if they have changed. They are rewritten in full on the disk that the log uses, so saving is
+    /// throttled to a tenth of the time.
+    private func save(at now: Instant) {
+        guard known.revision != savedRevision, !isSaving, now >= nextSave else { return }
+        isSaving = true
+        savedRevision = known.revision
+        var bytes = ByteWriter()
+        known.encode(into: &bytes)
+        writer.writeMeta(NodeRecords.file, bytes.bytes) { [self] result in
+            if case .failure(let error) = result {
+                logger.error("the cluster's records were not saved", metadata: ["reason": "\(error)"])
+            }
+            inboxes.post(
+                .call { [self] _ in
+                    let end = MonotonicClock.now()
+                    isSaving = false
+                    nextSave = end + (end - now) * 9
+                },
+                to: 0
+            )
+        }
+    }
+
+    static func revocations(in records: ClusterRecords) -> Revocations {
+        Revocations(records.rows(RecordPrefix.revoked).compactMapValues { times($0)?.since })
+    }
+
+    private func share(_ changes: [ClusterRecords.Change.Row]) {
+        let users = changes.filter { $0.name.starts(with: RecordPrefix.users) }.map { row in
+            RESPUserChange(name: Array(row.name.dropFirst(RecordPrefix.users.count)), rules: row.value)
+        }
+        redis?.setUsers(users, revision: known.revision)
+        guard changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) else { return }
+        let revocations = NodeRecords.revocations(in: known)
+        let isNew = self.revocations.withLock { known in
+            defer { known = revocations }
+            return known != revocations
+        }
+        guard isNew else { return }
+        inboxes.post(
+            .call { [self] runtime in
+                for (user, issued) in runtime.gateway.use(revocations) { extendRevocation(of: user, to: issued) }
+            }
+        )
+    }
+
+    /// Nil unless the cluster's rooms are still in Redis.
+    var takeover: Takeover? {
+        known[Takeover.name].map { bytes in
+            guard let record = try? Takeover(decoding: bytes) else {
+                logger.endProcess("the takeover's record is damaged")
+            }
+            return record
+        }
+    }
+
+    // MARK: Changes
+
+    /// Replaces the record of the takeover as it is known now. Nil removes it.
+    func change(takeover: Takeover?, by runtime: ShardRuntime, _ done: @escaping @Sendable (Outcome) -> Void) {
+        let row = ClusterRecords.Change.Row(name: Takeover.name, value: takeover?.encoded)
+        change([row], revision: known.revision, by: runtime, done)
+    }
+
+    /// Changes users of Redis clients. May be called on any thread.
+    func change(_ users: [RESPUserChange], revision: UInt64, done: @escaping @Sendable (RESPUserOutcome) -> Void) {
+        let rows = users.map { ClusterRecords.Change.Row(name: RecordPrefix.users + $0.name, value: $0.rules) }
+        inboxes.post(
+            .call { [self] runtime in
+                change(rows, revision: revision, by: runtime) { outcome in
+                    switch outcome {
+                    case .done: done(.done)
+                    case .outdated: done(.outdated)
+                    case .failed(let reason): done(.failed(reason))
+                    }
+                }
+            },
+            to: 0
+        )
+    }
+
+    /// Closes the sessions of a user on all nodes, and refuses the tokens that were issued until now. Called on any
+    /// thread.
+    ///
+    /// - Parameter period: how long the tokens may be valid. Nil: they are accepted again.
+    func revoke(_ user: [UInt8], for period: Interval?, done: @escaping @Sendable (Outcome) -> Void) {
+        inboxes.post(
+            .call { [self] runtime in
+                let now = WallClock.now()
+                // Rows of tokens that have expired are no longer needed.
+                var rows = known.rows(RecordPrefix.revoked)
+                    .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
+                    .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
+                // An earlier revocation may have been extended beyond now. Nodes notice a new one by its time.
+                let since = max(now, (revocation(of: user)?.since ?? 0) + 1)
+                let value = period.map { NodeRecords.value(since: since, until: now + $0.milliseconds) }
+                rows.append(ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value))
+                change(rows, revision: nil, by: runtime, done)
+            },
+            to: 0
+        )
+    }
+
+    /// Makes a revocation cover a token that was in use before it, but has a later date. Called on any thread.
+    private func extendRevocation(of user: [UInt8], to issued: Timestamp) {
+        inboxes.post(
+            .call { [self] runtime in
+                guard let (since, until) = revocation(of: user), since < issued else { return }
+                let value = NodeRecords.value(since: issued, until: until + (issued - since))
+                let row = ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value)
+                change([row], revision: known.revision, by: runtime) { [self] outcome in
+                    switch outcome {
+                    case .done: logger.warning("a revoked token is dated in the future: check its issuer's clock")
+                    case .outdated: extendRevocation(of: user, to: issued)
+                    case .failed(let reason): logger.error("a token dated in the future was not revoked: \(reason)")
+                    }
+                }
+            },
+            to: 0
+        )
+    }
+
+    private func revocation(of user: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
+        known[RecordPrefix.revoked + user].flatMap(NodeRecords.times)
+    }
+
+    private static func value(since: Timestamp, until: Timestamp) -> [UInt8] {
+        var writer = ByteWriter()
+        writer.writeVarint(since)
+        writer.writeVarint(until)
+        return writer.bytes
+    }
+
+    private static func times(_ value: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
+        value.withUnsafeBytes { raw in
+            var reader = ByteReader(raw)
+            guard let since = try? reader.readVarint(), let until = try? reader.readVarint() else { return nil }
+            return (since, until)
+        }
+    }
+
+    private func change(
+        _ rows: [ClusterRecords.Change.Row],
+        revision: UInt64?,
+        by runtime: ShardRuntime,
+        _ done: @escaping @Sendable (Outcome) -> Void
+    ) {
+        lastNumber += 1
+        let deadline = MonotonicClock.now() + NodeRecords.timeout
+        pending[lastNumber] = Pending(rows: rows, revision: revision, deadline: deadline, done: done)
+        request(lastNumber, by: runtime)
+    }
+
+    /// Called at every tick of shard 0.
+    func tick(_ now: Instant, _ runtime: ShardRuntime) {
+        save(at: now)
+        for (number, row) in pending {
+            if row.deadline <= now {
+                let reason =
+                    runtime.broker.featureLevel < FeatureLevel.clusterRecords
+                    ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer version"
+                    : "no majority has confirmed the change: check whether it was applied, then try again"
+                end(number, .failed(reason))
+            } else if row.requested == nil {
+                request(number, by: runtime)
+            }
+        }
+    }
+
+    private func request(_ number: UInt64, by runtime: ShardRuntime) {
+        guard let row = pending[number] else { return }
+        guard row.revision ?? known.revision == known.revision else { return end(number, .outdated) }
+        let change = ClusterRecords.Change(revision: known.revision, rows: row.rows)
+        // A leader with an older program could not read the change, and would close the link. A new cluster raises its
+        // level right after its first election, so the next ticks try again.
+        guard runtime.broker.featureLevel >= FeatureLevel.clusterRecords else { return }
+        guard known.accepts(change) else {
+            return end(number, .failed("the cluster's records are full: remove users or ACL rules"))
+        }
+        pending[number]?.requested = known.revision
+        runtime.requestControl(.write(change)) { [self] reply in
+            switch reply {
+            // `adopt` completes the change.
+            case .accepted: break
+            // The leader is busy, or ahead of this node.
+            case .outdated, .unavailable: pending[number]?.requested = nil
+            case .refused(let reason): end(number, .failed(reason))
+            case .plan, .notMember: end(number, .failed("this node does not belong to the cluster"))
+            }
+        }
+    }
+
+    private func end(_ number: UInt64, _ outcome: Outcome) {
+        pending.removeValue(forKey: number)?.done(outcome)
+    }
+}

@@ -1,0 +1,127 @@
+import Access
+import Admin
+import BackupEngine
+import Broker
+import ClusterConfiguration
+import Gateway
+import Locks
+import Logging
+import PeerProtocol
+
+/// Answers operators' requests, which come through the node's admin port or from another node.
+struct NodeAdmin: Sendable {
+    /// Nil if the node has no admin port.
+    private let service: AdminService?
+
+    static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) async throws -> NodeAdmin {
+        let routes = routes(setup, backplane, drain)
+        let records = backplane.control?.records
+        let service = try await open(setup, routes) { records?.revocations.withLock { $0 } ?? Revocations() }
+        let admin = NodeAdmin(service: service)
+        backplane.relay?.open(AdminDispatcher(routes))
+        return admin
+    }
+
+    /// Opens the port of a node that waits for others and has no brokers yet.
+    static func startWaiting(
+        _ setup: NodeSetup,
+        _ records: ClusterRecords,
+        reason: @escaping @Sendable () async -> String
+    ) async throws -> NodeAdmin {
+        let revocations = NodeRecords.revocations(in: records)
+        let routes = AdminRoutes(node: setup.own.id, waitingBecause: reason)
+        return NodeAdmin(service: try await open(setup, routes) { revocations })
+    }
+
+    private static func routes(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) -> AdminRoutes {
+        let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
+        let quotas: @Sendable () -> QuotaReport = {
+            let peers = backplane.control?.members.list.nodes.filter { $0.name != setup.own.id } ?? []
+            return setup.clusterQuotas?.report(peers: peers) ?? QuotaReport()
+        }
+        var routes = AdminRoutes(
+            node: setup.own.id,
+            metrics: {
+                var text = PrometheusText()
+                text.write(NodeMetrics.certificates, of: setup.certificates, node: setup.own.id)
+                text.write(NodeMetrics.meshCertificates, of: setup.meshCertificates, node: setup.own.id)
+                text.write(QuotaReport.metrics, of: quotas(), node: setup.own.id)
+                text.write(NodeMetrics.roles, of: setup.quota, node: setup.own.id)
+                text.write(NodeMetrics.audit, of: setup.audit.all, node: setup.own.id)
+                if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
+                    text.write(NodeMetrics.rooms, of: await sessions.largestRooms(limit), node: setup.own.id)
+                }
+                return await report.metrics() + drain.family() + text.text + (gossip?.families() ?? "")
+            },
+            live: { report.live() },
+            ready: { await drain.readiness { await report.ready() } },
+            cluster: {
+                let status = await drain.complete(await report.status())
+                return (status.health?.healthy ?? true, status.json())
+            },
+            redis: backplane.redisHealth,
+            status: { await drain.complete(await report.status()).json() },
+            drain: { await drain.begin(budget: $0) },
+            undrain: { await drain.cancel() }
+        )
+        if let control = backplane.control { routes.control = { await control.run($0, $1) } }
+        if let backup = backplane.backup {
+            routes.backup = { await backup.answer($0, $1) }
+            routes.rooms = { await backup.rooms.answer($0) }
+        }
+        routes.takeover = backplane.takeover
+        routes.quotas = { user in
+            var report = quotas()
+            report.quotas += setup.clusterQuotas?.users(named: user) ?? []
+            return report
+        }
+        routes.clients = { await sessions.answerOperator(disconnects: $0, $1) }
+        routes.sessions = { await sessions.answerPeer($0, $1) }
+        if let gossip { routes.gossipKeys = { await gossip.keys($0) } }
+        if let relay = backplane.relay { routes.pass = { await relay.pass($1, to: $0) } }
+        return routes
+    }
+
+    private static func open(
+        _ setup: NodeSetup,
+        _ routes: AdminRoutes,
+        revocations: @escaping @Sendable () -> Revocations
+    ) async throws -> AdminService? {
+        let (host, port) = (setup.configuration.admin.host, setup.own.adminPort)
+        guard port != 0 else { return nil }
+        let admin = setup.configuration.admin
+        let access = AdminAccess(
+            password: admin.password.text,
+            readPassword: admin.readPassword.text,
+            operators: admin.hasRoles
+                ? AdminAccess.Operators(
+                    setup.tokens?.keys,
+                    readRoles: admin.readRoles,
+                    operateRoles: admin.operateRoles,
+                    ownRoles: admin.ownRoles
+                ) { revocations() } : nil
+        )
+        let service = AdminService(
+            host: host,
+            port: port,
+            routes: routes,
+            access: access,
+            audit: setup.audit.commands,
+            auditsReads: admin.auditsReads,
+            denials: setup.audit.denials,
+            security: setup.certificates.map { certificates in
+                AdminService.Security(isRequired: admin.needsTLS) { certificates.tls.current }
+            },
+            logger: setup.logger
+        )
+        do {
+            _ = try await service.start()
+        } catch {
+            throw NodeError.listen(what: "the admin port", host: host, port: port, reason: NodeError.reason(error))
+        }
+        return service
+    }
+
+    /// Closes the port.
+    func stop() async { await service?.stop() }
+}

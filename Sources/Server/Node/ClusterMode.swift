@@ -1,0 +1,87 @@
+import Admin
+import BackupEngine
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Logging
+import NIOCore
+
+extension NodeService {
+    /// Starts the backplane of a node in cluster mode, or in standalone mode, which is a cluster of one node.
+    static func startCluster(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
+        let configuration = setup.configuration
+        let loops = setup.makeLoops()
+        parts.add(.loops) { try? await loops.shutDown() }
+        let inboxes = ShardInboxes(loops, setup.logger)
+
+        let (storage, recovery) = try NodeStorage.open(setup) { inboxes.post(.flushed($0)) }
+        parts.add(.log) { await storage.stop() }
+        for warning in warnings(setup, storage) { setup.logger.warning("\(warning)") }
+
+        // The mesh starts first, because a new cluster forms over it.
+        let mesh = configuration.mode == .cluster ? try await NodeMesh.start(setup, storage, loops[0], inboxes) : nil
+        if let mesh { parts.add(.mesh) { await mesh.stop() } }
+        let cluster = try await KnownCluster.find(setup, storage, mesh)
+
+        // From here on, the node can shut down cleanly.
+        let stopRequest = await StopRequest(setup.logger, handlesSignals: !setup.showsBackup)
+        let events = EventLog()
+        if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
+        // A node that was removed from the cluster stops.
+        let members = ClusterMembers(cluster.members, setup, storage, mesh, events) { stopRequest.request() }
+        let node = NodeRuntime(setup, storage, inboxes, mesh, members, events)
+        let shards = try BrokerShards(on: loops, node, cluster, recovery)
+        try await shards.start()
+        let first = loops[0]
+        try await first.loop.submit { storage.watermarks.begin(on: first, mesh) }.get()
+        // Messages from other nodes are delivered only once there are brokers.
+        let relay = try await mesh?.open(node, shards)
+        if let mesh, let quotas = setup.clusterQuotas {
+            try await first.loop.submit { quotas.startReporting(on: first, mesh.links, members) }.get()
+        }
+
+        let gossip = configuration.gossips ? try await NodeGossip.start(node, shards) : nil
+        if let gossip { parts.add(.gossip) { await gossip.stop() } }
+        let redis: RedisBridge? = try await startPool(setup, on: loops[0], events)
+        parts.add(.redis) {
+            await redis?.stop()
+            await node.takeover.stop()
+        }
+
+        let isStandalone = configuration.mode == .standalone
+        let report = NodeReport(node: node, shards: loops, redis: redis)
+        let sessions = ClusterSessions(
+            setup,
+            identity: node.identity.text,
+            shards.runtimes.map(\.gateway),
+            MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
+        )
+        try await sessions.open()
+        return NodeBackplane(
+            edges: shards.edges,
+            events: events,
+            stopRequest: stopRequest,
+            report: report,
+            redisHealth: {
+                let used: RedisBridge? = await node.takeover.bridge() ?? redis
+                return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
+            },
+            sessions: sessions,
+            identity: storage.identity,
+            log: node.writer,
+            leadership: shards.leadership,
+            control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
+            backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
+            takeover: takeoverRoute(node, report),
+            gossip: gossip,
+            relay: relay
+        )
+    }
+
+    private static func warnings(_ setup: NodeSetup, _ storage: NodeStorage) -> [String] {
+        // A cluster that was formed from this file has all its nodes in it.
+        let knowsCluster =
+            storage.members?.nodes.allSatisfy { setup.configuration.node(id: $0.name) != nil } ?? setup.join.isEmpty
+        return NodeWarnings.atStart(setup.configuration, knowsCluster: knowsCluster)
+    }
+}

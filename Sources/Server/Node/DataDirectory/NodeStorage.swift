@@ -1,0 +1,222 @@
+import BackupEngine
+import Broker
+import Cluster
+import ClusterConfiguration
+import EventLoops
+import LogStorage
+import Logging
+import PeerProtocol
+import Primitives
+import SystemOpenSSL
+
+/// A node's data directory: its log, its identity, and what it remembers of its cluster.
+struct NodeStorage: Sendable {
+    let writer: LogWriter
+    let identity: NodeIdentity
+    /// The number of times that the node has started.
+    let incarnation: UInt64
+    /// The members of the cluster as the node last knew them. Nil if it has never belonged to one.
+    let members: MemberList?
+    let addresses: MemberAddresses
+    /// This is the first start since the directory was taken away from the cluster that wrote it.
+    private let isElsewhere: Bool
+    /// Nil if the node has not formed a cluster.
+    let formation: Formation?
+    /// The gossip keyring after its last change. Nil if it was never changed.
+    let keyring: [UInt8]?
+    /// The cluster's records as the node last knew them.
+    let records: ClusterRecords
+    /// The settings that the cluster had agreed on. Nil if it never has.
+    let agreed: AgreedSettings?
+    /// True if the disk has lost records, and it is unknown which groups they belonged to. A group that is missing on
+    /// the disk may then have been there.
+    let hasLostRecords: Bool
+    /// What the node concluded about its directory at startup.
+    let verdict: DirectoryVerdict
+    let directory: NodeDirectory
+    let watermarks: NodeWatermarks
+    let heldLog: HeldLog
+
+    /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
+    /// thread with the entries that have been moved to segments.
+    static func open(
+        _ setup: NodeSetup,
+        onFlush: @escaping @Sendable ([FlushedGroup]) -> Void
+    ) throws -> (storage: NodeStorage, recovery: Recovery) {
+        try NewDirectory.checkFinished(setup.own.dataDirectory)
+        var (store, recovery) = try NodeStorage.openLog(setup)
+        if try NodeStorage.isUnused(setup, store, recovery) {
+            setup.logger.notice(
+                "this node has only run alone and stored nothing: it starts over with the other configured nodes",
+                metadata: ["directory": "\(setup.own.dataDirectory)"]
+            )
+            try store.writeMeta(NodeStorage.unused, [1])
+            try store.close()
+            try LogStore.erase(disk: PosixDisk(), directory: setup.own.dataDirectory, marker: NodeStorage.unused)
+            (store, recovery) = try NodeStorage.openLog(setup)
+        }
+        setup.logger.info(
+            "log opened",
+            metadata: [
+                "replicas": "\(recovery.replicas.count)",
+                "ms": "\((MonotonicClock.now() - setup.started).milliseconds)",
+                "report": "\(recovery.report)",
+            ]
+        )
+        // If the initializer throws, the store is released and unlocks the directory.
+        return (try NodeStorage(setup, store, recovery, onFlush), recovery)
+    }
+
+    private static func openLog(_ setup: NodeSetup) throws -> (LogStore<PosixDisk>, Recovery) {
+        try LogStore<PosixDisk>.open(
+            disk: PosixDisk(),
+            directory: setup.own.dataDirectory,
+            settings: LogSettings(setup.configuration),
+            seed: SecureRandom.number()
+        )
+    }
+
+    private init(
+        _ setup: NodeSetup,
+        _ store: LogStore<PosixDisk>,
+        _ recovery: Recovery,
+        _ onFlush: @escaping @Sendable ([FlushedGroup]) -> Void
+    ) throws {
+        let name = setup.own.id
+        let logger = setup.logger
+        let identity = try NodeIdentity.load(from: store)
+        self.identity = identity
+        var members = try MemberList.load(from: store, own: name, node: identity.node)
+        try members?.checkFeatureLevel()
+        hasLostRecords = try NodeStorage.hasLostRecords(recovery, store, hasRunBefore: members != nil, logger)
+        formation = try Formation.load(from: store, own: name, node: identity.node)
+        if let members, !members.nodes.contains(where: { $0.id == identity.node }) { throw NodeError.left(name) }
+        let former = members == nil ? nil : try DirectoryRecord.load(from: store)
+        let facts = try DirectoryProbe(setup.own.dataDirectory).facts(stored: former, hasLogHoles: recovery.hasHoles)
+        let verdict = DirectoryVerdict(stored: former, facts: facts, laxLogs: setup.laxLogs)
+        self.verdict = verdict
+        let record = verdict.record
+        let (listed, seeds) = (setup.configuration.nodes, setup.join + setup.configuration.gossip.seeds)
+        let isElsewhere =
+            members.map {
+                MemberAddresses.isElsewhere(
+                    setup.own,
+                    listed: listed,
+                    seeds: seeds,
+                    remembered: $0,
+                    isCopy: verdict.isClone
+                )
+            } ?? false
+        // On a clone, configured addresses take precedence over stored ones.
+        for node in members?.nodes ?? []
+        where isElsewhere || (verdict.isClone && listed.contains { $0.id == node.name }) {
+            members?.gossip[node.id] = nil
+        }
+        (self.members, self.isElsewhere) = (members, isElsewhere)
+        let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
+        addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
+        let path = NodeDirectory.absolute(setup.own.dataDirectory)
+        if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster {
+            if members == nil, setup.join.isEmpty { throw NodeError.emptyDirectory(path, cluster: "\(wanted)") }
+            if let cluster = record.cluster, cluster != wanted {
+                throw NodeError.otherCluster(path, cluster: "\(cluster)", wanted: "\(wanted)")
+            }
+        }
+        if let members { try NodeStorage.checkMode(setup, members, formation, path) }
+        if !verdict.isUndecided { try store.writeMeta(DirectoryRecord.file, record.encoded) }
+        let start = try NodeWatermarks.Start(
+            in: store,
+            recovery,
+            isDistrusted: record.doubt == .all,
+            random: SecureRandom.number()
+        )
+        incarnation = start.incarnation >> 32
+        keyring = try store.readMeta(GossipKeyring.file)
+        records = setup.showsBackup ? ClusterRecords() : try NodeStorage.records(in: store)
+        agreed = try NodeStorage.agreed(in: store)
+        let hold = HeldLog.load(from: store, setup.configuration)
+        writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("fatal log error: \($0)") }
+        directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
+        heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
+        watermarks = NodeWatermarks(start, directory: path, writer, logger)
+    }
+
+    /// Throws if the directory's cluster is not the kind that the node was started for.
+    private static func checkMode(
+        _ setup: NodeSetup,
+        _ members: MemberList,
+        _ formation: Formation?,
+        _ path: String
+    ) throws(NodeError) {
+        let others = members.nodes.map(\.name).filter { $0 != setup.own.id }.sorted()
+        guard setup.configuration.mode == .cluster else {
+            if !others.isEmpty { throw .notAlone(path, others: others) }
+            return
+        }
+        // A node that once joined may still be started with `--join` after all other members have left.
+        if !setup.join.isEmpty, others.isEmpty, formation?.members.count == 1 { throw .ownCluster(path) }
+    }
+
+    /// Returns whether the disk has ever lost records of unknown groups. The answer is saved and stays true, because a
+    /// group that is missing on the disk may have been there.
+    static func hasLostRecords<D: Disk>(
+        _ recovery: Recovery,
+        _ store: LogStore<D>,
+        hasRunBefore: Bool,
+        _ logger: Logger
+    ) throws -> Bool {
+        let file = "lost-records"
+        if try store.readMeta(file) != nil { return true }
+        guard recovery.report.isIncomplete || (hasRunBefore && recovery.report.files == 0) else { return false }
+        try store.writeMeta(file, [1])
+        logger.error("log records were lost: replicas missing from this disk wait for repair by their leaders")
+        return true
+    }
+
+    private static func records<D: Disk>(in store: LogStore<D>) throws -> ClusterRecords {
+        guard let bytes = try store.readMeta(NodeRecords.file) else { return ClusterRecords() }
+        do {
+            return try bytes.withUnsafeBytes { raw in
+                var reader = ByteReader(raw)
+                return try ClusterRecords(from: &reader)
+            }
+        } catch {
+            throw NodeError.damagedMeta(NodeRecords.file)
+        }
+    }
+
+    /// Saves the cluster that the node has formed. From then on, the node belongs to it.
+    func save(_ formation: Formation, _ members: MemberList) async throws {
+        try await write(Formation.file, formation.encoded)
+        try await write(MemberList.file, members.encoded)
+    }
+
+    /// Saves the node's new location, if any, and makes this directory the original. Called when the node enters its
+    /// cluster.
+    func adopt() async throws {
+        if isElsewhere { try await write(MemberAddresses.file, [1]) }
+        if isElsewhere || verdict.isClone, let members { try await write(MemberList.file, members.encoded) }
+        try await directory.adopt()
+    }
+
+    private func write(_ file: String, _ content: [UInt8]) async throws {
+        try await withCheckedThrowingContinuation { continuation in
+            writer.writeMeta(file, content) { continuation.resume(with: $0) }
+        }
+    }
+
+    /// Records a possible disk rollback before the brokers exist, so that they start in doubt.
+    func distrust() async throws {
+        try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in
+            directory.distrust { continuation.resume(with: $0) }
+        }
+        watermarks.distrust()
+    }
+
+    /// Syncs the log and releases the data directory.
+    func stop() async {
+        watermarks.save(at: nil)
+        await directory.leaveClean()
+        writer.stop()
+    }
+}

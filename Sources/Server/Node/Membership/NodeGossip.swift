@@ -1,0 +1,243 @@
+import Admin
+import Broker
+import Cluster
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Locks
+import LogStorage
+import Logging
+import NIOCore
+import Placement
+import Primitives
+import SWIM
+import Sessions
+import SystemOpenSSL
+
+/// Connects the node to the gossip: announces this node's metadata, and passes the known members to the rest of the
+/// node. A new node finds its cluster this way. Gossip does not decide who owns a partition.
+///
+/// Confined to shard 0's loop, except for `start`, `stop` and the methods that the admin port calls.
+final class NodeGossip: @unchecked Sendable {
+    private let gossip: Gossip
+    private let node: NodeRuntime
+    private let runtimes: [ShardRuntime]
+    private let limit: Int
+    private var nextCheck = Instant.zero
+    /// The number of client connections of each shard, at the last count.
+    private let connections: RankedLock<[Int]>
+    private let isDraining = RankedLock(.registry, false)
+
+    private static let interval = Interval.milliseconds(200)
+
+    /// Opens the gossip port and contacts the seeds.
+    static func start(_ node: NodeRuntime, _ shards: BrokerShards) async throws -> NodeGossip {
+        let made = try NodeGossip(node, shards)
+        try await made.start()
+        return made
+    }
+
+    private init(_ node: NodeRuntime, _ shards: BrokerShards) throws {
+        let (configuration, own) = (node.configuration, node.setup.own)
+        self.node = node
+        runtimes = shards.runtimes
+        limit = configuration.limits.maxConnections
+        connections = RankedLock(.registry, Array(repeating: 0, count: runtimes.count))
+        let address = try NodeGossip.address(own)
+        let metadata = try MemberMetadata(
+            node: node.identity.node,
+            name: own.id,
+            host: own.host,
+            meshPort: UInt16(clamping: own.meshPort),
+            gatewayPort: UInt16(clamping: own.gatewayPort),
+            respPort: UInt16(clamping: own.respPort),
+            clusterPort: UInt16(clamping: own.clusterPort),
+            sentinelPort: UInt16(clamping: own.sentinelPort),
+            adminPort: UInt16(clamping: own.adminPort),
+            zone: own.zone,
+            weight: UInt8(clamping: own.weight),
+            version: NodeReport.version,
+            featureLevel: FeatureLevel.newest,
+            isJoining: !node.members.hasThisNode
+        )
+        let keyring = try GossipKeyring(
+            stored: node.storage.keyring,
+            configured: configuration.gossip.keys.text,
+            secret: Array(configuration.cluster.secret.text.utf8),
+            cluster: configuration.cluster.name
+        )
+        let writer = node.writer
+        gossip = try Gossip(
+            shard: runtimes[0].shard,
+            node: SWIMNode(
+                metadata: metadata,
+                address: address,
+                // Each start has a range of 2^24 incarnations, so that the node can refute suspicions. The next start
+                // uses higher ones.
+                incarnation: node.storage.incarnation << 24,
+                settings: configuration.gossip.swim,
+                seed: try SecureRandom.number(),
+                now: MonotonicClock.now()
+            ),
+            host: node.setup.host,
+            port: own.gossipPort,
+            label: configuration.cluster.name,
+            keyring: keyring,
+            settings: GossipSettings(configuration, own),
+            logger: node.logger,
+            keep: { bytes, done in
+                writer.writeMeta(GossipKeyring.file, bytes) { result in
+                    if case .failure(let error) = result { done(error) } else { done(nil) }
+                }
+            },
+            onEvent: { [node] in NodeGossip.note($0, node) }
+        )
+        let known = node.storage.addresses.gossipSeeds(node.members.list, own: own.id)
+        try gossip.join(seeds: node.setup.join + configuration.gossip.seeds + known)
+    }
+
+    private static func bracketed(_ host: String) -> String { host.contains(":") ? "[\(host)]" : host }
+
+    /// The address to which other nodes send gossip. A host name is resolved only once, because members are announced
+    /// by address.
+    private static func address(_ own: ClusterConfiguration.Node) throws -> GossipAddress {
+        let resolved = try SocketAddress.makeAddressResolvingHost(own.host, port: own.gossipPort)
+        guard let host = resolved.ipAddress, let port = UInt16(exactly: own.gossipPort),
+            let address = GossipAddress(host: host, port: port)
+        else { throw GossipError.address("\(own.host):\(own.gossipPort)") }
+        return address
+    }
+
+    private func start() async throws {
+        do {
+            try await gossip.start()
+        } catch {
+            let (host, port) = (node.setup.host, node.setup.own.gossipPort)
+            throw NodeError.listen(what: "gossip", host: host, port: port, reason: NodeError.reason(error))
+        }
+        let shard = runtimes[0].shard
+        try await shard.loop.submit { [self] in shard.atEveryTick { now, _ in self.tick(now) } }.get()
+    }
+
+    /// Announces that this node leaves, so that the others need not detect it, and closes the sockets.
+    func stop() async {
+        let loop = runtimes[0].shard.loop
+        try? await loop.submit { self.gossip.leave() }.get()
+        for _ in 0..<20 {
+            if (try? await loop.submit({ self.gossip.node.isLeft }).get()) ?? true { break }
+            try? await Task.sleep(for: .milliseconds(50))
+        }
+        await gossip.stop()
+    }
+
+    /// Announces whether this node is draining. Other nodes redirect no clients to a draining node.
+    func setDraining(_ draining: Bool) { isDraining.withLock { $0 = draining } }
+
+    // MARK: Membership updates
+
+    private func tick(_ now: Instant) {
+        guard now >= nextCheck else { return }
+        nextCheck = now + NodeGossip.interval
+        let members = gossip.members
+        node.members.see(members)
+        announce(now)
+        let alive = members.filter(\.state.isLive)
+        runtimes[0].broker.onNodesSeen(
+            alive.map { member in
+                let metadata = member.metadata
+                return ClusterNode(
+                    id: metadata.node,
+                    name: metadata.name,
+                    host: metadata.host,
+                    meshPort: metadata.meshPort,
+                    zone: metadata.zone,
+                    weight: Int(metadata.weight)
+                )
+            },
+            joining: alive.filter(\.metadata.isJoining).map(\.node),
+            levels: Dictionary(members.map { ($0.node, $0.metadata.featureLevel) }) { min($0, $1) }
+        )
+        redirect(alive)
+    }
+
+    /// Updates the metadata that this node announces.
+    private func announce(_ now: Instant) {
+        for (index, runtime) in runtimes.enumerated() {
+            runtime.deliver(
+                .call { [self] runtime in
+                    let count = runtime.gateway.clientsLeft
+                    connections.withLock { $0[index] = count }
+                }
+            )
+        }
+        let count = connections.withLock { $0.reduce(0, +) }
+        var metadata = gossip.node.me.metadata
+        metadata.connections = UInt32(clamping: count)
+        metadata.load = UInt8(clamping: count * 100 / max(1, limit))
+        metadata.placementVersion = runtimes[0].broker.placement?.version ?? 0
+        metadata.isDraining = isDraining.withLock { $0 }
+        // Once admitted, the node never asks to join again in this process. If it is removed from the cluster, it must
+        // not be admitted again by itself.
+        if node.members.hasThisNode { metadata.isJoining = false }
+        if metadata != gossip.node.me.metadata { gossip.update(metadata) }
+    }
+
+    /// Updates the nodes to which clients are redirected when this node is full.
+    private func redirect(_ alive: [Member]) {
+        // A node that was removed by force may come back with its old disk, and cannot serve anybody.
+        let members = Set(node.members.list.nodes.map(\.id))
+        let targets = RedirectTargets(
+            alive.filter { $0.node != node.identity.node && $0.state == .alive && !$0.metadata.isDraining }
+                .filter { $0.metadata.gatewayPort != 0 && members.contains($0.node) }
+                .map { member in
+                    let host = NodeGossip.bracketed(member.metadata.host)
+                    return RedirectTargets.Target(
+                        name: member.metadata.name,
+                        address: "\(host):\(member.metadata.gatewayPort)",
+                        free: UInt16(100 - min(100, member.metadata.load)) * 10
+                    )
+                }
+        )
+        for runtime in runtimes { runtime.deliver(.call { $0.gateway.redirectTargets = targets }) }
+    }
+
+    private static func note(_ event: MemberEvent, _ node: NodeRuntime) {
+        func note(_ member: Member, _ text: String) {
+            node.events.append(kind: "gossip", "\(member.metadata.name) (\(member.address)) \(text)")
+            node.logger.info("gossip", metadata: ["member": "\(member.metadata.name)", "event": "\(text)"])
+        }
+        switch event {
+        case .joined(let member): note(member, "is there")
+        case .updated: break
+        case .suspected(let member): note(member, "is suspected: it does not answer")
+        case .recovered(let member): note(member, "answers again")
+        case .down(let member): note(member, "is down")
+        case .left(let member): note(member, "has left")
+        case .conflict(_, let mine, let theirs):
+            let text =
+                "two nodes share a name or an identity: \(mine.metadata.name) (\(mine.node)) at \(mine.address), and "
+                + "\(theirs.metadata.name) (\(theirs.node)) at \(theirs.address): stop one of them"
+            node.events.append(kind: "gossip", text)
+            node.logger.error("\(text)")
+            // Only a node's latest incarnation may vote. This process is an earlier one, and a later one runs on a
+            // clone of its disk.
+            let own = node.identity.node
+            if mine.node == own, theirs.node == own, theirs.incarnation >> 24 > node.storage.incarnation {
+                node.logger.endProcess(text, status: NodeError.leftStatus)
+            }
+        }
+    }
+
+    // MARK: Queries
+
+    func keys(_ request: GossipKeysRequest) async -> GossipKeysAnswer { await gossip.answer(request, node: node.name) }
+
+    /// The metrics of the gossip, as text to append to the other metrics.
+    func families() async -> String {
+        let loop = runtimes[0].shard.loop
+        guard let figures = try? await loop.submit({ NodeMetrics.GossipFigures(self.gossip) }).get() else { return "" }
+        var text = PrometheusText()
+        text.write(NodeMetrics.gossip, of: figures, node: node.name)
+        return text.text
+    }
+}

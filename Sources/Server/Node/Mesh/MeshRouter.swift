@@ -1,0 +1,81 @@
+import Cluster
+import EventLoops
+import Locks
+import Logging
+import PeerProtocol
+import Primitives
+
+/// Delivers the mesh's events to the shards that they concern. Confined to shard 0's loop.
+final class MeshRouter: Sendable {
+    private let runtimes: [ShardRuntime]
+    private let relay: AdminRelay
+    private let quotas: ClusterQuotas?
+    private let events: EventLog
+    private let logger: Logger
+    private let started = MonotonicClock.now()
+    /// Refusals already reported. Nodes that were removed by force retry every second, but should cause only one event
+    /// each.
+    private let refusals = RankedLock(.registry, Set<String>())
+
+    /// A node that is told within this time after its start that it was removed by force has just come back.
+    private static let returning = Interval.seconds(60)
+
+    init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay) {
+        runtimes = shards.runtimes
+        self.relay = relay
+        quotas = node.setup.clusterQuotas
+        events = node.events
+        logger = node.logger
+    }
+
+    /// A link went up or down, received a message or was refused.
+    func receive(_ event: MeshEvent) {
+        switch event {
+        case .up(let node, let peer):
+            logger.info("link up", metadata: ["peer": "\(peer)"])
+            quotas?.link(to: node, isUp: true)
+            for runtime in runtimes { runtime.deliver(.peerUp(node)) }
+        case .down(let node, let peer, let reason):
+            logger.info("link down", metadata: ["peer": "\(peer)", "reason": "\(reason)"])
+            relay.lost(node)
+            quotas?.link(to: node, isUp: false)
+            for runtime in runtimes { runtime.deliver(.peerDown(node)) }
+        case .message(let node, .quotaUsage(let usage)): quotas?.receive(usage, from: node)
+        case .message(let node, let message):
+            if !relay.receive(message, from: node) { deliver(message, from: node) }
+        case .refused(let address, let reason, let isUnauthenticated):
+            logger.warning("mesh connection refused", metadata: ["address": "\(address)", "reason": "\(reason)"])
+            guard !isUnauthenticated else { return }
+            if reason.contains(MemberList.givenUp) { givenUp(address, reason) }
+        }
+    }
+
+    private func deliver(_ message: PeerMessage, from node: NodeID) {
+        if runtimes.count == 1 {
+            runtimes[0].deliver(.peer(node, message))
+        } else if let partition = message.partition {
+            runtimes[Int(partition.rawValue) % runtimes.count].deliver(.peer(node, message))
+        } else if message.isForAllShards {
+            for runtime in runtimes { runtime.deliver(.peer(node, message)) }
+        } else {
+            runtimes[0].deliver(.peer(node, message))
+        }
+    }
+
+    /// This node or its peer was removed by force: by `vencejo forget`, or when the cluster was recovered from the loss
+    /// of a majority.
+    private func givenUp(_ address: String, _ reason: String) {
+        let isNew = refusals.withLock { $0.insert(reason).inserted }
+        if reason.hasPrefix(MemberList.givenUp) {
+            if isNew { events.append(kind: "member", "refused a link: \(reason)") }
+        } else if MonotonicClock.now() - started < MeshRouter.returning {
+            // Together with other nodes that were removed by force, it could form the old majority and continue the old
+            // cluster.
+            logger.endProcess(reason, status: NodeError.leftStatus)
+        } else {
+            // This node was running all the time, and may have the better data. Only an operator can correct such a
+            // mistake.
+            if isNew { events.append(kind: "member", "\(address): \(reason)") }
+        }
+    }
+}

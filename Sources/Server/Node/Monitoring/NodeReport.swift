@@ -1,0 +1,284 @@
+import Admin
+import Broker
+import Cluster
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import LogStorage
+import Primitives
+import RESPServer
+import Raft
+import Rooms
+import SWIM
+import Sessions
+
+/// Collects the state of the shards for the admin port.
+package struct NodeReport: NodeReporting {
+    let node: NodeRuntime
+    let shards: Shards
+    /// The Redis pool of a node whose rooms do not go through Redis.
+    let redis: RedisBridge?
+
+    package static let version = "0.4.0"
+
+    private struct ShardReport: Sendable {
+        var broker: BrokerStatus
+        var isDegraded: Bool
+        var gateway: GatewayMetrics
+        var isFull: Bool
+        var resp: RESPMetrics
+        var links: [LinkStatistics]
+        var failedHandshakes: UInt64
+        var pendingAppends: Int
+    }
+
+    /// Asks every shard, on its loop.
+    private func collect() async -> [ShardReport] {
+        var reports: [ShardReport] = []
+        for shard in node.inboxes.indices {
+            // The mesh belongs to shard 0.
+            let links = shard == 0 ? node.mesh?.links : nil
+            reports.append(
+                await withCheckedContinuation { continuation in
+                    node.inboxes.post(
+                        .call { runtime in
+                            continuation.resume(
+                                returning: ShardReport(
+                                    broker: runtime.broker.status(),
+                                    isDegraded: runtime.broker.isDegraded,
+                                    gateway: runtime.gateway.metrics,
+                                    isFull: runtime.gateway.isFull,
+                                    resp: runtime.resp.metrics,
+                                    links: links?.linkStatistics ?? [],
+                                    failedHandshakes: links?.failedHandshakes ?? 0,
+                                    pendingAppends: runtime.pendingAppends
+                                )
+                            )
+                        },
+                        to: shard
+                    )
+                }
+            )
+        }
+        return reports
+    }
+
+    // MARK: Health
+
+    func live() -> HealthReport { NodeReport.liveness(shards) }
+
+    static func liveness(_ shards: Shards) -> HealthReport {
+        let stalled = shards.stalled(longerThan: .seconds(5), at: MonotonicClock.now())
+        return stalled.isEmpty
+            ? .healthy : .unhealthy("event loop \(stalled.map(String.init).joined(separator: ", ")) has stalled")
+    }
+
+    func ready() async -> HealthReport {
+        let reports = await collect()
+        let health = NodeReport.readiness(reports.map(\.broker))
+        return health.isHealthy && reports.contains(where: \.isFull) ? NodeReport.full : health
+    }
+
+    /// New clients would get status 503, so load balancers are told that the node is not ready. The node itself is
+    /// healthy, and its status says so.
+    static let full = HealthReport.unhealthy("the node is at its connection limit")
+
+    /// The partitions that no reachable node currently claims to own.
+    func ownerless() async -> [PartitionID] {
+        await collect().flatMap(\.broker.partitions).filter { $0.owner == nil || $0.isOwnerSilent }.map(\.id).sorted()
+    }
+
+    /// Each shard judges by its own links and partitions.
+    private static func readiness(_ shards: [BrokerStatus]) -> HealthReport {
+        let verdicts = shards.map(\.readiness)
+        if verdicts.contains(.unplaced) { return .unhealthy(unplaced) }
+        for case .cutOff(let reached, let members) in verdicts {
+            return .unhealthy(
+                "the node reaches \(reached) of \(members) members of the cluster, which is not a majority"
+            )
+        }
+        var replaying = 0
+        for case .replaying(let partitions) in verdicts { replaying += partitions }
+        if replaying > 0 { return .unhealthy("the node is starting: it replays the logs of \(replaying) partitions") }
+        if verdicts.contains(.stuck) {
+            return .unhealthy("the node refuses publishes: its backlog is full, and other nodes do not answer it")
+        }
+        guard verdicts.contains(.starting) else { return .healthy }
+        return .unhealthy("the node is starting: \(ownerless(shards) ?? "some partitions had no reachable owner")")
+    }
+
+    private static let unplaced = "the placement of partitions is not known yet"
+
+    private static func ownerless(_ shards: [BrokerStatus]) -> String? {
+        let partitions = shards.flatMap(\.partitions)
+        let count = partitions.count { $0.owner == nil }
+        return count == 0 ? nil : "\(count) of \(partitions.count) partitions have no reachable owner"
+    }
+
+    /// Cluster-wide problems. They do not affect readiness, because no other node would serve clients better.
+    private static func health(_ shards: [BrokerStatus], splitBrain: String?) -> StatusReport.Health {
+        let missing = shards.missingCopies
+        var problems = splitBrain.map { [$0] } ?? []
+        if shards.contains(where: { $0.placementVersion == 0 }) { problems.append(unplaced) }
+        if let ownerless = ownerless(shards) { problems.append(ownerless) }
+        let full = shards.flatMap(\.partitions).count(where: \.lacksDiskSpace)
+        if full > 0 { problems.append("the disks of all nodes that keep \(full) partitions are full") }
+        let differing = shards.flatMap(\.openDifferences)
+        if !differing.isEmpty {
+            problems.append("the replicas of \(differing.map(\.description).joined(separator: ", ")) differ")
+        }
+        if let missing, missing > 0 { problems.append("\(missing) \(missing == 1 ? "replica" : "replicas") to go") }
+        return StatusReport.Health(
+            problems,
+            missingCopies: missing,
+            hasConflict: splitBrain != nil || !differing.isEmpty,
+            hasFullDisks: full > 0
+        )
+    }
+
+    // MARK: Status
+
+    func status() async -> StatusReport {
+        let reports = await collect()
+        let configuration = node.configuration
+        let partitions = reports.flatMap(\.broker.partitions).sorted { $0.id < $1.id }
+        let readiness = NodeReport.readiness(reports.map(\.broker))
+        let members = node.members.list.nodes
+        let seen = node.members.seen
+        let peers = reports.first?.broker.peers ?? []
+        let skews = reports.first?.broker.clockSkews ?? []
+        func name(_ id: NodeID?) -> String? { id.map(node.members.name(of:)) }
+        func state(_ id: NodeID?) -> String {
+            guard let id else { return "unknown" }
+            if id == node.identity.node { return "self" }
+            guard let peer = peers.first(where: { $0.id == id }) else { return "down" }
+            return !peer.isUp ? "down" : peer.isSuspected ? "suspected" : "up"
+        }
+        let connections = reports.sum(\.gateway.activeConnections)
+        let time = WallClock.now()
+        var report = StatusReport(
+            node: node.name,
+            mode: configuration.mode.rawValue,
+            version: NodeReport.version,
+            cluster: configuration.cluster.name,
+            uptimeSeconds: Int((MonotonicClock.now() - node.setup.started).seconds),
+            ready: readiness.isHealthy,
+            reason: readiness.reason,
+            degraded: reports.contains { $0.isDegraded },
+            diskHealthy: reports.allSatisfy { $0.broker.disk == .well },
+            controlLeader: name(reports.first?.broker.controlLeader),
+            placementEpoch: reports.map(\.broker.placementVersion).max() ?? 0,
+            featureLevel: (reports.first?.broker.featureLevel).map(Int.init),
+            connections: connections,
+            sessions: reports.sum(\.broker.sessions),
+            publishesAccepted: reports.sum(\.broker.counters.publishesAccepted)
+                + reports.sum(\.broker.counters.bestEffortPublishes),
+            messagesSent: reports.sum(\.gateway.messagesSent),
+            logBytes: node.writer.statistics.segmentBytes + node.writer.statistics.unflushedBytes,
+            nodes: members.sorted { $0.name < $1.name }.map { member in
+                let metadata = seen.first { $0.node == member.id }?.metadata
+                let listed = configuration.node(id: member.name)
+                let adminPort = metadata.map { Int($0.adminPort) } ?? listed?.adminPort ?? 0
+                return StatusReport.Node(
+                    name: member.name,
+                    id: "\(member.id)",
+                    state: member.isLeaving ? "leaving" : state(member.id),
+                    host: member.host,
+                    gatewayPort: metadata.map { Int($0.gatewayPort) } ?? listed?.gatewayPort ?? 0,
+                    zone: member.zone,
+                    admin: adminPort == 0
+                        ? nil : "\(member.host.contains(":") ? "[\(member.host)]" : member.host):\(adminPort)",
+                    owned: partitions.count { $0.owner == member.id },
+                    clockSkewMilliseconds: skews.first { $0.node == member.id }?.milliseconds
+                )
+            },
+            partitions: partitions.map { partition in
+                var row = StatusReport.Partition(
+                    id: Int(partition.id.rawValue),
+                    owner: name(partition.owner),
+                    term: partition.term,
+                    replicas: partition.replicas.map { name($0) ?? "?" },
+                    role: partition.role.map { "\($0)" } ?? "none",
+                    commit: partition.commit,
+                    applied: partition.applied,
+                    firstIndex: partition.firstIndex,
+                    lastIndex: partition.lastIndex,
+                    rooms: partition.rooms,
+                    degraded: partition.isDegraded,
+                    faulty: partition.isFaulty
+                )
+                row.missingCopies = partition.missingCopies
+                return row
+            },
+            events: node.events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
+            warnings: NodeWarnings.now(configuration, members: members, directory: node.storage.directory, at: time)
+                + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
+                + node.setup.expiryWarnings
+        )
+        if await node.takeover.record() != nil {
+            report.warnings.append(
+                "the rooms are still in Redis: when all nodes have joined, run vencejo takeover finish"
+            )
+        }
+        if !report.diskHealthy {
+            let isFull = reports.contains { $0.broker.disk == .full }
+            report.diskProblem = node.disk.isGone ? "lost" : isFull ? "full" : "slow"
+        }
+        let advice = NodeWarnings.trialAdvice(
+            configuration,
+            members: members,
+            directory: node.storage.directory,
+            connections: connections + reports.sum(\.resp.connections),
+            at: time
+        )
+        report.advice = report.warnings.filter { advice.contains($0) }
+        report.clusterID = node.storage.directory.record.cluster?.description
+        report.health = NodeReport.health(
+            reports.map(\.broker),
+            splitBrain: SplitBrainDetector.problem(node.members.splitBrain, own: node.name)
+        )
+        report.load = NodeReport.load(reports.map(\.broker), configuration)
+        report.roomBytes = partitions.sum(\.roomBytes)
+        if let redis {
+            report.redis = await redis.report(connections: connections)
+        } else if configuration.mode != .cluster {
+            report.redis = RedisReport(
+                status: RedisReport.Status(
+                    isEnabled: false,
+                    isPubSubEnabled: false,
+                    localConnections: connections,
+                    isFallback: true
+                ),
+                stats: .disabled
+            )
+        }
+        return report
+    }
+
+    // MARK: Metrics
+
+    func metrics() async -> String {
+        let reports = await collect()
+        let brokers = reports.map(\.broker)
+        let log = NodeMetrics.Log(
+            statistics: node.writer.statistics,
+            pendingAppends: reports.sum(\.pendingAppends),
+            disk: node.disk
+        )
+        let mesh = NodeMetrics.Mesh(links: reports.flatMap(\.links), failedHandshakes: reports.sum(\.failedHandshakes))
+        var text = PrometheusText()
+        text.write(NodeMetrics.node, of: node.configuration, node: node.name)
+        text.write(NodeMetrics.gateway, of: reports.map(\.gateway), node: node.name)
+        text.write(NodeMetrics.fanOut, of: reports.sum(\.broker.counters.broadcasts), node: node.name)
+        text.write(NodeMetrics.partitions, of: brokers, node: node.name)
+        let differences = brokers.flatMap(\.differences).map { (node.members.name(of: $0.node), $0.group, $0.count) }
+        text.write(NodeMetrics.differences, of: differences, node: node.name)
+        text.write(NodeMetrics.log, of: log, node: node.name)
+        if node.configuration.keys.partitions > 0 { text.write(NodeMetrics.keys, of: brokers, node: node.name) }
+        text.write(NodeMetrics.redisClients, of: reports.map(\.resp), node: node.name)
+        text.write(NodeMetrics.links, of: mesh, node: node.name)
+        text.write(NodeMetrics.loops, of: shards, node: node.name)
+        await redis?.metrics(&text, node: node.name)
+        return text.text
+    }
+}

@@ -1,0 +1,36 @@
+import Admin
+import BackupEngine
+import LogStorage
+
+/// What serves a node's hubs (the brokers of a cluster, or Redis), as seen by the client listeners and the admin port.
+struct NodeBackplane: Sendable {
+    /// The client connections of each shard.
+    let edges: [NodeDrain.Edge]
+    let events: EventLog
+    let stopRequest: StopRequest
+    let report: any NodeReporting
+    /// The answer to `/health/redis`.
+    let redisHealth: @Sendable () async -> String
+    let sessions: ClusterSessions
+
+    // Nil in Redis mode.
+    var identity: NodeIdentity?
+    var log: LogWriter?
+    var leadership: NodeDrain.Leadership?
+    var control: NodeControl?
+    var backup: NodeBackup?
+    var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
+
+    // Nil unless the node has peers.
+    var gossip: NodeGossip?
+    var relay: AdminRelay?
+}
+
+/// Collects the state of a node's shards for the admin port.
+protocol NodeReporting: Sendable {
+    func live() -> HealthReport
+    func ready() async -> HealthReport
+    func status() async -> StatusReport
+    /// In the Prometheus text format.
+    func metrics() async -> String
+}

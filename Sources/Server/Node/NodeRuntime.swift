@@ -1,0 +1,123 @@
+import Broker
+import ClusterConfiguration
+import EventLoops
+import LogStorage
+import Logging
+
+/// What the shards of a node share.
+struct NodeRuntime: Sendable {
+    let setup: NodeSetup
+    let storage: NodeStorage
+    let inboxes: ShardInboxes
+    /// Nil in standalone mode.
+    let mesh: NodeMesh?
+    let members: ClusterMembers
+    let events: EventLog
+    let records: NodeRecords
+    let takeover: NodeTakeover
+    let agreement: SettingsAgreement
+    let journal: BrokerJournal
+    let disk: DiskWatch
+    let memory: MemoryWatch
+    /// See `Backlog`.
+    let backlog = (commands: AtomicCount(), bytes: AtomicCount())
+    let respServer: NodeRESPServer
+
+    init(
+        _ setup: NodeSetup,
+        _ storage: NodeStorage,
+        _ inboxes: ShardInboxes,
+        _ mesh: NodeMesh?,
+        _ members: ClusterMembers,
+        _ events: EventLog
+    ) {
+        self.setup = setup
+        self.storage = storage
+        self.inboxes = inboxes
+        self.mesh = mesh
+        self.members = members
+        self.events = events
+        records = NodeRecords(storage, inboxes, setup.logger)
+        takeover = NodeTakeover(setup, storage, records, inboxes, events)
+        agreement = SettingsAgreement(setup, storage, events)
+        journal = BrokerJournal(
+            name: setup.own.id,
+            members: members,
+            events: events,
+            audit: setup.audit.commands,
+            logger: setup.logger
+        )
+        disk = DiskWatch(
+            directory: storage.directory,
+            minFree: setup.configuration.log.minFreeDisk,
+            events: events,
+            logger: setup.logger
+        )
+        memory = MemoryWatch(events: events, logger: setup.logger)
+        respServer = NodeRESPServer(
+            configuration: setup.configuration,
+            own: setup.own,
+            me: storage.identity.node,
+            inboxes: inboxes,
+            records: records,
+            audit: setup.audit,
+            logger: setup.logger
+        )
+        records.serve(respServer.node)
+    }
+
+    var configuration: ClusterConfiguration { setup.configuration }
+    /// This node's name.
+    var name: String { setup.own.id }
+    var identity: NodeIdentity { storage.identity }
+    var writer: LogWriter { storage.writer }
+    var logger: Logger { setup.logger }
+
+    /// Carries out what a broker has decided. Called on a shard's loop.
+    ///
+    /// - Parameter controlVersion: the version of the control state that the broker has applied.
+    func execute(_ decision: BrokerDecision, controlVersion: UInt64) {
+        switch decision {
+        case .members(let nodes, let former, let level):
+            members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level), version: controlVersion)
+        case .cluster(let cluster): learn(cluster)
+        case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
+        case .records(let records):
+            // Users stored in a backup must not be able to log in to the node that inspects it.
+            guard !setup.showsBackup else { break }
+            self.records.adopt(records)
+            takeover.recordsChanged()
+        case .agreed(let settings): agreement.adopt(settings)
+        case .leave:
+            logger.notice("this node does not belong to the cluster any more")
+            members.leave()
+        case .end(let group, let index, let reason): logger.endProcess("\(group) at \(index): \(reason)")
+        }
+    }
+
+    /// The control group has said which cluster this is.
+    private func learn(_ cluster: ClusterID) {
+        let directory = storage.directory
+        if let wanted = ClusterID(configuration.cluster.id), wanted != cluster {
+            logger.endProcess(
+                NodeError.otherCluster(directory.path, cluster: "\(cluster)", wanted: "\(wanted)").description,
+                status: NodeError.leftStatus
+            )
+        }
+        let isFounder = storage.members == nil && setup.join.isEmpty
+        guard directory.learn(cluster, founded: isFounder ? WallClock.now() : 0) else { return }
+        mesh?.introduce(cluster)
+        guard isFounder else { return }
+        events.append(kind: "member", "cluster \(cluster) is founded")
+        logger.notice(
+            "a new cluster is founded",
+            metadata: ["cluster.id": "\(cluster)", "directory": "\(directory.path)"]
+        )
+    }
+
+    private func endDoubt() {
+        storage.directory.endDoubt()
+        events.append(kind: "recovery", "all replicas here have caught up with their leaders")
+        logger.notice("all replicas here have caught up with their leaders")
+    }
+}

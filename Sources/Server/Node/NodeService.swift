@@ -1,0 +1,104 @@
+import Admin
+import CPosixShims
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Logging
+import Primitives
+
+/// Runs a node from start to stop.
+package enum NodeService {
+    /// Runs the node `name` of `configuration` until it is stopped by SIGTERM, by SIGINT, by the cancellation of the
+    /// task or by its removal from the cluster. It then drains the node (`NodeDrain`) and stops its parts in order
+    /// (`RunningParts`). A second signal exits immediately.
+    ///
+    /// - Parameter join: Gossip addresses ("host:port") of a cluster to join. If empty, the node forms a new cluster
+    ///   with the other nodes of `configuration`, unless it already belongs to one.
+    /// - Parameter live: Applies changes of the configuration while the node runs.
+    /// - Parameter showsBackup: See `NodeSetup.showsBackup`.
+    package static func run(
+        configuration: ClusterConfiguration,
+        node name: String,
+        join: [String] = [],
+        live: LiveSettings,
+        showsBackup: Bool = false,
+        logger: Logger
+    ) async throws {
+        guard let own = configuration.node(id: name) else {
+            throw NodeError.unknownNode(name, known: configuration.nodes.map(\.id))
+        }
+        let setup = NodeSetup(
+            configuration: configuration,
+            own: own,
+            join: join,
+            live: live,
+            tokens: try ClientTokens(configuration, live),
+            certificates: try ClientCertificates(configuration, live),
+            meshCertificates: try MeshCertificates(configuration),
+            quota: ConnectionCounts(configuration),
+            publishQuota: UserRates(configuration),
+            addressQuota: AddressRates(configuration),
+            clusterQuotas: ClusterQuotas(configuration),
+            refusalLog: RefusalLog(logger),
+            audit: try AuditTrail(configuration, node: own.id, logger),
+            logger: logger,
+            showsBackup: showsBackup
+        )
+        defer { for log in setup.audit.all { log.flush() } }
+        live.add([]) { [log = setup.audit.commands] _ in
+            { log?.write(AuditLog.Entry(.command, what: "reload \(configuration.path)", client: "")) }
+        }
+        var parts = RunningParts()
+        do {
+            try await serve(setup, &parts)
+        } catch {
+            await parts.stop()
+            throw error
+        }
+        await parts.stop()
+        logger.notice("node has stopped", metadata: ["node": "\(name)"])
+    }
+
+    /// Starts the parts of a node, and returns when it has been asked to stop and its clients have gone.
+    private static func serve(_ setup: NodeSetup, _ parts: inout RunningParts) async throws {
+        let backplane =
+            setup.configuration.mode == .redis
+            ? try await startRedisMode(setup, &parts) : try await startCluster(setup, &parts)
+        try await setup.tokens?.fetchFirst(setup.live, backplane.edges.first?.shard, setup.logger)
+        let listeners = try await ClientListeners.open(setup, backplane)
+        parts.add(.listeners) { await listeners.stop() }
+        let admin = try await NodeAdmin.start(setup, backplane, listeners.drain)
+        parts.add(.admin) { await admin.stop() }
+
+        setup.logger.notice("node is up", metadata: metadata(setup, backplane, listeners))
+        let memory = Task { try await SpareMemory.release(backplane.log) }
+        let keys = Task { try await setup.tokens?.follow(setup.live, backplane.edges.first?.shard, setup.logger) }
+        let certificates = Task { try await setup.certificates?.follow(setup.live, setup.logger) }
+        let meshCertificates = Task { try await setup.meshCertificates?.follow(setup.live, setup.logger) }
+        let expiries = Task { try await setup.warnOfExpiry() }
+        defer {
+            memory.cancel()
+            keys.cancel()
+            certificates.cancel()
+            meshCertificates.cancel()
+            expiries.cancel()
+        }
+        await backplane.stopRequest.requested()
+        setup.logger.notice("node is stopping", metadata: ["node": "\(setup.own.id)"])
+        await listeners.drain.finish()
+    }
+
+    private static func metadata(
+        _ setup: NodeSetup,
+        _ backplane: NodeBackplane,
+        _ listeners: ClientListeners
+    ) -> Logger.Metadata {
+        var metadata: Logger.Metadata = [
+            "node": "\(setup.own.id)", "mode": "\(setup.configuration.mode.rawValue)",
+            "gateway": "\(setup.own.host):\(listeners.port)", "shards": "\(backplane.edges.count)",
+            "ms": "\((MonotonicClock.now() - setup.started).milliseconds)",
+        ]
+        if let identity = backplane.identity { metadata["id"] = "\(identity.text)" }
+        return metadata
+    }
+}

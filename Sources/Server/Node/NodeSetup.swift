@@ -1,0 +1,67 @@
+import Admin
+import Broker
+import CPosixShims
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Logging
+import NIOCore
+
+/// The parameters of a node's start, which all its parts share.
+struct NodeSetup: Sendable {
+    let configuration: ClusterConfiguration
+    let own: ClusterConfiguration.Node
+    /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
+    let join: [String]
+    let live: LiveSettings
+    /// Nil if token authentication is off.
+    let tokens: ClientTokens?
+    /// Nil if clients cannot use TLS.
+    let certificates: ClientCertificates?
+    /// Nil if links between nodes do not use TLS.
+    let meshCertificates: MeshCertificates?
+    /// Nil if clients may have any number of connections.
+    let quota: ConnectionCounts?
+    /// Nil if users have no publish rate limit.
+    let publishQuota: UserRates?
+    /// Nil if addresses have no rate limits.
+    let addressQuota: AddressRates?
+    /// Nil if there are no cluster-wide quotas.
+    let clusterQuotas: ClusterQuotas?
+    let refusalLog: RefusalLog
+    let audit: AuditTrail
+    let logger: Logger
+    /// The node only serves a backup for inspection, so it does not publish scheduled messages.
+    var showsBackup = false
+    let usage = NodeUsage()
+    let started = MonotonicClock.now()
+    /// The maximum number of files and sockets that the process may have open.
+    let descriptorLimit = DescriptorLimit.raise().soft
+
+    /// The address on which the node listens, except for its admin port.
+    var host: String { own.bind.isEmpty ? own.host : own.bind }
+
+    /// The logs whose entries may be acknowledged before they are synced.
+    var laxLogs: LogDoubt {
+        configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
+    }
+
+    /// Starts the node's event loops.
+    func makeLoops() -> Shards {
+        let usable = min(System.coreCount, CPULimit.processors() ?? .max)
+        var threads = configuration.threads(for: own, cores: System.coreCount)
+        if configuration.cluster.threads == .automatic { threads = min(threads, usable) }
+        if case let most = ClusterConfiguration.ThreadCount.max, threads > most {
+            logger.notice("the node runs \(most) shards, which is the maximum, on \(threads) processors")
+            threads = most
+        }
+        vencejo_bound_heap(Int32(threads + 2))
+        return Shards(
+            count: threads,
+            uring: configuration.cluster.ioUring ? .whereFaster : .never,
+            // If the process has a CPU limit, polling would use it up, and all threads would have to wait. With one
+            // processor, they would wait for the polling thread.
+            pollsIfBusy: configuration.cluster.busyPolling && usable > 1 && !CPULimit.isSet()
+        )
+    }
+}

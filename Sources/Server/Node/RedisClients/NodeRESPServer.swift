@@ -1,0 +1,275 @@
+import Admin
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Glibc
+import Keys
+import Locks
+import Logging
+import Primitives
+import RESP
+import RESPServer
+import Rooms
+import SWIM
+import SystemOpenSSL
+
+/// A node's RESP server: the state that its shards share, including what they know of the cluster.
+final class NodeRESPServer: Sendable {
+    let node: RESPNode
+    let saves: KeySaves
+    private let configuration: ClusterConfiguration
+    private let me: NodeID
+    private let state: RankedLock<State>
+
+    private struct State {
+        /// The members of the cluster, including this node, sorted by name.
+        var members: [RESPMember]
+        var owners: NamedOwners
+    }
+
+    init(
+        configuration: ClusterConfiguration,
+        own: ClusterConfiguration.Node,
+        me: NodeID,
+        inboxes: ShardInboxes,
+        records: NodeRecords,
+        audit: AuditTrail,
+        logger: Logger
+    ) {
+        self.configuration = configuration
+        self.me = me
+        let owners = NamedOwners(count: configuration.keys.partitions)
+        state = RankedLock(.registry, State(members: [RESPMember(own, me)], owners: owners))
+        let saves = KeySaves()
+        self.saves = saves
+        var actions = RESPActions(
+            save: { saves.save(inboxes, waitsForEnd: $0, $1) },
+            process: { ProcessStatistics.read() },
+            persistence: { saves.report },
+            digest: Digest.hexadecimal,
+            changeUsers: { records.change($0, revision: $1, done: $2) },
+            audit: { command, user, address in
+                var entry = AuditLog.Entry(.acl, what: command, client: address)
+                entry.user = user
+                audit.commands?.write(entry)
+            },
+            auditChannel: NodeRESPServer.channelAudit(configuration, audit.rooms)
+        )
+        actions.commandAudit = NodeRESPServer.commandAudit(configuration, audit, logger)
+        actions.trackedKeys = AtomicCount()
+        actions.refused = NodeRESPServer.refusalLog(logger, audit.denials)
+        node = RESPNode(
+            settings: NodeRESPServer.settings(configuration, own: own, me),
+            actions: actions,
+            now: MonotonicClock.now(),
+            wall: WallClock.now()
+        )
+    }
+
+    private static func commandAudit(_ configuration: ClusterConfiguration, _ audit: AuditTrail, _ logger: Logger)
+        -> CommandAudit
+    {
+        let prefixes = audit.keys == nil ? [] : configuration.admin.auditedKeys.map { Array($0.utf8) }
+        return CommandAudit(keyPrefixes: prefixes) { record in
+            var entry = AuditLog.Entry(record.kind == .key ? .key : .command, what: record.what, client: record.address)
+            entry.user = record.user
+            entry.via = record.isFromScript ? "script" : "redis"
+            (record.kind == .key ? audit.keys : audit.commands)?.write(entry)
+            guard record.kind == .flush else { return }
+            logger.notice(
+                "\(record.what) removes keys",
+                metadata: ["user": "\(record.user)", "client": "\(record.address)", "via": "\(entry.via)"]
+            )
+        }
+    }
+
+    /// Audits every refusal, and logs at most one line a minute for each reason, however many attempts there are.
+    private static func refusalLog(_ logger: Logger, _ denials: AuditLog?)
+        -> @Sendable (RESPRefusal, () -> String) -> Void
+    {
+        let lines = RankedLock(.registry, RESPRefusal.allCases.map { _ in LogThrottle() })
+        return { refusal, text in
+            if refusal != .request { denials?.note(refusal: "\(refusal)", text(), via: "redis") }
+            guard let unwritten = lines.withLock({ $0[refusal.rawValue].take(at: MonotonicClock.now()) }) else {
+                return
+            }
+            var metadata: Logger.Metadata = ["reason": "\(refusal)"]
+            if unwritten > 0 { metadata["unwritten"] = "\(unwritten)" }
+            let line = "a Redis client was turned away: " + text()
+            logger.notice("\(line)", metadata: metadata)
+        }
+    }
+
+    /// Returns nil if no channel is audited.
+    private static func channelAudit(
+        _ configuration: ClusterConfiguration,
+        _ audit: AuditLog?
+    ) -> (@Sendable (RESPActions.ChannelUse) -> Void)? {
+        guard let audit else { return nil }
+        let index = PrefixIndex(configuration.namespaces.map(\.prefixBytes))
+        let isAudited = configuration.namespaces.map { $0.deliveryClass == .retained }
+        let names = ChannelNames(configuration)
+        return { use in
+            // Nobody can tell which rooms a pattern will match.
+            if !use.isPattern {
+                let room = names.room(of: use.name).bytes
+                guard let row = index.longestMatch(of: room), isAudited[row] else { return }
+            }
+            var entry = AuditLog.Entry(
+                use.isPublish ? .publish : .read,
+                what: String(decoding: use.isPattern ? use.name[...] : names.shownName(of: use.name), as: UTF8.self),
+                client: use.address
+            )
+            entry.user = String(decoding: use.user, as: UTF8.self)
+            entry.via = "redis"
+            audit.write(entry)
+        }
+    }
+
+    static func settings(
+        _ configuration: ClusterConfiguration,
+        own: ClusterConfiguration.Node,
+        _ id: NodeID
+    ) -> RESPSettings {
+        var settings = RESPSettings()
+        let resp = configuration.resp
+        settings.password = Array(resp.password.text.utf8)
+        settings.locksDefaultUser = configuration.locksDefaultRedisUser(of: own)
+        settings.restrictsDefaultUser = configuration.auth.deniesByDefault
+        settings.maxClients = resp.maxClients
+        if resp.maxPatternsPerNode > 0 { settings.patternsPerNode = resp.maxPatternsPerNode }
+        settings.queryBuffer = resp.queryBuffer
+        settings.request.bulk = resp.maxBulk
+        settings.normalOutput.hard = UInt64(resp.outputBuffer)
+        settings.pubsubOutput.hard = UInt64(resp.subscriberBuffer)
+        settings.idleTimeout = UInt64(resp.timeout.seconds)
+        settings.masterName = resp.sentinelMaster
+        settings.replicaPortOffset = resp.replicaPortOffset
+        settings.appendfsync = configuration.keys.sync.rawValue == "never" ? "no" : configuration.keys.sync.rawValue
+        settings.nodeName = own.id
+        settings.version = NodeReport.version
+        settings.runID = name(of: id)
+        settings.processID = getpid()
+        settings.channelNames = ChannelNames(configuration)
+        let prefixBytes = configuration.resp.channelPrefix.isEmpty ? 0 : configuration.resp.channelPrefix.utf8.count + 1
+        let largest = max(MessageLimits.leastDefault, configuration.limits.maxSize)
+        settings.messageLimits = MessageLimits(
+            configuration.namespaces.map { ($0.prefixBytes, $0.maxMessageSize > 0 ? $0.maxMessageSize : largest) },
+            other: largest
+        )
+        settings.channelBytes = min(settings.channelBytes, configuration.limits.roomNameBytes + prefixBytes)
+        return settings
+    }
+
+    /// A node's name in the Redis Cluster protocol, which is always 40 hex digits.
+    static func name(of node: NodeID) -> String {
+        let words = [node.rawValue, SplitMix64.mix(node.rawValue), SplitMix64.mix(node.rawValue &+ 1)]
+        let digits = words.map { word in
+            let text = String(word, radix: 16)
+            return String(repeating: "0", count: 16 - text.count) + text
+        }
+        return String(digits.joined().prefix(40))
+    }
+
+    // MARK: Topology
+
+    /// Takes the members of the cluster, their addresses from gossip, and which of them are reachable. Called a few
+    /// times a second.
+    ///
+    /// A member that gossip does not know keeps its last address, or gets the one in the node's file. If neither
+    /// exists, the member is not listed.
+    func observe(_ members: [ClusterNode], seen: [Member], peers: [BrokerStatus.Peer]) {
+        let alive = peers.filter { $0.isUp && !$0.isSuspected }.map(\.id)
+        let topology = state.withLock { state -> RESPTopology in
+            let own = state.members.filter { $0.id == me }
+            let others = members.filter { $0.id != me }.compactMap { member -> RESPMember? in
+                let known =
+                    seen.first { $0.node == member.id }.map { RESPMember($0.metadata) }
+                    ?? state.members.first { $0.id == member.id }
+                    ?? configuration.node(id: member.name).map { RESPMember($0, member.id) }
+                guard var known else { return nil }
+                known.isAlive = alive.contains(member.id)
+                return known
+            }
+            state.members = (own + others).sorted { ($0.name, $0.id) < ($1.name, $1.id) }
+            return describe(state)
+        }
+        node.setTopology(topology)
+    }
+
+    /// Takes what a shard knows about the owners of its key partitions. Called a few times a second.
+    func observe(_ owners: [KeyOwnership], at now: Instant) {
+        let topology = state.withLock { state -> RESPTopology in
+            state.owners.observe(owners, at: now)
+            return describe(state)
+        }
+        node.setTopology(topology)
+    }
+
+    /// Takes the progress of the first key partition's replicas. Called a few times a second.
+    func observe(_ progress: KeyProgress) {
+        let replicas = progress.others.map { copy in
+            RESPReplication.Replica(
+                id: NodeRESPServer.name(of: copy.node),
+                offset: copy.index,
+                lag: copy.silence.nanoseconds / 1_000_000_000
+            )
+        }
+        node.setReplication(RESPReplication(offset: progress.index, replicas: replicas))
+    }
+
+    private func describe(_ state: State) -> RESPTopology {
+        func index(_ node: NodeID) -> Int? { state.members.firstIndex { $0.id == node } }
+        return RESPTopology(
+            nodes: state.members.map { member in
+                RESPTopology.Node(
+                    id: NodeRESPServer.name(of: member.id),
+                    host: member.host,
+                    port: member.port,
+                    clusterPort: member.clusterPort,
+                    sentinelPort: member.sentinelPort,
+                    isAlive: member.isAlive
+                )
+            },
+            me: index(me) ?? 0,
+            partitions: state.owners.partitions.map { row in
+                RESPTopology.KeyPartition(
+                    owner: row.owner.flatMap(index),
+                    replicas: row.replicas.filter { $0 != row.owner }.compactMap(index),
+                    epoch: row.term
+                )
+            },
+            epoch: state.owners.partitions.map(\.term).max() ?? 0
+        )
+    }
+}
+
+/// The addresses at which Redis clients reach a node.
+private struct RESPMember {
+    var id: NodeID
+    var name: String
+    var host: String
+    var port: Int
+    var clusterPort: Int
+    var sentinelPort: Int
+    var isAlive = true
+
+    init(_ node: ClusterConfiguration.Node, _ id: NodeID) {
+        self.id = id
+        name = node.id
+        host = node.host
+        port = node.respPort
+        clusterPort = node.clusterPort
+        sentinelPort = node.sentinelPort
+    }
+
+    init(_ metadata: MemberMetadata) {
+        id = metadata.node
+        name = metadata.name
+        host = metadata.host
+        port = Int(metadata.respPort)
+        clusterPort = Int(metadata.clusterPort)
+        sentinelPort = Int(metadata.sentinelPort)
+    }
+}

@@ -1,0 +1,70 @@
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Glibc
+import Logging
+import NIOCore
+import RESPServer
+
+/// The ports on which a node listens for Redis clients: one each for the standalone server, the cluster, the Sentinel
+/// and the replica.
+struct RESPListeners: Sendable {
+    private let shards: [RESPShard]
+    private var listeners: [Listener] = []
+
+    private init(_ shards: [RESPShard]) { self.shards = shards }
+
+    static func open(_ setup: NodeSetup, _ shards: [RESPShard]) async throws -> RESPListeners {
+        let (configuration, own) = (setup.configuration, setup.own)
+        var all = RESPListeners(shards)
+        guard !shards.isEmpty else { return all }
+        for configured in configuration.listeners(of: own) {
+            guard let (listenerRole, what) = listenerRole(of: configured.kind) else { continue }
+            let port = configured.port
+            let settings = RESPListenerSettings(
+                kind: listenerRole,
+                port: port,
+                address: own.host,
+                proxiesKeys: listenerRole != .cluster || !configuration.resp.clusterRedirects
+            )
+            var listener = ListenerSettings(host: setup.host, port: port)
+            listener.backlog = configuration.gateway.listenBacklog
+            do {
+                all.listeners.append(
+                    try await Listener.open(listener, on: shards.map(\.loop)) { loop, stream in
+                        let tls = setup.certificates?.tls
+                        for shard in shards where shard.loop === loop { return shard.accept(stream, settings, tls) }
+                        return nil
+                    }
+                )
+            } catch let error as IOError where error.errnoCode == EADDRINUSE && configuration.isRedisOff {
+                // The port is the default, and most likely belongs to the Redis server that this node uses in Redis
+                // mode.
+                setup.logger.warning(
+                    "nothing serves \(what) here, because another process is using port \(port)",
+                    metadata: ["advice": "set resp_port = 0 if this is intended"]
+                )
+            } catch {
+                await all.stop()
+                throw NodeError.listen(what: what, host: setup.host, port: port, reason: NodeError.reason(error))
+            }
+        }
+        return all
+    }
+
+    private static func listenerRole(of kind: NodeListener.Kind) -> (RESPListenerKind, clients: String)? {
+        switch kind {
+        case .redis: (.standalone, "Redis clients")
+        case .redisCluster: (.cluster, "clients of a Redis Cluster")
+        case .sentinel: (.sentinel, "clients of Redis Sentinels")
+        case .redisReplica: (.replica, "clients of Redis replicas")
+        case .gateway, .mesh, .gossip, .admin: nil
+        }
+    }
+
+    /// Closes the listeners and all connections.
+    func stop() async {
+        for listener in listeners { await listener.close() }
+        for shard in shards { _ = try? await shard.loop.loop.submit { shard.stop() }.get() }
+    }
+}

@@ -1,0 +1,112 @@
+import ClusterConfiguration
+import EventLoops
+import Hubs
+import Logging
+import NIOCore
+import Primitives
+import RedisAdapter
+import RedisBackplane
+import Sessions
+import SystemOpenSSL
+
+extension NodeService {
+    /// Starts the backplane of a node in Redis mode, which has no log, no mesh and no consensus. The adapter runs on
+    /// shard 0.
+    static func startRedisMode(_ setup: NodeSetup, _ parts: inout RunningParts) async throws -> NodeBackplane {
+        let (configuration, logger) = (setup.configuration, setup.logger)
+        let fence = TakeoverFence(setup)
+        try fence.checkDirectory()
+        for warning in NodeWarnings.atStart(configuration, knowsCluster: true) { logger.warning("\(warning)") }
+        // The node stores nothing, so it needs no lasting identity.
+        let identity = NodeID(try SecureRandom.number() | 1 << 63)
+        let loops = setup.makeLoops()
+        parts.add(.loops) { try? await loops.shutDown() }
+        let events = EventLog()
+
+        let runtimes = loops.all.map { shard in
+            var settings = HubSettings(
+                configuration,
+                shard: shard.index,
+                // All rooms are in one place: Redis.
+                map: PartitionMap(partitions: 1, shards: 1)
+            )
+            settings.nodeSubscriptions = setup.usage.subscriptions
+            let gateway = GatewayConfiguration(setup, node: identity, shard: shard.index)
+            let hub = Hub(settings: settings, now: MonotonicClock.now())
+            // Redis mode has no feature levels, and stores authors and attempts in a way that earlier versions
+            // tolerate.
+            hub.tracksAuthorsAndAttempts = true
+            return RedisShard(
+                shard: shard,
+                hub: hub,
+                gateway: gateway,
+                descriptors: DescriptorWatch(limit: setup.descriptorLimit, logger: logger)
+            )
+        }
+        let adapter = RedisAdapter(
+            shard: loops[0],
+            settings: try RedisBridge.settings(configuration, own: setup.own, seed: SecureRandom.number()),
+            hub: { runtimes[$0].deliver($1) },
+            note: { RedisBridge.note($0, events, logger) }
+        )
+        let bridge = RedisBridge(adapter: adapter, shard: loops[0], configuration: configuration)
+        // The adapter starts before the shards, so that its work at the end of a turn runs before that of the hubs.
+        // They then process in the same turn what Redis has sent.
+        try await bridge.start()
+        parts.add(.redis) { await bridge.stop() }
+        let questions = Inbox<RoomRequest>(shard: loops[0], capacity: 4 << 20) { adapter.receive($0) }
+        for runtime in runtimes {
+            try await runtime.shard.loop.submit {
+                runtime.start { requests in
+                    if runtime.shard.index == 0 {
+                        adapter.receive(requests)
+                    } else if !questions.post(contentsOf: requests) {
+                        preconditionFailure("shard 0: the inbox of the Redis adapter overflowed")
+                    }
+                }
+            }.get()
+        }
+        let watch = try await fence.watch(bridge)
+        parts.add(.fence) { watch.cancel() }
+        let names = RedisNames(prefix: configuration.redis.channelPrefix, broadcastRoom: "")
+        let peers = RedisSessionPeers(bridge: bridge, names: names, node: setup.own.id, identity: identity.rawValue)
+        let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
+        try await sessions.open()
+        try await loops[0].loop.submit {
+            adapter.onCall = { peers.receive($0, for: sessions) }
+        }.get()
+        return NodeBackplane(
+            edges: runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway) },
+            events: events,
+            stopRequest: await StopRequest(logger),
+            report: RedisNodeReport(
+                name: setup.own.id,
+                identity: "\(identity)",
+                runtimes: runtimes,
+                bridge: bridge,
+                events: events,
+                started: setup.started,
+                shards: loops,
+                setup: setup
+            ),
+            redisHealth: { await bridge.health() },
+            sessions: sessions
+        )
+    }
+
+    /// Connects a node whose rooms do not go through Redis to Redis, for health and statistics only. Returns nil if
+    /// Redis is disabled.
+    static func startPool(_ setup: NodeSetup, on shard: Shard, _ events: EventLog) async throws -> RedisBridge? {
+        let (configuration, logger) = (setup.configuration, setup.logger)
+        guard configuration.redisEnabled else { return nil }
+        let adapter = RedisAdapter(
+            shard: shard,
+            settings: try RedisBridge.settings(configuration, own: setup.own, seed: SecureRandom.number()),
+            hub: { _, _ in },
+            note: { RedisBridge.note($0, events, logger) }
+        )
+        let bridge = RedisBridge(adapter: adapter, shard: shard, configuration: configuration)
+        try await bridge.start()
+        return bridge
+    }
+}

@@ -1,0 +1,122 @@
+import Admin
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Hubs
+import Primitives
+import RedisAdapter
+import RedisBackplane
+import Sessions
+
+/// Collects the state of the shards of a node in Redis mode for the admin port.
+struct RedisNodeReport: NodeReporting {
+    let name: String
+    let identity: String
+    let runtimes: [RedisShard]
+    let bridge: RedisBridge
+    let events: EventLog
+    let started: Instant
+    let shards: Shards
+    let setup: NodeSetup
+
+    private struct ShardReport: Sendable {
+        var sessions: Int
+        var gateway: GatewayMetrics
+        var isFull = false
+    }
+
+    private var configuration: ClusterConfiguration { bridge.configuration }
+
+    private func collect() async -> [ShardReport] {
+        var reports: [ShardReport] = []
+        for runtime in runtimes {
+            reports.append(
+                await withCheckedContinuation { continuation in
+                    let isPosted = runtime.inbox.post(
+                        .call { runtime in
+                            continuation.resume(
+                                returning: ShardReport(
+                                    sessions: runtime.hub.sessionCount,
+                                    gateway: runtime.gateway.metrics,
+                                    isFull: runtime.gateway.isFull
+                                )
+                            )
+                        }
+                    )
+                    if !isPosted { continuation.resume(returning: ShardReport(sessions: 0, gateway: GatewayMetrics())) }
+                }
+            )
+        }
+        return reports
+    }
+
+    func live() -> HealthReport { NodeReport.liveness(shards) }
+
+    /// The node is ready once it is known whether Redis is reachable. Without Redis, it serves its own clients.
+    func ready() async -> HealthReport {
+        let health = await readiness()
+        guard health.isHealthy else { return health }
+        return await collect().contains(where: \.isFull) ? NodeReport.full : health
+    }
+
+    private func readiness() async -> HealthReport {
+        let status = await bridge.status()
+        // Stay ready if Redis hangs later: all nodes are affected, so clients gain nothing by moving.
+        let isReady = bridge.hasBegun(isKnown: status.isUp || status.isFallback)
+        return isReady ? .healthy : .unhealthy("Redis: \(status.reason)")
+    }
+
+    func status() async -> StatusReport {
+        let reports = await collect()
+        let connections = reports.sum(\.gateway.activeConnections)
+        let readiness = await readiness()
+        let redis = await bridge.status()
+        var report = StatusReport(
+            node: name,
+            mode: configuration.mode.rawValue,
+            version: NodeReport.version,
+            cluster: configuration.cluster.name,
+            uptimeSeconds: Int((MonotonicClock.now() - started).seconds),
+            ready: readiness.isHealthy,
+            reason: readiness.reason,
+            degraded: !redis.isUp,
+            diskHealthy: true,
+            controlLeader: nil,
+            placementEpoch: 0,
+            connections: connections,
+            sessions: reports.sum(\.sessions),
+            publishesAccepted: redis.counters.appended + redis.counters.published,
+            messagesSent: reports.sum(\.gateway.messagesSent),
+            logBytes: 0,
+            nodes: configuration.nodes.filter { $0.id == name }.map { own in
+                StatusReport.Node(
+                    name: own.id,
+                    id: identity,
+                    state: "self",
+                    host: own.host,
+                    gatewayPort: own.gatewayPort,
+                    zone: own.zone,
+                    owned: 0
+                )
+            },
+            partitions: [],
+            events: events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
+            warnings: configuration.warnings + redis.foreignPeers.map(RedisBridge.foreignPeerWarning)
+                + setup.expiryWarnings
+        )
+        report.redis = await bridge.report(connections: connections)
+        return report
+    }
+
+    func metrics() async -> String {
+        let gateway = await collect().map(\.gateway)
+        var text = PrometheusText()
+        text.write(NodeMetrics.node, of: configuration, node: name)
+        text.write(NodeMetrics.gateway, of: gateway, node: name)
+        text.write(NodeMetrics.fanOut, of: await bridge.broadcasts(), node: name)
+        await bridge.metrics(&text, node: name)
+        text.write(NodeMetrics.loops, of: shards, node: name)
+        return text.text
+    }
+}

@@ -1,0 +1,270 @@
+import Access
+import Broker
+import ClusterConfiguration
+import Hubs
+import Keys
+import LogStorage
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+import Sessions
+import SystemOpenSSL
+
+// Converts the configuration into the settings of each component.
+
+extension LogSettings {
+    init(_ configuration: ClusterConfiguration) {
+        self.init()
+        walFileSize = configuration.log.walFileSize
+        mergeLimit = configuration.log.segmentSize
+        commitDelay = configuration.log.commitDelay
+        let memory = MemoryBudget(configuration)
+        walPlainBytes = memory.walFileBytes
+        sealedFileLimit = memory.sealedFiles
+        restoreBudget = min(restoreBudget, memory.walFileBytes)
+    }
+}
+
+extension NamespaceTable {
+    /// Channels that only Redis clients use: key events, sharded channels and the Sentinels' own channels. Never
+    /// stored.
+    private static let ofRedisClients = ["__keyspace@", "__keyevent@", "__sentinel__:", "\u{1}"].map { prefix in
+        NamespacePolicy(prefix: Array(prefix.utf8), deliveryClass: .bestEffort)
+    }
+
+    init(_ configuration: ClusterConfiguration) {
+        self.init(
+            NamespaceTable.ofRedisClients + configuration.namespaces.map(NamespacePolicy.init),
+            limits: RoomLimits(
+                roomsPerPartition: configuration.limits.roomsPerPartition,
+                producersPerRoom: configuration.limits.producersPerRoom,
+                keysPerRoom: configuration.limits.idempotencyEntries,
+                keyWindow: configuration.limits.idempotencyWindow.milliseconds
+            )
+        )
+    }
+}
+
+extension NamespacePolicy {
+    fileprivate init(_ namespace: ClusterConfiguration.Namespace) {
+        self.init(
+            prefix: namespace.prefixBytes,
+            deliveryClass: namespace.deliveryClass == .bestEffort
+                ? .bestEffort : namespace.deliveryClass == .retained ? .retained : .guaranteed,
+            priority: RoomPriority(rawValue: UInt8(namespace.priority.rank)) ?? .normal,
+            retentionCount: UInt64(namespace.retention.count),
+            retentionBytes: UInt64(namespace.retention.bytes),
+            retentionMilliseconds: namespace.retention.time.milliseconds,
+            messageTimeToLive: namespace.messageTTL.milliseconds
+        )
+    }
+}
+
+extension ChannelNames {
+    init(_ configuration: ClusterConfiguration) {
+        self.init(prefix: configuration.resp.channelPrefix, broadcastRoom: configuration.gateway.broadcastRoom)
+    }
+}
+
+extension HubSettings {
+    init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap) {
+        self.init(shard: shard, map: map, namespaces: NamespaceTable(configuration))
+        maxSessions = configuration.limits.maxConnections + 1
+        subscriptionsPerSession = configuration.limits.roomsPerConnection + 2 + TokenClaims.roomsMax
+        maxSubscriptions = configuration.limits.subscriptions
+        maxPatterns = configuration.resp.maxPatterns
+        channelNames = ChannelNames(configuration)
+        keyedRooms = KeyedRooms(
+            names: Set(configuration.roomsOfNodes.map { RoomName($0) }),
+            namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) }
+        )
+        historyLimit = configuration.limits.historyPage
+    }
+}
+
+extension BrokerSettings {
+    init(
+        _ configuration: ClusterConfiguration,
+        node: NodeID,
+        cluster: KnownCluster,
+        shard: Int,
+        shards: Int
+    ) throws {
+        self.init(
+            node: node,
+            nodes: cluster.nodes,
+            controlVoters: cluster.voters,
+            hub: HubSettings(
+                configuration,
+                shard: shard,
+                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards)
+            ),
+            replicationFactor: configuration.replicationFactor,
+            seed: try SecureRandom.number()
+        )
+        isJoining = cluster.isJoining
+        let raft = configuration.raft
+        let memory = MemoryBudget(configuration)
+        func ticks(_ interval: Interval) -> Int { max(1, Int(interval.nanoseconds / raft.tick.nanoseconds)) }
+        var data = RaftSettings()
+        data.electionTicks = ticks(raft.election)
+        data.heartbeatTicks = ticks(raft.heartbeat)
+        data.maxEntriesBytesPerMessage = raft.maxMessageBytes
+        data.maxInflightMessages = raft.maxInflightMessages
+        data.maxInflightBytes = memory.inflightBytes
+        data.maxUncommittedBytes = raft.maxUncommittedBytes
+        dataRaft = data
+        data.electionTicks = ticks(raft.controlElection)
+        controlRaft = data
+        raftTick = raft.tick
+        scrubInterval = configuration.log.scrubInterval
+        keepalive = configuration.liveness.keepalive
+        suspectAfter = configuration.liveness.suspect
+        rankDelay = configuration.liveness.rankDelay
+        // Redis clients have sessions too.
+        hub.maxSessions += configuration.resp.maxClients
+        pendingPublishes = configuration.limits.pendingPublishes
+        pendingBytes = memory.pendingBytes
+        link = LinkLimits(capacity: configuration.mesh.queue)
+        replaceAfter = configuration.cluster.replaceAfter
+        loadRule.hotShare = configuration.cluster.hotShare
+        loadRule.hotRate = Double(configuration.cluster.hotRate)
+        loadRule.hotAfter = configuration.cluster.hotAfter
+        loadRule.autoBalance = configuration.cluster.autoBalance
+        highestFeatureLevel = UInt16(configuration.cluster.highestFeatureLevel)
+        parallelSyncs = configuration.cluster.parallelSyncs
+        if case let most = configuration.cluster.parallelSyncsPerNode, most > 0 { parallelSyncsPerNode = most }
+        syncInterval = configuration.cluster.syncInterval
+        transferRate = configuration.cluster.syncRate
+        // Gossip takes some hundred milliseconds to find out which feature level all nodes support.
+        let agreesOnTime = configuration.gossips && configuration.cluster.highestFeatureLevel >= FeatureLevel.pulses
+        meetingTime = .seconds(2)
+        formationTimeout = agreesOnTime ? .seconds(1) : .zero
+        snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
+        tailBytesPerPartition = memory.tailBytes
+        keyPartitions = configuration.keys.partitions
+        waiterLease = configuration.keys.waiterLease
+        lifecycleRoom = configuration.lifecycleRoom
+        mirrors = configuration.mirrors.map {
+            MirrorSettings(prefix: Array($0.keyPrefix.utf8), room: RoomName($0.room))
+        }
+        keyAck = configuration.keys.ack == .owner ? .owner : .quorum
+        let shared = SharedSettings(configuration)
+        keyMemory = shared.keyMemory
+        keyCategories = shared.keyCategories
+        digests = shared.digests
+    }
+}
+
+extension GatewayConfiguration {
+    init(_ setup: NodeSetup, node: NodeID, shard: Int) {
+        self.init()
+        let configuration = setup.configuration
+        let limits = configuration.limits
+        nodeName = setup.own.id
+        self.node = node
+        self.shard = shard
+        version = "vencejo \(NodeReport.version)"
+        maxConnections = limits.maxConnections
+        nodeConnections = setup.usage.connections
+        nodeRefusedConnections = setup.usage.refusedConnections
+        nodeUpgrades = setup.usage.upgrades
+        redirectAbove = Int((Double(maxConnections) * limits.redirectAbove).rounded(.up))
+        maxSize = limits.maxSize
+        maxQueue = limits.maxQueue
+        roomNameBytes = limits.roomNameBytes
+        userLimits = UserLimits(rooms: UInt32(limits.roomsPerUser), cursors: UInt32(limits.cursorsPerUser))
+        roomsPerConnection = limits.roomsPerConnection
+        httpHead = limits.httpHead
+        httpBody = limits.httpBody
+        ackWindow = UInt32(limits.ackWindow)
+        historyPage = limits.historyPage
+        writeLimit = limits.writeLimit
+        writeMessages = limits.writeMessages
+        socketSendBuffer = limits.socketSendBuffer
+        socketReceiveBuffer = limits.socketReceiveBuffer
+        handshakeTimeout = limits.handshakeTimeout
+        idleTimeout = limits.idleTimeout
+        slowTimeout = limits.slowTimeout
+        closeTimeout = limits.closeTimeout
+        if let profile = configuration.heartbeats.first(where: { $0.name == "standard" }) {
+            pingInterval = profile.pingInterval
+            pingTimeout = profile.pingTimeout
+        }
+        broadcastRoom = configuration.gateway.broadcastRoom
+        lifecycleRoom = configuration.lifecycleRoom
+        ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
+        deadLetterRooms = Set(configuration.webhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
+        namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
+        audit = setup.audit.rooms
+        denials = setup.audit.denials
+        allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
+        deniesByDefault = configuration.auth.deniesByDefault
+        tokens = setup.tokens?.keys
+        hasAuthorizer = !configuration.auth.connectURL.isEmpty
+        userHeader = configuration.auth.userHeader.lowercased()
+        trustedProxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }
+        takesProxyHeaders = configuration.gateway.takesProxyHeaders
+        quota = setup.quota
+        publishQuota = setup.publishQuota
+        addressQuota = setup.addressQuota
+        clusterQuota = setup.clusterQuotas
+        refusalLog = setup.refusalLog
+        if limits.upgradesPerSecond > 0 {
+            upgradeRate = RateLimit(perSecond: limits.upgradesPerSecond, burst: limits.upgradesPerSecond)
+        }
+        needsTokenAtUpgrade = configuration.auth.stage == .upgrade
+        tokenCookie = Array(configuration.auth.tokenCookie.utf8)
+        apiKey = Array(configuration.auth.apiKey.text.utf8)
+        apiErrorsInBody = configuration.auth.apiErrorMode == .reply
+        origins = OriginPatterns(configuration.auth.origins)
+    }
+}
+
+extension GatewayNamespace {
+    /// The settings of a namespace that the client edge needs.
+    init(_ namespace: ClusterConfiguration.Namespace, of configuration: ClusterConfiguration) {
+        let profile = configuration.heartbeat(of: namespace)
+        self.init(prefix: namespace.prefixBytes)
+        anonymousSubscribe = namespace.anonymousSubscribe
+        anonymousPublish = namespace.anonymousPublish
+        subscribeRoles = namespace.subscribeRoles
+        publishRoles = namespace.publishRoles
+        sharedCursorRoles = namespace.sharedCursorRoles
+        publishRate = namespace.publishRate
+        publishBurst = namespace.publishBurst
+        maxMessageSize = namespace.maxPublicationBytes(limits: configuration.limits)
+        compression = namespace.compression
+        presence = PresenceRules(
+            answers: namespace.presence,
+            announces: namespace.joinLeave,
+            announcesToAll: namespace.forcesJoinLeave,
+            dataBytes: namespace.presenceData
+        )
+        if namespace.isKeyed {
+            table = TableRules(
+                timeToLive: namespace.keyTTL.milliseconds,
+                keysMax: namespace.maxKeys,
+                clientKey: namespace.clientKey == .clientID ? .client : namespace.clientKey == .userID ? .user : .any,
+                coalesces: namespace.coalesces
+            )
+        }
+        reportsMembers = namespace.reportsMembers
+        countsDeliveries = namespace.countsDeliveries
+        if namespace.ackTimeout > .zero {
+            redelivery = RedeliveryRules(
+                timeout: namespace.ackTimeout,
+                attempts: namespace.maxAttempts,
+                deadLetterRoom: Array(namespace.deadLetterRoom.utf8)
+            )
+        }
+        isCritical = namespace.priority == .critical
+        isAudited = namespace.deliveryClass == .retained
+        heartbeat = Heartbeat(pingInterval: profile.pingInterval, pingTimeout: profile.pingTimeout)
+    }
+}
+
+extension ClusterConfiguration {
+    fileprivate var lifecycleRoom: RoomName? { lifecycle.room.isEmpty ? nil : RoomName(lifecycle.room) }
+}

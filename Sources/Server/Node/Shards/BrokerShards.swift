@@ -1,0 +1,66 @@
+import Broker
+import EventLoops
+import Hubs
+import LogStorage
+import NIOCore
+
+/// The shards of a node that has brokers. They live as long as their loops.
+struct BrokerShards: Sendable {
+    /// One for each loop, in the same order.
+    let runtimes: [ShardRuntime]
+
+    /// Creates the brokers from what was recovered from the disk.
+    init(on loops: Shards, _ node: NodeRuntime, _ cluster: KnownCluster, _ recovery: Recovery) throws {
+        runtimes = try loops.all.map { shard in
+            var settings = try BrokerSettings(
+                node.configuration,
+                node: node.identity.node,
+                cluster: cluster,
+                shard: shard.index,
+                shards: loops.count
+            )
+            settings.nodeSyncs = node.setup.usage.syncs
+            settings.nodeComparers = node.setup.usage.comparers
+            settings.hub.nodeSubscriptions = node.setup.usage.subscriptions
+            settings.publishesByItself = !node.setup.showsBackup
+            if node.setup.showsBackup { settings.lifecycleRoom = nil }
+            settings.doubt = node.storage.directory.record.doubt
+            // A group that is missing from an old image may have been added after the image was taken.
+            settings.hasLostRecords = node.storage.hasLostRecords || settings.doubt == .all
+            settings.agreedFeatureLevel = node.storage.members?.featureLevel ?? 1
+            // In a single-node cluster, the node's configuration takes effect immediately.
+            if let members = node.storage.members, members.nodes.count > 1 { settings.lastAgreed = node.storage.agreed }
+            let broker = try Broker(
+                settings: settings,
+                restored: recovery.replicas.map { ($0.group, $0.replica) },
+                now: MonotonicClock.now(),
+                wall: WallClock.now()
+            )
+            return ShardRuntime(shard: shard, broker: broker, node: node)
+        }
+    }
+
+    func start() async throws {
+        for runtime in runtimes { try await runtime.shard.loop.submit { runtime.start() }.get() }
+    }
+
+    /// The client connections of the shards.
+    var edges: [NodeDrain.Edge] {
+        runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway, resp: $0.resp) }
+    }
+
+    /// The leaderships of the shards.
+    var leadership: NodeDrain.Leadership {
+        NodeDrain.Leadership(
+            left: {
+                var left = 0
+                for runtime in runtimes {
+                    left += (try? await runtime.shard.loop.submit { runtime.broker.leadershipsToHandOver }.get()) ?? 0
+                }
+                return left
+            },
+            resign: { for runtime in runtimes { runtime.post(.call { $0.broker.resign() }) } },
+            standAgain: { for runtime in runtimes { runtime.post(.call { $0.broker.standAgain() }) } }
+        )
+    }
+}

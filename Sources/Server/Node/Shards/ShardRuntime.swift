@@ -1,0 +1,412 @@
+import BackupEngine
+import Broker
+import CPosixShims
+import Cluster
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Glibc
+import Hubs
+import Keys
+import Locks
+import LogFormat
+import LogStorage
+import Logging
+import NIOCore
+import PeerProtocol
+import Primitives
+import RESPServer
+import Rooms
+import Sessions
+
+/// Runs one shard: gives its broker the clock, the disk, the mesh and the client connections. It makes no decisions.
+///
+/// Confined to the shard's loop, except for `post`, which can be called from any thread. It lives as long as its loop.
+final class ShardRuntime: @unchecked Sendable {
+    enum Message: Sendable {
+        case peerUp(NodeID)
+        case peerDown(NodeID)
+        case peer(NodeID, PeerMessage)
+        case shard(ShardMessage)
+        case appended(ticket: UInt64, StorageError?)
+        case entriesRead(token: UInt64, [Entry]?)
+        /// The size is nil if the snapshot was not saved.
+        case snapshotSaved(GroupID, LogIndex, bytes: Int?)
+        case stateEncoded(GroupID, LogIndex, [UInt8])
+        case stateDigested(GroupID, LogIndex, UInt64)
+        case stateDecoded(GroupID, LogIndex, Result<SnapshotState, DecodeError>)
+        case slowCommandDone(SlowCommand)
+        case snapshotInstalled(GroupID, LogIndex, Bool)
+        case discarded(GroupID, Bool)
+        case flushed([FlushedGroup])
+        case call(@Sendable (ShardRuntime) -> Void)
+    }
+
+    let shard: Shard
+    let broker: Broker
+    let gateway: GatewayShard
+    let resp: RESPShard
+    let operatorRequests = OperatorRequests()
+    private let node: NodeRuntime
+    private var nextOwnership = Instant.zero
+    private var nextIdleTick = Instant.zero
+    private var control = ControlRequests()
+    private var forwarders: ShardForwarders?
+    /// Frees large values.
+    private let collector = WorkerQueue()
+
+    /// Appends in progress. They are kept so that they can be retried after the disk was full.
+    private var appends = AppendQueue<Append>()
+    private var retryAt = Instant.zero
+    private let syncPolicy: SyncPolicy
+    private let keySyncPolicy: SyncPolicy
+    /// A write that takes longer than an election timeout counts as slow: the owners here cannot work meanwhile.
+    private let slowDisk: Interval
+    private var nextDiskCheck = Instant.zero
+
+    private struct Append {
+        var sync: SyncPolicy
+        var items: [LogItem]
+    }
+
+    private var descriptors: DescriptorWatch
+    /// An empty outbox, kept to reuse the capacity of its arrays.
+    private var emptied = Outbox()
+
+    /// The time between two attempts to write to a full disk.
+    private static let retryInterval = Interval.milliseconds(200)
+
+    /// Can be called on any thread. Everything else happens on the loop, beginning with `start`.
+    init(shard: Shard, broker: Broker, node: NodeRuntime) {
+        let configuration = node.configuration
+        self.shard = shard
+        self.broker = broker
+        self.node = node
+        gateway = GatewayShard(
+            configuration: GatewayConfiguration(node.setup, node: node.identity.node, shard: shard.index),
+            loop: shard,
+            broker: broker.hub
+        )
+        resp = RESPShard(node: node.respServer.node, loop: shard, broker: broker)
+        descriptors = DescriptorWatch(limit: node.setup.descriptorLimit, logger: node.logger)
+        gateway.descriptorCeiling = descriptors.ceiling
+        gateway.lastDescriptor = descriptors.last
+        resp.descriptorCeiling = descriptors.ceiling
+        syncPolicy = SyncPolicy(configuration.log.sync)
+        keySyncPolicy = SyncPolicy(configuration.keys.sync)
+        slowDisk = configuration.raft.election
+    }
+
+    /// Called once.
+    func start() {
+        broker.directLog = self
+        broker.hub.backlog.share(commands: node.backlog.commands, bytes: node.backlog.bytes)
+        broker.hub.follow(node.takeover.firstRoute)
+        gateway.start()
+        resp.start()
+        forwarders = ShardForwarders(node.configuration, broker, gateway, node.logger)
+        node.inboxes.open(shard.index) { [self] messages in
+            for message in messages { receive(message) }
+            shard.setNeeds(.step)
+        }
+        shard.atEndOfTurn(.step) { [self] in step() }
+        shard.startTicking()
+        shard.atEveryTick { [self] now, _ in
+            // A large machine has more shards than partitions. Without clients either, such a shard has little to do.
+            let isIdle = shard.index >= broker.settings.allPartitions && broker.hub.sessionCount == 0
+            guard !isIdle || now >= nextIdleTick else { return }
+            nextIdleTick = now + Interval(nanoseconds: min(broker.settings.keepalive.nanoseconds / 2, 50_000_000))
+            broker.advance(now: now, wall: WallClock.ofMachine())
+            broker.tick()
+            if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
+            if shard.index == 0 {
+                node.mesh?.measureLinks()
+                node.records.tick(now, self)
+                node.takeover.tick(now, self)
+                node.storage.heldLog.tick(now, freeBytes: node.disk.free)
+            }
+            gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
+            gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo
+            forwarders?.tick()
+            retryDisk(now)
+            checkDisk(now)
+            descriptors.check(gateway, resp)
+            observeKeys(now)
+            shard.setNeeds(.step)
+        }
+        shard.setNeeds(.step)
+    }
+
+    private func observeKeys(_ now: Instant) {
+        guard now >= nextOwnership else { return }
+        nextOwnership = now + .milliseconds(50)
+        let owners = broker.keyOwnerships()
+        let respServer = node.respServer
+        respServer.observe(owners, at: now)
+        respServer.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
+        if let progress = broker.keyProgress(0) { respServer.observe(progress) }
+        guard shard.index == 0 else { return }
+        respServer.observe(node.members.list.nodes, seen: node.members.seen, peers: broker.peerStatus)
+    }
+
+    func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }
+
+    /// Skips the inbox if called on this shard's own loop.
+    func deliver(_ message: Message) {
+        if shard.loop.inEventLoop {
+            receive(message)
+            shard.setNeeds(.step)
+        } else {
+            post(message)
+        }
+    }
+
+    private func receive(_ message: Message) {
+        switch message {
+        case .peerUp(let peer): broker.onPeerUp(peer, waiting: node.mesh?.gauges.count(for: peer))
+        case .peerDown(let peer): broker.onPeerDown(peer)
+        case .peer(let peer, let message):
+            // Clock skew is measured at arrival, and a busy loop's cached time may be stale.
+            if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
+            broker.onPeerMessage(from: peer, message)
+        case .shard(let message):
+            countInTransit(message, -1)
+            broker.onShardMessage(message)
+        case .appended(let ticket, let error): appended(ticket, error)
+        case .entriesRead(let token, let entries): broker.onEntriesRead(token: token, entries)
+        case .snapshotSaved(let group, let index, let bytes):
+            broker.onSnapshotSaved(group: group, index: index, bytes: bytes)
+            node.respServer.saves.ended(group, isGood: bytes != nil)
+        case .stateEncoded(let group, let index, let bytes):
+            broker.onStateEncoded(group: group, index: index, bytes)
+        case .stateDigested(let group, let index, let digest):
+            broker.onStateDigested(group: group, index: index, digest)
+        case .stateDecoded(let group, let index, let state):
+            broker.onStateDecoded(group: group, index: index, state)
+        case .slowCommandDone(let command): broker.onSlowCommandDone(command)
+        case .snapshotInstalled(let group, let index, let succeeded):
+            broker.onSnapshotInstalled(group: group, index: index, succeeded: succeeded)
+        case .discarded(let group, let succeeded): broker.onDiscarded(group: group, succeeded: succeeded)
+        case .flushed(let groups): for group in groups { broker.onFlushed(group: group.group, upTo: group.upTo) }
+        case .call(let body): body(self)
+        }
+    }
+
+    // MARK: Step
+
+    /// Called at the end of each turn of the loop. Lets the broker process what has arrived, and carries out what it
+    /// requests.
+    private func step() {
+        broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
+        if shard.index == 0, node.mesh?.gauges.isBusy == true { node.mesh?.measureLinks() }
+        broker.resumeApplying()
+        var rounds = 0
+        var box = Outbox()
+        swap(&box, &emptied)
+        repeat {
+            broker.settle()
+            guard !broker.outbox.isEmpty else { break }
+            swap(&box, &broker.outbox)
+            if !box.peers.isEmpty {
+                node.mesh?.send(box.peers, from: shard.index)
+                // This thread writes Redis key entries itself, so flush first to let followers write in parallel. A
+                // busy loop gains more from sending to all sockets with one call.
+                if !shard.loop.isShared, case .append(_, _, isKeysOnly: true)? = box.storage.last {
+                    node.mesh?.flush(from: shard.index)
+                }
+            }
+            for request in box.storage { store(request) }
+            for (index, message) in box.shards {
+                countInTransit(message, 1)
+                node.inboxes.post(.shard(message), to: index)
+            }
+            if !box.edge.isEmpty {
+                gateway.handle(box.edge)
+                resp.handle(box.edge)
+                forwarders?.handle(box.edge)
+                operatorRequests.handle(box.edge, broker.hub)
+            }
+            for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
+            for decision in box.decisions { node.execute(decision, controlVersion: broker.control.version) }
+            for (token, reply) in box.controlReplies { control.answered(token, reply) }
+            box.removeAll()
+            rounds += 1
+        } while rounds < 16
+        swap(&box, &emptied)
+        if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }
+        // There may be more work. It waits for the next turn, so that sockets are read in between.
+        if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
+    }
+
+    /// A best-effort publish has already been answered, so only backpressure from the backlog keeps its client from
+    /// filling a busy shard's inbox.
+    private func countInTransit(_ message: ShardMessage, _ sign: Int) {
+        if case .request(.announce(_, _, let body)) = message { node.backlog.bytes.add(sign * body.count) }
+    }
+
+    /// Asks the control group's leader, on whichever node it is.
+    func requestControl(_ request: ControlRequest, _ done: @escaping @Sendable (ControlReply) -> Void) {
+        control.begin(request, on: broker, done)
+    }
+
+    // MARK: Disk
+
+    private func store(_ request: StorageRequest) {
+        let writer = node.writer
+        switch request {
+        case .append(let ticket, let items, let isKeysOnly):
+            if isKeysOnly, items.count == 1, writeInline(items[0]) { return broker.onDurable(ticket: ticket) }
+            let append = Append(
+                sync: isKeysOnly ? keySyncPolicy : syncPolicy,
+                items: items.map { LogItem(group: $0.group, hardState: $0.hardState, entries: $0.entries) }
+            )
+            if appends.add(ticket, append, at: MonotonicClock.now()) { submit(ticket, append) }
+        case .read(let token, let group, let from, let upTo, let maxBytes):
+            writer.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes) { [self] result in
+                post(.entriesRead(token: token, try? result.get()))
+            }
+        case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
+        case .encodeState(let group, let index, let state):
+            writer.runAtLowPriority({ state.encoded() }) { [self] bytes in post(.stateEncoded(group, index, bytes)) }
+        case .digestState(let group, let index, let state):
+            writer.runAtLowPriority({ state.digest }) { [self] digest in post(.stateDigested(group, index, digest)) }
+        case .decodeState(let group, let index, let decode):
+            writer.runAtLowPriority(decode) { [self] state in post(.stateDecoded(group, index, state)) }
+        case .runSlowCommand(let command):
+            WorkerThread.start { [self] in
+                command.run()
+                post(.slowCommandDone(command))
+            }
+        case .free(let garbage): collector.add { garbage.free() }
+        case .installSnapshot(let group, let descriptor, let state, let entries):
+            node.storage.heldLog.forget(group)
+            writer.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries) {
+                [self] result in
+                post(.snapshotInstalled(group, descriptor.index, (try? result.get()) != nil))
+            }
+        case .dropLog(let group, let below):
+            node.storage.heldLog.drop(group, below: below)
+        case .discard(let group):
+            node.storage.heldLog.forget(group)
+            writer.discardGroup(group: group) { [self] result in
+                switch result {
+                // Nothing of the group was ever written here.
+                case .success, .failure(.unknownGroup): post(.discarded(group, true))
+                case .failure: post(.discarded(group, false))
+                }
+            }
+        }
+    }
+
+    private func save(_ state: SnapshotState, of group: GroupID, _ descriptor: SnapshotDescriptor) {
+        if case .keys(let keys) = state {
+            node.respServer.saves.began(group, changes: keys.keyspace.statistics.changes)
+        }
+        let bytes = RankedLock(.registry, 0)
+        node.writer.saveSnapshot(group: group, descriptor: descriptor) { take in
+            state.encode { piece in
+                bytes.withLock { $0 += piece.count }
+                take(piece)
+            }
+        } completion: { [self] result in
+            if case .failure(let error) = result {
+                node.logger.error("\(group) was not saved", metadata: ["reason": "\(error)"])
+            }
+            post(.snapshotSaved(group, descriptor.index, bytes: try? result.map { bytes.withLock { $0 } }.get()))
+        }
+    }
+
+    /// Writes a single Redis key entry without the lists and completions of `submit`, which take longer than the write.
+    /// Returns false if the entry must go through `submit`.
+    private func writeInline(_ item: StorageRequest.Item) -> Bool {
+        item.entries.count == 1 && appends.count == 0 && !node.disk.isGone
+            && node.writer.writeInline(item.entries[0], of: item.group, hardState: item.hardState, sync: keySyncPolicy)
+    }
+
+    private func submit(_ ticket: UInt64, _ append: Append) {
+        node.writer.submit(append.items, sync: append.sync) { [self] result in
+            var error: StorageError?
+            if case .failure(let reason) = result { error = reason }
+            if shard.loop.inEventLoop {
+                // The write completed synchronously, and the current round of `step` continues with it.
+                appended(ticket, error)
+            } else {
+                post(.appended(ticket: ticket, error))
+            }
+        }
+    }
+
+    private func appended(_ ticket: UInt64, _ error: StorageError?) {
+        let wasBlocked = appends.isBlocked
+        if let error {
+            switch error {
+            case .full, .notContiguous, .disk:
+                appends.failed(ticket)
+                retryAt = MonotonicClock.now() + ShardRuntime.retryInterval
+                guard appends.isBlocked, !wasBlocked else { return }
+                node.logger.error(
+                    "guaranteed publishes wait: the log cannot be written",
+                    metadata: ["error": "\(error)", "advice": "free space in the data directory"]
+                )
+            case .stopped: return
+            default: node.logger.endProcess("fatal log error: \(error)")
+            }
+            return
+        }
+        // Writes to a lost directory are not durable.
+        guard !node.disk.isGone else { return }
+        if let released = appends.succeeded(ticket) { broker.onDurable(ticket: released) }
+        if wasBlocked, !appends.isBlocked { node.logger.notice("the log is writable again") }
+    }
+
+    private func retryDisk(_ now: Instant) {
+        guard appends.isBlocked, now >= retryAt, !appends.isUnderWay else { return }
+        // Appends that arrive in the meantime wait for the next attempt.
+        retryAt = now + ShardRuntime.retryInterval
+        for (ticket, append) in appends.retry() { submit(ticket, append) }
+    }
+
+    /// A disk that accepts a write and does not complete it is treated like a full one.
+    private func checkDisk(_ now: Instant) {
+        guard now >= nextDiskCheck else { return }
+        // The disk may have answered while the loop did something else, such as decoding millions of keys.
+        let isBehind = now - nextDiskCheck > .seconds(1)
+        nextDiskCheck = now + .milliseconds(50)
+        guard !isBehind else { return }
+        let waited = appends.oldest.map { now - $0 } ?? .zero
+        if waited > .seconds(20), !appends.isBlocked {
+            node.logger.endProcess("the disk has not answered for \(Int(waited.seconds)) s")
+        }
+        let isSlow = waited >= slowDisk
+        broker.onDisk(node.disk.note(appends.isBlocked ? .full : isSlow ? .slow : .well, of: shard.index, at: now))
+        let largest = broker.largestKeyspace
+        broker.onMemory(isShort: node.memory.isShort(at: now, shard: shard.index, largestKeyspace: largest))
+    }
+
+    /// The number of appends in progress, for metrics and status.
+    var pendingAppends: Int { appends.count }
+}
+
+extension ShardRuntime: DirectLog {
+    var now: Instant { MonotonicClock.now() }
+
+    func timeIfFree() -> (now: Instant, wall: Timestamp)? {
+        guard !shard.loop.isShared, appends.count == 0, keySyncPolicy != .always, !node.disk.isGone else { return nil }
+        return (MonotonicClock.now(), WallClock.ofMachine())
+    }
+
+    func write(_ entry: Entry, of group: GroupID) -> Bool {
+        node.writer.writeInline(entry, of: group, sync: keySyncPolicy)
+    }
+}
+
+extension SyncPolicy {
+    init(_ setting: ClusterConfiguration.Sync) {
+        self =
+            switch setting {
+            case .always: .always
+            case .everysec: .everysecond
+            case .never: .never
+            }
+    }
+}

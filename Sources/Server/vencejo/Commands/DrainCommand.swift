@@ -1,0 +1,88 @@
+import Admin
+import AdminClient
+import ArgumentParser
+import ClusterConfiguration
+import Console
+import Primitives
+
+/// `vencejo drain`.
+struct DrainCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "drain",
+        abstract: "Move a node's leaderships and clients to other nodes.",
+        discussion: """
+            Shows progress until the node is empty. It then keeps running, drained, until `vencejo undrain`. Exits \
+            with 0 if all clients left in time, and with 1 if some were cut off at the end of the budget, or the node \
+            kept leaderships or stopped responding.
+            """
+    )
+
+    @Argument(help: "The node's name.")
+    var node: String
+
+    @Option(name: .long, help: "Time until remaining clients are cut off, e.g. 30s or 2m. Default: drain.budget.")
+    var budget: String?
+
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func run() async throws {
+        var path = "/drain"
+        if let budget {
+            guard let interval = SettingText.duration(budget) else {
+                throw ValidationError("--budget must be a duration such as 30s, 500ms or 2m")
+            }
+            path += "?budget=\(SettingText.duration(interval))"
+        }
+        let cluster = await ClusterAdmin.open(try configurationOptions.load(), until: node)
+        try cluster.check(node)
+        try await cluster.command(path, to: node)
+        var shown = ""
+        while true {
+            let drain: StatusReport.Drain?
+            do {
+                drain = try await cluster.status(of: node).drain
+            } catch {
+                Output.error("vencejo: \(node) stopped responding: \(AdminClient.explain(error))")
+                throw ExitCode.failure
+            }
+            guard let drain else {
+                Output.error("vencejo: \(node) was undrained in the meantime")
+                throw ExitCode.failure
+            }
+            let seconds = drain.elapsedMilliseconds / 1000
+            if drain.state == "empty" { return try report(drain) }
+            let left = "\(drain.state): \(drain.owners) leaderships, \(drain.clients) clients left"
+            if left != shown { Output.line("\(node) \(left), \(seconds) s of \(drain.budgetMilliseconds / 1000) s") }
+            shown = left
+            try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+
+    private func report(_ drain: StatusReport.Drain) throws {
+        Output.line(
+            "\(node) is empty after \(drain.elapsedMilliseconds) ms: \(drain.moved) clients moved, "
+                + "\(drain.cut) were cut off, \(drain.owners) leaderships left"
+        )
+        if drain.cut > 0 || drain.owners > 0 { throw ExitCode.failure }
+    }
+}
+
+/// `vencejo undrain`.
+struct UndrainCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "undrain",
+        abstract: "Put a drained node back into service."
+    )
+
+    @Argument(help: "The node's name.")
+    var node: String
+
+    @OptionGroup var configurationOptions: ConfigurationOptions
+
+    func run() async throws {
+        let cluster = await ClusterAdmin.open(try configurationOptions.load(), until: node)
+        try cluster.check(node)
+        try await cluster.command("/undrain", to: node)
+        Output.line("\(node) is back in service")
+    }
+}

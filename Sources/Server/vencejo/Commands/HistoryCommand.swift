@@ -1,0 +1,58 @@
+import AdminClient
+import ArgumentParser
+import Console
+import VencejoClient
+
+/// `vencejo history`.
+struct HistoryCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "history",
+        abstract: "Print the newest messages that a room keeps, oldest first."
+    )
+
+    @Argument(help: "The room.")
+    var room: String
+
+    @Option(name: .long, help: "Maximum number of messages.")
+    var limit = 20
+
+    @Flag(name: .long, help: "Print one JSON object per line.")
+    var json = false
+
+    @OptionGroup var address: ClusterAddress
+
+    func validate() throws {
+        if limit < 1 { throw ValidationError("--limit must be at least 1") }
+    }
+
+    func run() async throws {
+        let client = try await address.connect()
+        do {
+            var page = try await client.history(room, limit: limit, reverse: true)
+            let top = page.top
+            var messages = page.messages
+            // Each answer has at most limits.history_page messages.
+            while let oldest = page.messages.last, messages.count < limit {
+                let position = RoomPosition(epoch: top.epoch, offset: oldest.offset)
+                page = try await client.history(
+                    room,
+                    since: position,
+                    limit: limit - messages.count,
+                    reverse: true
+                )
+                messages += page.messages
+            }
+            for message in messages.reversed() {
+                Output.line(json ? SubscribeCommand.json(message) : SubscribeCommand.text(message))
+            }
+            if !json {
+                Output.error("-- \(room): newest offset \(top.offset), epoch \(JSONPayload.epoch(top.epoch))")
+            }
+        } catch {
+            Output.error("vencejo: \(room): \(FailureText.describe(error))")
+            await client.close()
+            throw ExitCode.failure
+        }
+        await client.close()
+    }
+}

@@ -1,0 +1,57 @@
+import AdminClient
+import ArgumentParser
+import ClientProtocol
+import Console
+import VencejoClient
+
+/// `vencejo publish`.
+struct PublishCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "publish",
+        abstract: "Publish one message and wait for its acknowledgement.",
+        discussion: "The text is sent unchanged if it is valid JSON, and otherwise as a JSON string."
+    )
+
+    @Argument(help: "The room.")
+    var room: String
+
+    @Argument(help: "The message.")
+    var text: String
+
+    @Option(name: [.customLong("idempotency-key"), .long], help: "Retries with the same key take effect only once.")
+    var key: String?
+
+    @Flag(name: .long, help: "Print the outcome as JSON.")
+    var json = false
+
+    @OptionGroup var address: ClusterAddress
+
+    func run() async throws {
+        let client = try await address.connect()
+        do {
+            let receipt = try await client.publish(room, JSONPayload.encode(text), idempotencyKey: key ?? "")
+            Output.line(json ? Self.json(receipt) : Self.text(receipt, room: room))
+        } catch {
+            Output.error("vencejo: not acknowledged: \(FailureText.describe(error))")
+            await client.close()
+            throw ExitCode.failure
+        }
+        await client.close()
+    }
+
+    private static func text(_ receipt: PublishReceipt, room: String) -> String {
+        let repeated = receipt.isDuplicate ? " (it had been published before under this key)" : ""
+        guard let position = receipt.position else { return "accepted by \(room)" + repeated }
+        return "acknowledged: \(room) offset \(position.offset), epoch \(JSONPayload.epoch(position.epoch))" + repeated
+    }
+
+    private static func json(_ receipt: PublishReceipt) -> String {
+        var members: [String] = []
+        if let position = receipt.position {
+            members.append("\"offset\":\(position.offset)")
+            members.append("\"epoch\":\"\(JSONPayload.epoch(position.epoch))\"")
+        }
+        members.append("\"duplicate\":\(receipt.isDuplicate)")
+        return "{\(members.joined(separator: ","))}"
+    }
+}

@@ -1,0 +1,40 @@
+import ArgumentParser
+import ClusterConfiguration
+import Console
+import Glibc
+
+/// The option for the configuration file, for all commands that read it.
+struct ConfigurationOptions: ParsableArguments {
+    @Option(name: .long, help: "The configuration file. Default: $VENCEJO_CONFIG, else cluster.toml.")
+    var config: String?
+
+    var path: String { config ?? ProcessEnvironment.all["VENCEJO_CONFIG"] ?? "cluster.toml" }
+
+    /// Reads and checks the configuration. `reader` is `.node` for a command that runs a node, and `.command` for one
+    /// that only connects to nodes. Prints errors to standard error and exits with code 78 (`EX_CONFIG` of sysexits.h).
+    func load(for reader: ClusterConfiguration.Reader = .command) throws -> ClusterConfiguration {
+        do throws(ConfigurationError) {
+            return try ClusterConfiguration.load(path: path, environment: ProcessEnvironment.all, for: reader)
+        } catch {
+            Output.error("\(error)")
+            if !path.hasPrefix("/"), !DirectoryTree.hasWorkingDirectory {
+                Output.error(
+                    "The working directory no longer exists: change to another one, or use an absolute path."
+                )
+            } else if access(path, F_OK) != 0, config == nil {
+                Output.error("Run in the directory of cluster.toml, or name the file with --config.")
+            }
+            throw ExitCode(78)
+        }
+    }
+
+    /// Reads a configuration file that this program has written.
+    static func load(_ path: String) throws -> ClusterConfiguration {
+        do throws(ConfigurationError) {
+            return try ClusterConfiguration.load(path: path, environment: ProcessEnvironment.all)
+        } catch {
+            Output.error("\(error)")
+            throw ExitCode(78)
+        }
+    }
+}

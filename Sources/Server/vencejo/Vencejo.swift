@@ -1,0 +1,25 @@
+import ArgumentParser
+import Node
+
+/// The command line: one file per subcommand.
+@main
+struct Vencejo: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "vencejo",
+        abstract: "A clustered message broker for WebSocket fleets that needs no Redis.",
+        discussion: """
+            Start with `vencejo cluster`: it runs every node of cluster.toml on this machine. Exit codes: 0 done, \
+            1 failed, 64 invalid arguments, 78 invalid configuration.
+            """,
+        version: NodeReport.version,
+        subcommands: [
+            ServeCommand.self, ClusterCommand.self, PublishCommand.self, SubscribeCommand.self, HistoryCommand.self,
+            StatusCommand.self, EventsCommand.self, HotCommand.self, DrainCommand.self, UndrainCommand.self,
+            RebalanceCommand.self, MoveCommand.self, LeaveCommand.self, ForgetCommand.self, WeightCommand.self,
+            ClientsCommand.self, QuotasCommand.self, RevokeCommand.self, AuditCommand.self,
+            KeysCommand.self, TokenCommand.self, ImportCommand.self, BackupCommand.self, RestoreCommand.self,
+            RecoverCommand.self, AdoptCommand.self, TakeoverCommand.self, LogCommand.self,
+            ConfigCommand.self, ExplainCommand.self,
+        ]
+    )
+}

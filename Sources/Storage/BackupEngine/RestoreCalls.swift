@@ -1,0 +1,101 @@
+import Admin
+import Broker
+import EventLoops
+import Hubs
+import Primitives
+import Rooms
+
+/// Handles `POST /backup/rooms`, through which `vencejo restore` reads and writes rooms. Status 503 means that the call
+/// can be retried, 409 that the room rejects it permanently.
+package struct RestoreCalls: Sendable {
+    private typealias Outcome = Result<[UInt8], BackupRefusal>
+
+    let node: any BackupHost
+
+    package func answer(_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal> {
+        let call: RestoreCall
+        do { call = try RestoreCall(decoding: body) } catch {
+            return RestoreCalls.refuse(400, "invalid restore request: \(error)")
+        }
+        return await withCheckedContinuation { continuation in
+            node.run(onShard: 0) { RestoreCalls.ask(call, $0, $1) { continuation.resume(returning: $0) } }
+        }
+    }
+
+    private static func refuse(_ status: UInt16, _ reason: String) -> Outcome {
+        .failure(BackupRefusal(status: status, reason: reason))
+    }
+
+    private static func ask(
+        _ call: RestoreCall,
+        _ broker: Broker,
+        _ requests: OperatorRequests,
+        _ done: @escaping (Outcome) -> Void
+    ) {
+        let hub = broker.hub
+        guard hub.acceptsOperations else { return done(refusal(.operationsUnsupported)) }
+        // Members that run an older version cannot decode a message's author.
+        let keepsAuthors = broker.featureLevel >= FeatureLevel.messageIdentity
+        func send(_ count: Int, _ request: (RequestToken) -> Void) {
+            requests.ask(hub, count: count, request) { answers in
+                done(answers.map { outcome(of: $0, hub) } ?? refusal(.busy))
+            }
+        }
+        switch call {
+        case .history(let room, let after, let limit):
+            send(1) {
+                hub.history($0, room: room, since: Position(epoch: 0, offset: after), limit: limit, reverse: false)
+            }
+        case .scheduled(let room, let place):
+            send(1) { hub.scheduled($0, room: room, after: place, limit: SchedulePage.limitMax) }
+        case .publish(let commands):
+            send(commands.count) { token in
+                var command = commands[Int(token.command)]
+                if !keepsAuthors { command.author = .unknown }
+                hub.change(token, command)
+            }
+        case .operation(let operations):
+            send(operations.count) { token in
+                var operation = operations[Int(token.command)]
+                if !keepsAuthors, case .schedule(let room, var message, let delay) = operation {
+                    message.author = .unknown
+                    operation = .schedule(room, message, delay: delay)
+                }
+                hub.perform(token, operation)
+            }
+        }
+    }
+
+    private static func outcome(of directives: [EdgeDirective], _ hub: Hub) -> Outcome {
+        var answer = RestoreAnswer()
+        for directive in directives {
+            switch directive {
+            case .published(_, .success(let outcome)), .published(_, .failure(.refused(let outcome))):
+                answer.outcomes.append(outcome)
+            case .history(_, let room, .success(let page)):
+                let policy = hub.policy(for: room)
+                (answer.top, answer.publications) = (page.offset, page.publications)
+                (answer.retentionCount, answer.retentionBytes) = (policy.retentionCount, policy.retentionBytes)
+            case .channels(_, .success(.scheduled(let page))):
+                (answer.scheduledIDs, answer.next) = (page.messages.map(\.id), page.next)
+            case .published(_, .failure(let error)), .history(_, _, .failure(let error)),
+                .channels(_, .failure(let error)):
+                return refusal(error)
+            default: assertionFailure("an answer to another request")
+            }
+        }
+        return .success(answer.encoded())
+    }
+
+    private static func refusal(_ error: RequestError) -> Outcome {
+        switch error {
+        case .notStored: refuse(409, "its namespace stores no messages: give it another class")
+        case .messageTooLarge(let limit): refuse(409, "a message exceeds the node's limit of \(limit) bytes")
+        case .operationsUnsupported:
+            refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
+        case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
+        case .diskFull: refuse(503, "the disks are full")
+        default: refuse(503, "the cluster is too busy (\(error))")
+        }
+    }
+}

@@ -1,0 +1,493 @@
+import Glibc
+import Locks
+import LogFormat
+import Primitives
+
+/// The writer's side: appends and syncs.
+extension LogStore {
+    /// Writes a batch. It is durable only after `sync`. After an error, none of it may be acknowledged.
+    ///
+    /// Returns the LSN of the last record. Fails with `.notContiguous` or `.tooLarge` before anything is written, and
+    /// with `.full` if the disk is full: then try again later.
+    @discardableResult
+    package func append(_ items: [LogItem]) throws(StorageError) -> UInt64 {
+        try stage(items)
+        return try writeStaged()
+    }
+
+    /// Whether a record with this many items and bytes of entries fits into the active file. Writing it then neither
+    /// creates a file nor syncs.
+    @_specialize(where D == PosixDisk)
+    package func hasSpace(bytes: Int, items: Int) -> Bool {
+        let bound = RecordHeader.size * 2 + bytes + items * 80
+        return writer.file != nil && !writer.isCutOff && writer.plainBytes < plainCapacity
+            && writer.offset + bound <= writer.capacity
+    }
+
+    /// Checks items and adds them to the next record. Items that are refused leave no trace, so the items of many
+    /// callers can share a record.
+    @_specialize(where D == PosixDisk)
+    package func stage(_ items: [LogItem]) throws(StorageError) {
+        for item in items {
+            for entry in item.entries where entry.data.count > LogLimits.entryData {
+                throw .tooLarge(field: "entry", size: entry.data.count, limit: LogLimits.entryData)
+            }
+        }
+        let slots = try locked { (state) throws(StorageError) in
+            try state.checkUsable()
+            return try self.place(items, in: &state)
+        }
+        for (item, placed) in zip(items, slots) {
+            try stage(
+                StoredItem(group: item.group, incarnation: placed.incarnation, hardState: item.hardState),
+                entries: item.entries,
+                slot: placed.slot
+            )
+        }
+    }
+
+    /// Writes the staged items as one record, and makes them visible to readers. Returns the LSN of the last record
+    /// written.
+    @_specialize(where D == PosixDisk)
+    @discardableResult
+    package func writeStaged() throws(StorageError) -> UInt64 {
+        let lsn = try emit()
+        writer.batchNumber += 1
+        return lsn
+    }
+
+    /// Writes the staged record in the middle of a batch. It does not advance `batchNumber`, so the staged ends of the
+    /// logs stay valid for the rest of the batch.
+    private func emit() throws(StorageError) -> UInt64 {
+        guard !writer.encoder.isEmpty else { return writer.nextLSN - 1 }
+        do throws(StorageError) {
+            try locked { (state) throws(StorageError) in try state.checkUsable() }
+            // Uses the uncompressed size, so that whether a record fits does not depend on compression.
+            let bound = RecordHeader.size * 2 + writer.encoder.bodyLength + writer.encoder.groupCount * 4
+            let isFull = writer.plainBytes >= plainCapacity
+            if writer.file == nil || writer.isCutOff || isFull || writer.offset + bound > writer.capacity {
+                try rotate(reserving: bound)
+            }
+            try write(type: .batch)
+        } catch {
+            forgetStaged()
+            writer.batchNumber += 1
+            throw error
+        }
+        let staged = writer.staged
+        for part in staged { if let first = part.entries.first?.index { writer.noteUnsynced(part.slot, from: first) } }
+        let (lsn, end) = (writer.nextLSN - 1, writer.offset)
+        let entries = staged.reduce(0) { $0 + $1.entries.count }
+        shared.withLock { state in
+            state.noteWritten(lsn, end: end, items: staged.count, entries: entries)
+            for part in staged { state.apply(part.item, entries: part.entries, slot: part.slot) }
+        }
+        forgetStaged()
+        return lsn
+    }
+
+    /// Writes the next entry of a group as a record of its own, without the lists that a batch needs. `hasSpace` must
+    /// be true for it, and nothing may be staged.
+    @_specialize(where D == PosixDisk)
+    package func append(_ entry: Entry, of group: GroupID, hardState: HardState?) throws(StorageError) {
+        assert(writer.encoder.isEmpty, "nothing is staged")
+        assert(hasSpace(bytes: entry.data.count, items: 1), "the entry fits in the active file")
+        let (slot, incarnation) = try locked { (state) throws(StorageError) in
+            try state.checkUsable()
+            let slot = state.slot(of: group)
+            guard state.groups[slot].last + 1 == entry.index else {
+                throw self.refusal(state.groups[slot], state.groups[slot].last, entry.index)
+            }
+            return (slot, state.groups[slot].incarnation)
+        }
+        let item = StoredItem(group: group, incarnation: incarnation, hardState: hardState)
+        let entries = [entry][...]
+        writer.encoder.add(item, entries: entries)
+        defer { writer.encoder.begin() }
+        try write(type: .batch)
+        writer.noteUnsynced(slot, from: entry.index)
+        let (lsn, end) = (writer.nextLSN - 1, writer.offset)
+        shared.withLock { state in
+            state.noteWritten(lsn, end: end, items: 1, entries: 1)
+            state.apply(item, entries: entries, slot: slot)
+        }
+    }
+
+    /// Makes everything written so far durable (fdatasync), and returns its LSN.
+    ///
+    /// Fails with `.full` if the disk is full, which some file systems report only here. Then nothing since the last
+    /// sync is durable, and the next sync writes all of it again, into another file. Any other error poisons the log:
+    /// the process must exit.
+    @discardableResult
+    package func sync() throws(StorageError) -> UInt64 {
+        guard let sync = try beginSync() else { return writer.durableLSN }
+        return try endSync(sync, perform(sync))
+    }
+
+    /// Begins a sync of everything written so far. Returns nil if all of it is durable.
+    ///
+    /// Until `endSync`, the writer's side may only write records for which `hasSpace` is true.
+    package func beginSync() throws(StorageError) -> LogSync? {
+        try locked { (state) throws(StorageError) in try state.checkUsable() }
+        if writer.isCutOff { try rotate() }
+        guard let file = writer.file, writer.durableLSN < writer.nextLSN - 1 else { return nil }
+        return LogSync(file: file, lsn: writer.nextLSN - 1, entries: writer.takeUnsynced())
+    }
+
+    /// Waits for the disk. Belongs to neither side, so appends can continue in the meantime.
+    package func perform(_ sync: LogSync) -> DiskError? {
+        do throws(DiskError) {
+            try disk.synchronize(sync.file)
+            return nil
+        } catch {
+            return error
+        }
+    }
+
+    /// Notes the outcome of `perform`, and returns the LSN up to which everything is durable.
+    @discardableResult
+    package func endSync(_ sync: LogSync, _ error: DiskError?) throws(StorageError) -> UInt64 {
+        if let error {
+            for (slot, first) in sync.entries { writer.noteUnsynced(slot, from: first) }
+            let failure = StorageError(error)
+            guard case .full = failure else { throw poison(error) }
+            writer.isCutOff = true
+            throw failure
+        }
+        assert(sync.lsn >= writer.durableLSN, "the durable position never moves back")
+        precondition(sync.lsn < writer.nextLSN, "only written records become durable")
+        writer.durableLSN = sync.lsn
+        shared.withLock { state in
+            state.durableLSN = sync.lsn
+            state.statistics.syncs += 1
+        }
+        return sync.lsn
+    }
+
+    /// Whether the newest durable position is not written in the log yet. See `noteDurable`.
+    package var hasUnnotedDurable: Bool { writer.notedLSN < writer.durableLSN }
+
+    /// Writes the durable position as a record of its own, without a sync. The writer calls this when it is idle. Until
+    /// some record says that the last batch is durable, recovery could mistake damage to that batch for a torn tail.
+    package func noteDurable() throws(StorageError) {
+        try locked { (state) throws(StorageError) in try state.checkUsable() }
+        guard hasUnnotedDurable, writer.file != nil, !writer.isCutOff, writer.encoder.isEmpty,
+            writer.offset + RecordHeader.size <= writer.capacity
+        else { return }
+        defer { forgetStaged() }
+        try write(type: .durablePosition)
+        let (lsn, end) = (writer.nextLSN - 1, writer.offset)
+        shared.withLock { state in
+            state.writtenLSN = lsn
+            state.active?.end = end
+        }
+    }
+
+    // MARK: - Staging
+
+    func place(_ items: [LogItem], in state: inout LogState) throws(StorageError) -> [(slot: Int, incarnation: UInt64)]
+    {
+        var placed: [(slot: Int, incarnation: UInt64)] = []
+        placed.reserveCapacity(items.count)
+        // Where each group's log ends after the items checked so far. Only stored if all items are valid.
+        var ends: [(slot: Int, last: LogIndex)] = []
+        for item in items {
+            let slot = state.slot(of: item.group)
+            placed.append((slot, state.groups[slot].incarnation))
+            guard let first = item.entries.first?.index else { continue }
+            let before = ends.last { $0.slot == slot }?.last ?? stagedEnd(slot) ?? state.groups[slot].last
+            guard state.groups[slot].accepts(first, after: before) else {
+                throw refusal(state.groups[slot], before, first)
+            }
+            var next = first
+            for entry in item.entries {
+                guard entry.index == next, next < .max else { throw refusal(state.groups[slot], before, entry.index) }
+                next += 1
+            }
+            ends.append((slot, next - 1))
+        }
+        for end in ends { setStagedEnd(end.slot, end.last) }
+        return placed
+    }
+
+    private func refusal(_ log: GroupLog, _ last: LogIndex, _ given: LogIndex) -> StorageError {
+        .notContiguous(group: log.group, first: log.first, last: last, given: given)
+    }
+
+    private func stagedEnd(_ slot: Int) -> LogIndex? {
+        guard slot < writer.stagedBatch.count, writer.stagedBatch[slot] == writer.batchNumber else { return nil }
+        return writer.stagedLast[slot]
+    }
+
+    private func setStagedEnd(_ slot: Int, _ last: LogIndex) {
+        while writer.stagedBatch.count <= slot {
+            writer.stagedBatch.append(0)
+            writer.stagedLast.append(0)
+        }
+        writer.stagedBatch[slot] = writer.batchNumber
+        writer.stagedLast[slot] = last
+    }
+
+    /// Adds one item. A large one is split over several records.
+    func stage(_ item: StoredItem, entries: [Entry], slot: Int) throws(StorageError) {
+        var part = item
+        var from = 0
+        repeat {
+            var to = from
+            var size = 64
+            while to < entries.count, to == from || size < LogLimits.batchBytes {
+                size += entries[to].data.count + 16
+                to += 1
+            }
+            if !writer.encoder.isEmpty,
+                writer.encoder.bodyLength + size > LogLimits.batchBytes
+                    || writer.encoder.groupCount >= LogLimits.groupsPerRecord
+            {
+                _ = try emit()
+            }
+            let slice = entries[from..<to]
+            writer.encoder.add(part, entries: slice)
+            writer.staged.append((slot, part, slice))
+            part.hardState = nil
+            part.floor = nil
+            part.change = nil
+            from = to
+        } while from < entries.count
+    }
+
+    func forgetStaged() {
+        writer.encoder.begin()
+        writer.staged.removeAll(keepingCapacity: true)
+    }
+
+    // MARK: - Files
+
+    /// Less than an eighth of the active write-ahead file is left. Belongs to the writer's side.
+    package var isNearlyFull: Bool {
+        writer.file != nil && !writer.isCutOff
+            && (writer.offset > writer.capacity / 8 * 7
+                || writer.plainBytes > plainCapacity / 8 * 7)
+    }
+
+    private var plainCapacity: Int { min(writer.capacity * settings.walPlainFactor, settings.walPlainBytes) }
+
+    /// Seals the active write-ahead file before it is full, and begins the next one.
+    package func beginFile() throws(StorageError) {
+        guard writer.encoder.isEmpty else { return }
+        try rotate()
+    }
+
+    /// Writes the encoder's record at the end of the active file. After an error, the position and the LSN are
+    /// unchanged, and the next record overwrites whatever was written of this one.
+    private func write(type: RecordType) throws(StorageError) {
+        guard let file = writer.file else { return }
+        assert(!writer.isCutOff, "nothing is appended to a file whose sync has failed")
+        assert(writer.offset % RecordHeader.alignment == 0, "records are aligned")
+        let header = writer.encoder.finish(
+            type: type,
+            salt: writer.header.salt,
+            lsn: writer.nextLSN,
+            durable: writer.durableLSN
+        )
+        let end = writer.offset + header.totalLength
+        assert(end <= writer.capacity, "a record fits in the preallocated file")
+        writer.encoder.fill(LogStore.restOfPage(from: writer.offset, to: end, capacity: writer.capacity))
+        do throws(DiskError) {
+            try disk.writeAll(file, writer.encoder.record, at: writer.offset)
+        } catch {
+            let failure = StorageError(error)
+            guard case .full = failure else { throw poison(error) }
+            // Best effort: erase the header, so that this unacknowledged record does not look valid.
+            try? disk.writeAll(file, [UInt8](repeating: 0, count: RecordHeader.size), at: writer.offset)
+            throw failure
+        }
+        writer.offset = end
+        writer.plainBytes += header.plainLength
+        writer.notedLSN = writer.durableLSN
+        writer.nextLSN += 1
+        shared.withLock { state in
+            state.statistics.records += 1
+            state.statistics.plainBytes += UInt64(header.plainLength)
+            state.statistics.storedBytes += UInt64(header.storedLength)
+        }
+    }
+
+    /// If a write is the first to touch its last page, returns the number of zeros that pad it to the end of that page.
+    ///
+    /// The system would otherwise first read the page from disk if the file is recycled and no longer in memory. While
+    /// a large snapshot is being saved, each such read can take a tenth of a second.
+    static func restOfPage(from start: Int, to end: Int, capacity: Int) -> Int {
+        let page = 4096
+        let lastPage = (end - 1) / page * page
+        return lastPage < start ? 0 : min(lastPage + page, capacity) - end
+    }
+
+    /// Seals the active file and makes the next one, which begins with a checkpoint of all groups.
+    ///
+    /// The old file, and the header and checkpoint of the new one, are synced before the new file gets its name.
+    /// Everything below a file's first LSN is therefore durable, and a file with its final name always has a header.
+    ///
+    /// If the old file was cut off, its records after the durable position are written again into the new file, from
+    /// memory.
+    func rotate(reserving bound: Int = 0, recycling: Bool = true) throws(StorageError) {
+        if !writer.isCutOff { _ = try sync() }
+        assert(writer.isCutOff || writer.durableLSN == writer.nextLSN - 1, "a file is durable before it is sealed")
+        let sequence = writer.header.sequence + 1
+        let first = writer.durableLSN + 1
+        let header = WALFileHeader(salt: writer.salts.next() | 1, sequence: sequence, firstLSN: first)
+        var encoder = RecordEncoder()
+        encoder.add(checkpoint: shared.withLock { $0.groups.map(\.checkpoint) }, fileSequence: sequence)
+        encoder.finish(
+            type: .checkpoint,
+            salt: header.salt,
+            lsn: header.firstLSN,
+            durable: writer.durableLSN
+        )
+        var bytes = header.encode() + encoder.record
+        let (last, plainBytes) = rewriteUnsynced(header, into: &bytes)
+        let start = bytes.count
+        let capacity = max(settings.walFileSize, start + bound)
+        bytes += repeatElement(0, count: LogStore.restOfPage(from: 0, to: start, capacity: capacity))
+        let (file, isRecycled) = try makeFile(
+            bytes,
+            capacity: capacity,
+            name: DataDirectory.walName(sequence),
+            recycling: recycling
+        )
+        if let old = writer.file { disk.close(old) }
+        writer.file = file
+        writer.header = header
+        writer.offset = start
+        writer.capacity = capacity
+        writer.plainBytes = plainBytes
+        writer.notedLSN = first
+        writer.nextLSN = last + 1
+        writer.durableLSN = last
+        writer.isCutOff = false
+        let taken = writer.unsyncedSlots
+        writer.forgetUnsynced()
+        shared.withLock { state in
+            state.seal()
+            state.active = (DataDirectory.walName(sequence), sequence, start)
+            for slot in taken where !state.groups[slot].memory.isEmpty {
+                state.activeIndices[slot] = state.groups[slot].last
+            }
+            state.writtenLSN = last
+            state.durableLSN = last
+            // All replacements are durable. After a cut-off, their LSNs may have been reused.
+            state.replacedLSN = min(state.replacedLSN, last)
+            state.statistics.rotations += 1
+            state.statistics.recycledFiles += isRecycled ? 1 : 0
+        }
+    }
+
+    /// Appends records with all entries that were written but not synced, as far as the logs still contain them.
+    /// Returns the last LSN (that of the checkpoint if there are no such entries), and the uncompressed length of the
+    /// records.
+    private func rewriteUnsynced(_ header: WALFileHeader, into bytes: inout [UInt8]) -> (last: UInt64, plainBytes: Int)
+    {
+        var last = header.firstLSN
+        var plainBytes = 0
+        var encoder = RecordEncoder()
+        let (slots, firsts) = (writer.unsyncedSlots, writer.unsynced)
+        let parts = shared.withLock { state in
+            slots.map { slot -> (StoredItem, ArraySlice<Entry>) in
+                let log = state.groups[slot]
+                let from = firsts[slot] > log.flushedUpTo ? Int(firsts[slot] - log.flushedUpTo - 1) : 0
+                return (
+                    StoredItem(group: log.group, incarnation: log.incarnation), Array(log.memory.dropFirst(from))[...]
+                )
+            }
+        }
+        for (item, entries) in parts {
+            var rest = entries
+            while !rest.isEmpty {
+                var size = 0
+                let part = rest.prefix { entry in
+                    defer { size += entry.data.count + 16 }
+                    return size < LogLimits.batchBytes
+                }
+                rest = rest.dropFirst(part.count)
+                last += 1
+                encoder.begin()
+                encoder.add(item, entries: part)
+                let record = encoder.finish(type: .batch, salt: header.salt, lsn: last, durable: header.firstLSN - 1)
+                bytes += encoder.record
+                plainBytes += record.plainLength
+            }
+        }
+        return (last, plainBytes)
+    }
+
+    private func makeFile(
+        _ start: [UInt8],
+        capacity: Int,
+        name: String,
+        recycling: Bool
+    ) throws(StorageError) -> (DiskFile, isRecycled: Bool) {
+        let path = "\(directory.wal)/\(name)"
+        var isRecycled = false
+        var file: DiskFile?
+        do throws(DiskError) {
+            // A recycled file still contains its old records. The new salt makes them invalid.
+            if recycling, !shared.withLock({ $0.sealed.contains { $0.mustErase } }) {
+                do throws(DiskError) {
+                    try disk.rename(directory.spare, to: directory.newFile)
+                    isRecycled = true
+                } catch  where error.code == ENOENT {}
+            }
+            let made = try disk.open(directory.newFile, creating: true)
+            file = made
+            try disk.preallocate(made, length: capacity)
+            try disk.writeAll(made, start, at: 0)
+        } catch {
+            if let file { disk.close(file) }
+            try? disk.remove(directory.newFile)
+            throw StorageError(error)
+        }
+        guard let file else { throw .stopped }
+        do throws(DiskError) {
+            try disk.synchronize(file)
+            try disk.rename(directory.newFile, to: path)
+            try disk.synchronizeDirectory(directory.wal)
+        } catch {
+            disk.close(file)
+            let failure = StorageError(error)
+            guard case .full = failure else { throw poison(error) }
+            if error.operation == .synchronizeDirectory {
+                // The new file may already have its name on disk. The old file must then end here.
+                writer.isCutOff = true
+            } else {
+                try? disk.remove(directory.newFile)
+            }
+            throw failure
+        }
+        return (DiskFile(descriptor: file.descriptor, path: path), isRecycled)
+    }
+}
+
+/// A sync that has begun.
+package struct LogSync: Sendable {
+    fileprivate let file: DiskFile
+    fileprivate let lsn: UInt64
+    /// The first entry of each log that it makes durable.
+    fileprivate let entries: [(slot: Int, first: LogIndex)]
+}
+
+extension LogStore.WriteAheadFile {
+    mutating func takeUnsynced() -> [(slot: Int, first: LogIndex)] {
+        defer { forgetUnsynced() }
+        return unsyncedSlots.map { ($0, unsynced[$0]) }
+    }
+
+    mutating func noteUnsynced(_ slot: Int, from index: LogIndex) {
+        while unsynced.count <= slot { unsynced.append(0) }
+        if unsynced[slot] == 0 { unsyncedSlots.append(slot) }
+        unsynced[slot] = unsynced[slot] == 0 ? index : min(unsynced[slot], index)
+    }
+
+    mutating func forgetUnsynced() {
+        for slot in unsyncedSlots { unsynced[slot] = 0 }
+        unsyncedSlots.removeAll(keepingCapacity: true)
+    }
+}

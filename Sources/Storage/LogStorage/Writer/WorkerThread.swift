@@ -1,0 +1,85 @@
+import CPosixShims
+import Glibc
+import Primitives
+
+/// A thread that can be joined.
+package struct WorkerThread: @unchecked Sendable {
+    // `@unchecked`: `pthread_t` is just a number on Linux.
+    private let thread: pthread_t
+
+    init(_ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(body) else {
+            preconditionFailure("a thread could not be started")
+        }
+        self = started
+    }
+
+    private init(thread: pthread_t) { self.thread = thread }
+
+    private static func startIfPossible(_ body: @escaping @Sendable () -> Void) -> WorkerThread? {
+        final class Body {
+            let run: @Sendable () -> Void
+            init(_ run: @escaping @Sendable () -> Void) { self.run = run }
+        }
+        var thread = pthread_t()
+        let context = Unmanaged.passRetained(Body(body)).toOpaque()
+        let code = pthread_create(
+            &thread,
+            nil,
+            { context in
+                Unmanaged<Body>.fromOpaque(context!).takeRetainedValue().run()
+                return nil
+            },
+            context
+        )
+        guard code == 0 else {
+            Unmanaged<Body>.fromOpaque(context).release()
+            return nil
+        }
+        return WorkerThread(thread: thread)
+    }
+
+    func join() { pthread_join(thread, nil) }
+
+    /// Runs `body` on a thread of its own, and does not wait for it. If the system has no thread left, the caller's is
+    /// used.
+    package static func start(_ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(body) else { return body() }
+        pthread_detach(started.thread)
+    }
+
+    /// Runs `body` on a low-priority thread, and does not wait for it.
+    static func startAtLowPriority(_ body: @escaping @Sendable () -> Void) {
+        let started = WorkerThread {
+            vencejo_give_way()
+            body()
+        }
+        pthread_detach(started.thread)
+    }
+
+    /// Runs `body` on a low-priority thread, and returns its result without copying it.
+    ///
+    /// - Parameter chore: called every 20 ms while waiting.
+    static func runAtLowPriority<Result: Sendable>(
+        _ body: @escaping @Sendable () -> Result,
+        meanwhile chore: () -> Void
+    ) -> Result {
+        let result = Monitor<Result?>(nil)
+        let thread = WorkerThread {
+            vencejo_give_way()
+            let made = body()
+            result.with { value in
+                value = made
+                return ((), true)
+            }
+        }
+        while true {
+            let made = result.wait(until: monotonicNow() + .milliseconds(20)) { value -> Result? in value.take() }
+            if let made {
+                thread.join()
+                return made
+            }
+            chore()
+        }
+    }
+}

@@ -1,0 +1,157 @@
+import Primitives
+
+/// A command of the Centrifugo client protocol v2. Its byte slices share the frame's storage, so copy whatever has to
+/// outlive the frame.
+package struct ClientCommand: Equatable, Sendable {
+    package enum Method: Equatable, Sendable {
+        /// The empty command `{}`, which answers the server's ping.
+        case pong
+        case connect(ConnectRequest)
+        case subscribe(SubscribeRequest)
+        case unsubscribe(channel: ArraySlice<UInt8>)
+        case publish(PublishRequest)
+        case history(HistoryRequest)
+        case presence(channel: ArraySlice<UInt8>, PageRequest = PageRequest())
+        case presenceStats(channel: ArraySlice<UInt8>)
+        case rpc(method: ArraySlice<UInt8>, data: ArraySlice<UInt8>)
+        /// A message without a reply. Its `id` is 0.
+        case send(data: ArraySlice<UInt8>)
+        case refresh(token: ArraySlice<UInt8>)
+        case subRefresh(channel: ArraySlice<UInt8>, token: ArraySlice<UInt8>)
+        /// A ping from the client, answered with an empty result. SDKs of protocol v2 no longer send it.
+        case ping
+        /// Our extension: the client has processed everything up to `position`.
+        case acknowledge(channel: ArraySlice<UInt8>, position: StreamPosition)
+        /// Our extension: the client failed to process the message at `position`, and has processed all before it.
+        case refuse(channel: ArraySlice<UInt8>, position: StreamPosition, reason: ArraySlice<UInt8>)
+        /// Well-formed JSON that is not a valid command. Reply with the error, or disconnect with 3501 if `id` is 0,
+        /// because no reply is possible then.
+        case invalid(ClientError)
+    }
+
+    /// The maximum length of the reason in a `nack`, in bytes.
+    static let reasonLimit = 1024
+
+    /// The number that the reply repeats. 0 for `pong` and `send`.
+    package let id: UInt32
+    package let method: Method
+}
+
+/// The epoch in a client's position.
+package enum EpochField: Equatable, Sendable {
+    /// Missing or empty.
+    case none
+    case epoch(UInt64)
+    /// A string that this server never issued, so it matches no room's epoch.
+    case foreign
+}
+
+/// A client's position in a room: it has all messages up to `offset`.
+package struct StreamPosition: Equatable, Sendable {
+    package var offset: UInt64
+    package var epoch: EpochField
+
+    package init(offset: UInt64 = 0, epoch: EpochField = .none) {
+        self.offset = offset
+        self.epoch = epoch
+    }
+}
+
+/// The first command of a connection. Missing members are empty.
+package struct ConnectRequest: Equatable, Sendable {
+    package var token: ArraySlice<UInt8> = []
+    /// JSON for the application.
+    package var data: ArraySlice<UInt8> = []
+    /// The client's positions in its server-side subscriptions, in the order of the frame.
+    package var subscriptions: [SubscribeRequest] = []
+    package var name: ArraySlice<UInt8> = []
+    package var version: ArraySlice<UInt8> = []
+    /// Headers that browsers cannot set on a WebSocket request. Names are as sent.
+    package var headers: [HeaderField] = []
+
+    package init() {}
+
+    package struct HeaderField: Equatable, Sendable {
+        package var name: ArraySlice<UInt8>
+        package var value: ArraySlice<UInt8>
+    }
+}
+
+/// A subscription. Missing members are empty, false or 0.
+package struct SubscribeRequest: Equatable, Sendable {
+    package var channel: ArraySlice<UInt8> = []
+    package var token: ArraySlice<UInt8> = []
+    /// Send the messages after `position`.
+    package var recover = false
+    package var position = StreamPosition()
+    /// If `position` cannot be continued, fail the subscription with 112 instead of starting at the end of the room.
+    package var rejectsUnrecovered = false
+    /// Send join and leave events, if the channel has them enabled.
+    package var wantsJoinLeave = false
+    /// JSON for the application.
+    package var data: ArraySlice<UInt8> = []
+    /// Our extension: at-least-once delivery with acknowledgements.
+    package var acknowledgement: AcknowledgementRequest?
+    package var map = MapRequest()
+    /// Unsupported members that would change which messages are sent (`tf`, other values of `type`). If there are any,
+    /// refuse the command with 108. Members such as `delta` are only offers, which the result would confirm, so they
+    /// can be ignored.
+    package var unsupported: [StaticStringName] = []
+}
+
+extension SubscribeRequest {
+    /// Reads bit 1 of `flag`. The other bits are offers that the result would confirm, such as numbers instead of
+    /// names.
+    static func rejectsUnrecovered(_ flag: UInt64) -> Bool { flag & 2 != 0 }
+}
+
+/// `"ack": {"cursor": "name", "window": n, "shared": true}` of a subscribe command.
+package struct AcknowledgementRequest: Equatable, Sendable {
+    /// The name of the durable cursor. Empty for acknowledgements that only last as long as the session.
+    package var cursor: ArraySlice<UInt8> = []
+    /// The maximum number of unacknowledged publications. 0 selects the server's default.
+    package var window: UInt32 = 0
+    /// The cursor is shared by all users who set this flag. Otherwise it is private to the client's user.
+    package var isShared = false
+}
+
+/// A publish from the client protocol or the server API. Missing members are empty or 0.
+package struct PublishRequest: Equatable, Sendable {
+    package var channel: ArraySlice<UInt8> = []
+    /// The payload: JSON, or decoded bytes if `isBinary` is true.
+    package var data: ArraySlice<UInt8> = []
+    /// The payload was sent as `b64data`.
+    package var isBinary = false
+    package var idempotencyKey: ArraySlice<UInt8> = []
+    package var producer: ProducerField?
+    /// The milliseconds after which the message expires. 0 means never.
+    package var timeToLive: UInt64 = 0
+    /// A JSON object of strings.
+    package var tags: ArraySlice<UInt8> = []
+    /// Nil: the message is published immediately. Only the server API has these members.
+    package var schedule: ScheduleFields?
+    /// The row of a keyed room that is set or removed. Nil for an ordinary publish.
+    package var key: [UInt8]?
+    package var isRemoval = false
+    /// Unsupported members that would change the meaning: other values of `type`, `delta`, `version`, `version_epoch`,
+    /// and `skip_history` if true.
+    package var unsupported: [StaticStringName] = []
+}
+
+/// `"producer": {"id": "…", "epoch": n, "seq": n}`: identifies a producer's publishes, to keep their order and to
+/// detect duplicates.
+package struct ProducerField: Equatable, Sendable {
+    package var id: ArraySlice<UInt8>
+    package var epoch: UInt64
+    package var sequence: UInt64
+}
+
+/// A request for a page of a channel's history.
+package struct HistoryRequest: Equatable, Sendable {
+    package var channel: ArraySlice<UInt8> = []
+    /// The maximum number of publications. 0 only asks for the current position, and nil (-1 on the wire) for as many
+    /// as the server allows.
+    package var limit: Int? = 0
+    package var since: StreamPosition?
+    package var reverse = false
+}

@@ -1,0 +1,171 @@
+/// Reads the members of protocol objects in one pass. JSON errors are thrown. A member of the wrong type is skipped and
+/// sets `isBad`, so that the command can be answered with 107 instead of closing the connection.
+struct FieldReader {
+    var scanner: JSONScanner
+    let frame: ArraySlice<UInt8>
+    private let depthLimit: Int
+    /// Some member had the wrong type or exceeded a limit.
+    var isBad = false
+
+    /// - Parameter depthLimit: applies to values that are forwarded. Other values may be nested to any depth.
+    init(_ raw: UnsafeRawBufferPointer, frame: ArraySlice<UInt8>, from position: Int, depthLimit: Int) {
+        self.scanner = JSONScanner(raw, from: position, depthLimit: .max)
+        self.frame = frame
+        self.depthLimit = depthLimit
+    }
+
+    /// Reads the members of the next object. `body` must read exactly one value per call. Any other value is skipped:
+    /// the result is false, and `isBad` is set unless the value is null.
+    @discardableResult
+    mutating func object(
+        _ body: (inout FieldReader, MemberName) throws(JSONError) -> Void
+    ) throws(JSONError) -> Bool {
+        guard try scanner.peek() == UInt8(ascii: "{") else {
+            if try scanner.value().kind != .null { isBad = true }
+            return false
+        }
+        try scanner.enterObject()
+        let start = scanner
+        var seen: UInt64 = 0
+        var count = 0
+        while let token = try scanner.nextMember() {
+            let name = MemberName(token, scanner)
+            count += 1
+            guard count <= JSONScanner.memberLimit else {
+                throw JSONError(.tooManyMembers, at: token.range.lowerBound)
+            }
+            // A one-word filter of the names seen so far. Only a hit requires a comparison with the earlier names.
+            let bit: UInt64 = 1 << (name.hash & 63)
+            if seen & bit != 0 { try FieldReader.expectNew(name, at: token.range.lowerBound, from: start) }
+            seen |= bit
+            try body(&self, name)
+        }
+        return true
+    }
+
+    /// Reads the elements of the next array. `body` must read exactly one value per call. Any other value, and elements
+    /// beyond the limit, are skipped and set `isBad`.
+    mutating func list(limit: Int, _ body: (inout FieldReader) throws(JSONError) -> Void) throws(JSONError) {
+        guard try scanner.peek() == UInt8(ascii: "[") else {
+            isBad = true
+            return try skip()
+        }
+        try scanner.enterArray()
+        var count = 0
+        while try scanner.nextElement() {
+            count += 1
+            if count <= limit { try body(&self) } else { try skip() }
+        }
+        if count > limit { isBad = true }
+    }
+
+    private static func expectNew(_ name: MemberName, at end: Int, from start: JSONScanner) throws(JSONError) {
+        var earlier = start
+        while let token = try earlier.nextMember(), token.range.lowerBound < end {
+            if MemberName(token, earlier) == name { throw JSONError(.duplicateMember, at: end) }
+            _ = try earlier.value()
+        }
+    }
+
+    func slice(_ range: Range<Int>) -> ArraySlice<UInt8> {
+        frame[(frame.startIndex + range.lowerBound)..<(frame.startIndex + range.upperBound)]
+    }
+
+    func content(_ value: JSONValue) -> ArraySlice<UInt8> {
+        value.isEscaped ? scanner.text(value)[...] : slice(value.content)
+    }
+
+    mutating func skip() throws(JSONError) { _ = try scanner.value() }
+
+    /// Reads a string of at most `limit` bytes. Null gives an empty one.
+    mutating func text(limit: Int = .max) throws(JSONError) -> ArraySlice<UInt8> {
+        let value = try scanner.value()
+        guard value.kind == .string else {
+            if value.kind != .null { isBad = true }
+            return []
+        }
+        let text = content(value)
+        if text.count > limit { isBad = true }
+        return text
+    }
+
+    /// Reads a room's name: 1 to `limit` bytes without control characters, which could otherwise get into logs and
+    /// line-based protocols.
+    mutating func channel(limit: Int) throws(JSONError) -> ArraySlice<UInt8> {
+        let name = try text(limit: limit)
+        if !FieldReader.isChannel(name, limit: limit) { isBad = true }
+        return name
+    }
+
+    /// Returns a member's name as text, for objects whose names are data.
+    func text(_ name: MemberName) -> ArraySlice<UInt8> { content(name.token) }
+
+    static func isChannel(_ name: ArraySlice<UInt8>, limit: Int) -> Bool {
+        !name.isEmpty && name.count <= limit && name.allSatisfy { $0 >= 0x20 && $0 != 0x7F }
+    }
+
+    /// Reads a non-negative integer up to `limit`. Null gives 0.
+    mutating func number(limit: UInt64 = .max) throws(JSONError) -> UInt64 {
+        let value = try scanner.value()
+        if value.kind == .null { return 0 }
+        guard let number = scanner.unsigned(value), number <= limit else {
+            isBad = true
+            return 0
+        }
+        return number
+    }
+
+    /// Reads an integer. Null gives nil.
+    mutating func signed() throws(JSONError) -> Int64? {
+        let value = try scanner.value()
+        if value.kind == .null { return nil }
+        let number = scanner.signed(value)
+        if number == nil { isBad = true }
+        return number
+    }
+
+    /// Reads a boolean. Null gives false.
+    mutating func boolean() throws(JSONError) -> Bool {
+        let value = try scanner.value()
+        if value.kind == .null { return false }
+        guard let boolean = scanner.boolean(value) else {
+            isBad = true
+            return false
+        }
+        return boolean
+    }
+
+    /// Returns the raw bytes of a value of any type that will be forwarded.
+    mutating func raw() throws(JSONError) -> ArraySlice<UInt8> {
+        let value = try scanner.value()
+        if scanner.levels > depthLimit { isBad = true }
+        return slice(value.range)
+    }
+
+    /// Reads the epoch of a position.
+    mutating func epoch() throws(JSONError) -> EpochField {
+        let text = try text()
+        if text.isEmpty { return .none }
+        return EpochText.parse(text).map(EpochField.epoch) ?? .foreign
+    }
+
+    /// Returns true if the next value requests nothing: null, false, 0, or an empty string, object or array. Used for
+    /// members that are refused, but that SDKs may send with an empty value.
+    mutating func isUnused() throws(JSONError) -> Bool { isUnused(try scanner.value()) }
+
+    /// Reads a numeric enum. Returns 0 if it is unset, and `.max` if it is not a number.
+    mutating func choice() throws(JSONError) -> UInt64 {
+        let value = try scanner.value()
+        return isUnused(value) ? 0 : scanner.unsigned(value) ?? .max
+    }
+
+    private func isUnused(_ value: JSONValue) -> Bool {
+        switch value.kind {
+        case .null: return true
+        case .boolean: return scanner.boolean(value) == false
+        case .number: return scanner.unsigned(value) == 0
+        case .string: return value.content.isEmpty
+        case .object, .array: return value.range.count == 2
+        }
+    }
+}

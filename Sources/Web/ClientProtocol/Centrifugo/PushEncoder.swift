@@ -1,0 +1,183 @@
+/// Encodes messages that are not replies: `{"push":{"channel":…,"<kind>":{…}}}` and the ping `{}`.
+///
+/// `gap`, `dropped` and `given_up` are our extensions. Standard SDKs ignore pushes of an unknown kind.
+package enum PushEncoder {
+    private static func push(
+        _ channel: ArraySlice<UInt8>,
+        _ kind: StaticString,
+        _ number: UInt64,
+        _ format: ClientFormat,
+        _ out: inout [UInt8],
+        _ body: MessageWriter.Body
+    ) {
+        var reply = MessageWriter(format, &out)
+        reply.message("push", 4, &out) { push, out in
+            if !channel.isEmpty { push.text("channel", 2, channel, &out) }
+            push.message(kind, number, &out, body)
+        }
+        reply.end(&out)
+    }
+
+    /// The ping, which the client answers with an empty command.
+    package static func appendPing(as format: ClientFormat = .json, to out: inout [UInt8]) {
+        MessageWriter(format, &out).end(&out)
+    }
+
+    package static func appendPublication(
+        channel: ArraySlice<UInt8>,
+        _ publication: OutgoingPublication,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "pub", 4, format, &out, publication.write)
+    }
+
+    package static func appendJoin(
+        channel: ArraySlice<UInt8>,
+        _ info: ClientInfo,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "join", 5, format, &out) { fields, out in fields.message("info", 1, &out, info.write) }
+    }
+
+    package static func appendLeave(
+        channel: ArraySlice<UInt8>,
+        _ info: ClientInfo,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "leave", 6, format, &out) { fields, out in fields.message("info", 1, &out, info.write) }
+    }
+
+    /// Announces a new server-side subscription. `epoch` is nil if the room has no positions.
+    package static func appendSubscribe(
+        channel: ArraySlice<UInt8>,
+        recoverable: Bool,
+        positioned: Bool,
+        epoch: UInt64?,
+        offset: UInt64,
+        data: ArraySlice<UInt8> = [],
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "subscribe", 9, format, &out) { fields, out in
+            if recoverable { fields.boolean("recoverable", 1, true, &out) }
+            if let epoch {
+                fields.epoch("epoch", 4, epoch, &out)
+                fields.number("offset", 5, offset, &out)
+            }
+            if positioned { fields.boolean("positioned", 6, true, &out) }
+            if !data.isEmpty { fields.value("data", 7, data, &out) }
+        }
+    }
+
+    package static func appendUnsubscribe(
+        channel: ArraySlice<UInt8>,
+        _ code: UnsubscribeCode,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "unsubscribe", 7, format, &out) { fields, out in
+            fields.number("code", 2, UInt64(code.code), &out)
+            fields.text("reason", 3, code.reason, &out)
+        }
+    }
+
+    /// For transports without close frames (SSE, HTTP streaming).
+    package static func appendDisconnect(
+        _ disconnect: Disconnect,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push([], "disconnect", 11, format, &out) { fields, out in
+            fields.number("code", 1, UInt64(disconnect.code), &out)
+            fields.text("reason", 2, disconnect.reason, &out)
+            fields.boolean("reconnect", 3, disconnect.reconnects, &out)
+        }
+    }
+
+    /// A message to the connection that belongs to no channel.
+    package static func appendMessage(
+        _ data: ArraySlice<UInt8>,
+        _ form: PayloadForm = .json,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push([], "message", 8, format, &out) { fields, out in fields.payload(1, data, form, &out) }
+    }
+
+    /// Our extension: the publications `first...last` are lost for this client. `reason` is `"trimmed"`, `"epoch"`, or
+    /// similar.
+    package static func appendGap(
+        channel: ArraySlice<UInt8>,
+        epoch: UInt64,
+        first: UInt64,
+        last: UInt64,
+        reason: String,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "gap", 1001, format, &out) { fields, out in
+            fields.epoch("epoch", 1, epoch, &out)
+            fields.number("from", 2, first, &out)
+            fields.number("to", 3, last, &out)
+            fields.text("reason", 4, reason, &out)
+        }
+    }
+
+    /// Our extension: the server has acknowledged everything up to `offset` on the consumer's behalf.
+    package static func appendGivenUp(
+        channel: ArraySlice<UInt8>,
+        offset: UInt64,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "given_up", 1003, format, &out) { fields, out in fields.number("offset", 1, offset, &out) }
+    }
+
+    /// Our extension: the client was refused because too much was in flight, and may publish again.
+    package static func appendDrain(as format: ClientFormat = .json, to out: inout [UInt8]) {
+        push([], "drain", 1004, format, &out) { _, _ in }
+    }
+
+    /// Our extension: `count` best-effort publications were not sent to this client, because it reads too slowly or
+    /// they had expired.
+    package static func appendDropped(
+        channel: ArraySlice<UInt8>,
+        count: UInt64,
+        reason: String,
+        as format: ClientFormat = .json,
+        to out: inout [UInt8]
+    ) {
+        push(channel, "dropped", 1002, format, &out) { fields, out in
+            fields.number("count", 1, count, &out)
+            fields.text("reason", 2, reason, &out)
+        }
+    }
+}
+
+extension OutgoingPublication {
+    /// Used in pushes, histories and recoveries.
+    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+        fields.payload(4, data, form, &out)
+        if let key { fields.text("key", 11, key[...], &out) }
+        if isRemoval { fields.boolean("removed", 12, true, &out) }
+        if offset > 0 { fields.number("offset", 6, offset, &out) }
+        if time > 0 { fields.number("time", 9, time, &out) }
+        if !id.isEmpty { fields.text("id", 1001, id, &out) }
+        if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
+        if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
+        if let info { fields.message("info", 5, &out, info.write) }
+    }
+}
+
+extension ClientInfo {
+    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+        fields.text("user", 1, user, &out)
+        fields.text("client", 2, client, &out)
+        if !connectionInfo.isEmpty { fields.value("conn_info", 3, connectionInfo, &out) }
+        if !channelInfo.isEmpty { fields.value("chan_info", 4, channelInfo, &out) }
+        if let data { fields.value("data", 1001, data[...], &out) }
+    }
+}

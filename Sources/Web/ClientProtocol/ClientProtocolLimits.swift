@@ -1,0 +1,12 @@
+/// Limits for the contents of client frames. The WebSocket parser limits the size of the frames themselves.
+package struct ClientProtocolLimits: Sendable {
+    /// The longest channel name in bytes.
+    package var channel = 255
+    /// The maximum length of other names in bytes: client name and version, cursor, producer id, idempotency key, RPC
+    /// method.
+    package var name = 255
+    /// The deepest nesting of a message.
+    package var depth = JSONScanner.maximumDepth
+
+    package init() {}
+}

@@ -1,0 +1,55 @@
+/// A publication as clients get it.
+package struct OutgoingPublication: Equatable, Sendable {
+    package var data: ArraySlice<UInt8>
+    package var form: PayloadForm
+    /// The offset in the room's history, or 0 if the room keeps none.
+    package var offset: UInt64
+    /// Milliseconds since 1970. Omitted if 0.
+    package var time: UInt64
+    /// The message id, which is our extension of the protocol. Omitted if empty.
+    package var id: ArraySlice<UInt8>
+    /// A JSON object of strings. Omitted if empty.
+    package var tags: ArraySlice<UInt8>
+    /// The publisher, if clients may know it.
+    package var info: ClientInfo?
+    /// Our extension: the number of the delivery attempt, set only on redeliveries. Omitted if 0.
+    package var attempt: UInt64 = 0
+    /// The row of a keyed room that it sets or removes.
+    package var key: [UInt8]?
+    package var isRemoval: Bool
+
+    package init(
+        data: ArraySlice<UInt8>,
+        form: PayloadForm = .json,
+        offset: UInt64 = 0,
+        time: UInt64 = 0,
+        id: ArraySlice<UInt8> = [],
+        tags: ArraySlice<UInt8> = [],
+        info: ClientInfo? = nil,
+        key: [UInt8]? = nil,
+        isRemoval: Bool = false
+    ) {
+        self.data = data
+        self.form = form
+        self.offset = offset
+        self.time = time
+        self.id = id
+        self.tags = tags
+        self.info = info
+        self.key = key
+        self.isRemoval = isRemoval
+    }
+
+    /// The publication as a webhook's receiver gets it.
+    ///
+    /// - Parameter missed: how many preceding publications were lost before they could be sent.
+    package func json(in room: ArraySlice<UInt8>, missed: UInt64) -> [UInt8] {
+        var out: [UInt8] = []
+        var fields = MessageWriter(.json, &out)
+        fields.text("channel", 0, room, &out)
+        write(&fields, &out)
+        if missed > 0 { fields.number("missed", 0, missed, &out) }
+        fields.end(&out)
+        return out
+    }
+}

@@ -1,0 +1,132 @@
+/// The bodies of the server API, `POST /api/<method>`, in the format of Centrifugo v6.
+///
+///     /api/publish     {"channel": …, "data": …, …}       -> {"result": {"offset": n, "epoch": "…"}}
+///     /api/broadcast   {"channels": […], "data": …, …}    -> {"result": {"responses": [{"result": …}, …]}}
+///     /api/batch       {"commands": [{"publish": …}, …]}  -> {"replies": [{"publish": …}, …]}
+///     any error                                           -> {"error": {"code": n, "message": "…"}}
+///
+/// The caller handles `X-API-Key` and the HTTP status. Publishes, histories and presence have the same members as in
+/// the client protocol.
+package enum ServerAPI {
+    /// The maximum number of channels in one broadcast or batch.
+    package static let channelLimit = 1000
+    /// The maximum number of commands in a batch that return lists. It bounds the size of the response.
+    package static let listLimit = 32
+
+    /// Appends the body of the response.
+    package static func append(_ result: ServerResult, to out: inout [UInt8]) {
+        var answer = MessageWriter(.json, &out)
+        if case .batch = result {
+            result.write(&answer, &out)
+        } else {
+            write(.success(result), as: "result", &answer, &out)
+        }
+        answer.end(&out)
+    }
+
+    package static func appendError(_ error: ClientError, to out: inout [UInt8]) {
+        var answer = MessageWriter(.json, &out)
+        write(.failure(error), as: "result", &answer, &out)
+        answer.end(&out)
+    }
+
+    /// No field numbers are needed, because the server API only uses JSON.
+    fileprivate static func write(
+        _ outcome: Result<ServerResult, ClientError>,
+        as name: StaticString,
+        _ fields: inout MessageWriter,
+        _ out: inout [UInt8]
+    ) {
+        switch outcome {
+        case .success(let result): fields.message(name, 0, &out, result.write)
+        case .failure(let error): fields.message("error", 0, &out, error.write)
+        }
+    }
+}
+
+/// The result of a `ServerCall`.
+package enum ServerResult: Sendable {
+    /// `epoch` is nil for rooms without positions.
+    case publish(epoch: UInt64?, offset: UInt64, isDuplicate: Bool)
+    /// In the order of the request.
+    case broadcast([Result<ServerResult, ClientError>])
+    case batch([Result<ServerResult, ClientError>])
+    /// `epoch` and `offset` are the room's last position.
+    case history([OutgoingPublication], epoch: UInt64, offset: UInt64)
+    /// `cursor` is nil on the last page.
+    case presence([ClientInfo], cursor: UInt64?)
+    case presenceStats(clients: UInt64, users: UInt64)
+    /// The result of a scheduled publish.
+    case schedule(id: [UInt8], due: UInt64)
+    /// `cursor` is nil on the last page.
+    case scheduled([ListedMessage], total: UInt64, cursor: ScheduleCursor?)
+    case unschedule(wasWaiting: Bool)
+    case historyRemove(removed: UInt64)
+    case sessions(ServerMethod, SessionReport)
+    /// `published` is nil for rooms without positions.
+    case report(SessionReport, published: UInt64?)
+    case table(ServerMethod, TableResult)
+    case webhookRetry
+
+    /// The name of the result among the replies of a batch.
+    private var name: StaticString {
+        switch self {
+        case .publish, .schedule: "publish"
+        case .broadcast: "broadcast"
+        case .batch: "batch"
+        case .history: "history"
+        case .presence: "presence"
+        case .presenceStats: "presence_stats"
+        case .scheduled: "scheduled"
+        case .unschedule: "unschedule"
+        case .historyRemove: "history_remove"
+        case .sessions(.subscribe, _): "subscribe"
+        case .sessions(.unsubscribe, _): "unsubscribe"
+        case .sessions(.disconnect, _): "disconnect"
+        case .sessions(.refresh, _): "refresh"
+        case .sessions(.connections, _): "connections"
+        case .sessions(.channels, _): "channels"
+        case .sessions: "info"
+        case .report: "report"
+        case .table(.mapPublish, _): "map_publish"
+        case .table(.mapRemove, _): "map_remove"
+        case .table(.mapReadState, _): "map_read_state"
+        case .table(.mapStats, _): "map_stats"
+        case .table: "map_clear"
+        case .webhookRetry: "webhook_retry"
+        }
+    }
+
+    func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
+        switch self {
+        case .publish(let epoch, let offset, let isDuplicate):
+            ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
+        case .broadcast(let outcomes):
+            fields.list("responses", 0, outcomes, &out) { ServerAPI.write($0, as: "result", &$1, &$2) }
+        case .batch(let outcomes):
+            fields.list("replies", 0, outcomes, &out) { outcome, fields, out in
+                ServerAPI.write(outcome, as: (try? outcome.get())?.name ?? "error", &fields, &out)
+            }
+        case .history(let publications, let epoch, let offset):
+            ReplyEncoder.writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
+        case .presence(let clients, let cursor): ReplyEncoder.writePresence(clients, cursor: cursor, &fields, &out)
+        case .presenceStats(let clients, let users):
+            ReplyEncoder.writePresenceStats(clients: clients, users: users, &fields, &out)
+        case .schedule(let id, let due):
+            fields.text("schedule_id", 0, id[...], &out)
+            fields.number("publish_at_ms", 0, due, &out)
+        case .scheduled(let messages, let total, let cursor):
+            fields.list("messages", 0, messages, &out) { $0.write(&$1, &$2) }
+            fields.number("total", 0, total, &out)
+            if let cursor { fields.text("cursor", 0, cursor.text, &out) }
+        case .unschedule(let wasWaiting): fields.boolean("cancelled", 0, wasWaiting, &out)
+        case .historyRemove(let removed): fields.number("removed", 0, removed, &out)
+        case .sessions(let method, let report): report.write(as: method, &fields, &out)
+        case .report(let report, let published):
+            if let published { fields.number("published", 0, published, &out) }
+            report.write(as: .report, &fields, &out)
+        case .table(_, let result): result.write(&fields, &out)
+        case .webhookRetry: break
+        }
+    }
+}

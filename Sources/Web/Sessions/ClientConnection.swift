@@ -1,0 +1,248 @@
+import Access
+import ClientProtocol
+import Primitives
+import WebSocket
+
+/// A client connection from accept to close. It begins with HTTP requests, and one of them may turn it into a WebSocket
+/// session.
+package final class ClientConnection: ByteStreamHandler {
+    /// The decision that was made when the connection was accepted.
+    enum Admission {
+        case open
+        /// The node is above `redirectAbove`. The client is redirected if another node has capacity.
+        case redirected
+        /// Every request is answered with 307 or 503.
+        case refused
+    }
+
+    private enum State {
+        case http(HTTPExchange)
+        case session(ClientSession)
+        /// The last bytes are written, and the peer has some time to read them.
+        case closing
+        case closed
+    }
+
+    let edge: ClientEdge
+    let stream: any ByteStreamOutput
+    /// The index and generation in the `ConnectionRegistry`.
+    let entry: TimerWheel.Entry
+    let admission: Admission
+    let acceptedAt: Instant
+
+    private var state = State.closing
+    private(set) var lastHeard: Instant
+    private(set) var isReadingPaused = false
+    /// As last reported by the stream.
+    private(set) var isWritable = true
+    /// When the timer wheel checks this connection next.
+    var armed = Instant.distantFuture
+    /// The permits of the node's quota that the client holds while it has a WebSocket.
+    private var permits: (address: (any ConnectionPermit)?, identity: (any ConnectionPermit)?) = (nil, nil)
+    /// The same for cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
+    private var clusterPermits: [Int32?: any ConnectionPermit] = [:]
+    /// The close code for the metrics. Nil if the connection was never a WebSocket.
+    private var closeCode: UInt16?
+
+    init(edge: ClientEdge, stream: any ByteStreamOutput, entry: TimerWheel.Entry, admission: Admission) {
+        self.edge = edge
+        self.stream = stream
+        self.entry = entry
+        self.admission = admission
+        acceptedAt = edge.now
+        lastHeard = edge.now
+    }
+
+    func start() { state = .http(HTTPExchange(self)) }
+
+    /// The connection becomes a WebSocket.
+    func upgrade(to session: ClientSession) {
+        state = .session(session)
+        // The code if the connection breaks without a close.
+        closeCode = CloseCode.abnormal.rawValue
+        edge.add(session)
+    }
+
+    /// Acquires a permit for the client's address. Returns false if the limit is reached.
+    func acquirePermit(forwarded: [String]) -> Bool {
+        guard let quota = edge.configuration.quota else { return true }
+        permits.address = quota.permit(at: stream.peerAddress, forwarded: forwarded)
+        return permits.address != nil
+    }
+
+    /// Acquires a permit for the user and roles. If a limit is reached, returns false and keeps the previous permit.
+    func acquirePermit(of identity: Identity) -> Bool {
+        let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
+        let permit = quota?.permit(of: identity, insteadOf: permits.identity)
+        guard quota == nil || permit != nil else { return false }
+        if let clusterQuota {
+            guard let shared = clusterQuota.permit(of: identity, insteadOf: clusterPermits[nil]) else { return false }
+            clusterPermits[nil] = shared
+        }
+        permits.identity = permit
+        return true
+    }
+
+    /// Acquires a permit for a namespace, unless the connection has one. Returns false if the limit is reached.
+    func acquirePermit(inNamespace row: Int32) -> Bool {
+        guard let quota = edge.configuration.clusterQuota, clusterPermits[row] == nil else { return true }
+        clusterPermits[row] = quota.permit(inNamespace: edge.namespaces.prefix(row))
+        return clusterPermits[row] != nil
+    }
+
+    /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
+    func releasePermit(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
+        guard clusterPermits[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
+            return
+        }
+        clusterPermits[row] = nil
+    }
+
+    // MARK: Input
+
+    package func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
+        edge.readClocks()
+        lastHeard = edge.now
+        var consumed = 0
+        taking: while true {
+            let rest = UnsafeMutableRawBufferPointer(rebasing: bytes[consumed...])
+            switch state {
+            case .http(let exchange):
+                guard let used = exchange.take(UnsafeRawBufferPointer(rest)) else { break taking }
+                consumed += used
+            case .session(let session):
+                consumed += session.take(rest)
+                if case .session = state { break taking }
+            case .closing, .closed:
+                consumed = bytes.count
+                break taking
+            }
+        }
+        edge.metrics.bytesIn &+= UInt64(consumed)
+        updateReading()
+        edge.finishInput()
+        return consumed
+    }
+
+    /// An HTTP request has been answered. The idle time starts again.
+    func rest() { lastHeard = edge.now }
+
+    /// Pauses reading while requests wait for their answers. The input then stays in the kernel.
+    func updateReading() {
+        let mustPause: Bool
+        switch state {
+        // A client that does not read its responses gets no more of them.
+        case .http(let exchange): mustPause = exchange.isAnswering || !isWritable
+        case .session(let session):
+            mustPause = session.mustPauseReading
+            if mustPause, !isReadingPaused, session.asksTooMuch { edge.metrics.readPauses += 1 }
+        case .closing, .closed: mustPause = false
+        }
+        guard mustPause != isReadingPaused else { return }
+        isReadingPaused = mustPause
+        if mustPause { stream.pauseReading() } else { stream.resumeReading() }
+    }
+
+    package func writabilityChanged(_ isWritable: Bool) {
+        self.isWritable = isWritable
+        guard case .session(let session) = state else { return updateReading() }
+        edge.readClocks()
+        session.writabilityChanged(isWritable)
+        edge.finishInput()
+    }
+
+    /// A client that has closed its sending side still gets the answer to its request.
+    package var owesAnswer: Bool { if case .http(let exchange) = state { exchange.isAnswering } else { false } }
+
+    // MARK: Time
+
+    /// When the client will have been silent for too long.
+    var idleDeadline: Instant {
+        let limit = edge.configuration.idleTimeout
+        return limit > .zero ? lastHeard + limit : .distantFuture
+    }
+
+    /// Does the work that is due, and returns when to call it again.
+    func onTimer() -> Instant {
+        switch state {
+        case .http(let exchange): exchange.onTimer()
+        case .session(let session): session.onTimer()
+        case .closing, .closed: .distantFuture
+        }
+    }
+
+    // MARK: End
+
+    /// Closes the connection. All written data is sent, and the peer has time to read it, unless `waitsForPeer` is
+    /// false. `code` is the close code for the metrics.
+    func end(code: UInt16? = nil, waitsForPeer: Bool) {
+        if let code { closeCode = code }
+        leave()
+        if waitsForPeer { stream.finish(linger: edge.configuration.closeTimeout) } else { stream.close() }
+    }
+
+    /// Removes the client from the edge and the broker.
+    private func leave() {
+        let last = state
+        state = .closing
+        permits = (nil, nil)
+        clusterPermits = [:]
+        if isReadingPaused {
+            isReadingPaused = false
+            stream.resumeReading()
+        }
+        switch last {
+        case .http(let exchange): exchange.end()
+        case .session(let session): session.end()
+        case .closing, .closed: break
+        }
+    }
+
+    package func closed(_ reason: StreamCloseReason) {
+        if case .closed = state { return }
+        edge.readClocks()
+        if case .failed = reason, closeCode != nil { edge.metrics.sendErrors += 1 }
+        leave()
+        state = .closed
+        edge.remove(self, code: closeCode)
+    }
+
+    // MARK: Drain
+
+    /// Starts draining the connection. Idle HTTP connections are closed. A request that was started is answered, and
+    /// its connection is closed afterwards. Returns the session that the drain has to wait for, if there is one.
+    func beginLeaving() -> ClientSession? {
+        switch state {
+        case .http(let exchange):
+            if exchange.isIdle { end(waitsForPeer: false) }
+            return nil
+        case .session(let session):
+            session.beginLeaving()
+            updateReading()
+            return session
+        case .closing, .closed: return nil
+        }
+    }
+
+    /// Closes the connection immediately. Returns true if this interrupts a session or a request.
+    func cutOff() -> Bool {
+        switch state {
+        case .http(let exchange):
+            let isAnswering = exchange.isAnswering
+            end(waitsForPeer: false)
+            return isAnswering
+        case .session(let session):
+            session.close(session.farewell, waitsForPeer: false)
+            return true
+        case .closing, .closed: return false
+        }
+    }
+
+    func stop() {
+        switch state {
+        case .http: end(waitsForPeer: false)
+        case .session(let session): session.close(session.farewell)
+        case .closing, .closed: break
+        }
+    }
+}

@@ -1,0 +1,320 @@
+import Access
+import ClientProtocol
+import FanOut
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// The client edge of one shard: its connections, and the delivery of the broker's directives to them.
+///
+/// The caller calls `handle` with the directives after it has settled the broker, `tick` about every 10 ms, and
+/// `endTurn` at the end of each turn with output. Frames are gathered during a turn. At its end, each connection with
+/// output is written and flushed once.
+///
+/// The edge only routes events. The state and the rules of each subject are in the parts that it creates.
+///
+/// Confined to one thread.
+package final class ClientEdge {
+    package let configuration: GatewayConfiguration
+    let broker: any EdgeBroker
+    let protocolLimits: ClientProtocolLimits
+    let namespaces: NamespaceIndex
+    /// The heartbeat of connections without a room that requires a tighter one.
+    let heartbeat: Heartbeat
+    /// Shared by all connections. Nil if no namespace uses compression.
+    let inflater: MessageInflater?
+
+    let context: EdgeContext
+    let admission: AdmissionControl
+    private let connections = ConnectionRegistry()
+    let timers: ConnectionTimers
+    let sessions: SessionRegistry
+    let deferred = DeferredActions()
+    let clientIDs: ClientIDs
+    let authenticator: ClientAuthenticator
+    let policy: AccessPolicy
+    let dispatcher: PublicationDispatcher
+    let presence: PresenceAnnouncer
+    let rosterMaps: RosterMaps
+    private let drain: ClientDrain
+    private var drainNotices = DrainNotices()
+    private var lastRequest: UInt32 = 0
+    var pages = EncodedPages()
+    var date = HTTPDate()
+
+    /// Identifies clients that have no token, if set.
+    package var authorizer: (any ClientAuthorizer)?
+    /// The backends that handle `rpc` commands, by routing key. The empty key is the fallback.
+    package var procedures: [ArraySlice<UInt8>: any RemoteProcedures] = [:]
+    /// Forwards calls about connections to all nodes. While it is nil, such calls are refused.
+    package var finder: (any SessionFinder)?
+    /// All nodes can decode publications that include their sender.
+    package var namesSenders = false
+    /// All nodes can also decode the sender's per-room info.
+    package var describesSenders = false
+
+    package init(configuration: GatewayConfiguration, loop: any EdgeLoop, broker: any EdgeBroker) {
+        precondition(configuration.pingInterval > .zero && configuration.pingTimeout > .zero)
+        self.configuration = configuration
+        self.broker = broker
+        var limits = ClientProtocolLimits()
+        limits.channel = configuration.roomNameBytes
+        protocolLimits = limits
+        heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
+        context = EdgeContext(configuration: configuration, loop: loop, broker: broker)
+        namespaces = context.namespaces
+        inflater = namespaces.deflates ? MessageInflater() : nil
+        admission = AdmissionControl(context: context)
+        timers = ConnectionTimers(context: context, connections: connections)
+        sessions = SessionRegistry(context: context)
+        clientIDs = ClientIDs(context: context)
+        authenticator = ClientAuthenticator(context: context, sessions: sessions)
+        policy = AccessPolicy(context: context)
+        dispatcher = PublicationDispatcher(context: context, sessions: sessions)
+        presence = PresenceAnnouncer(context: context, sessions: sessions, deferred: deferred)
+        rosterMaps = RosterMaps(context: context, sessions: sessions, presence: presence)
+        drain = ClientDrain(connections: connections)
+    }
+
+    // MARK: Context
+
+    /// Accessed in place. A getter and a setter would copy all counters for each increment.
+    package internal(set) var metrics: GatewayMetrics {
+        @inline(__always) _read { yield context.metrics }
+        @inline(__always) _modify { yield &context.metrics }
+    }
+    var now: Instant { context.now }
+    var wall: Timestamp { context.wall }
+
+    func readClocks() { context.readClocks() }
+    func calledBroker() { context.calledBroker() }
+
+    // MARK: Connections
+
+    /// Accepts a new connection. Returns nil to close it without an answer. With `isShort`, few file descriptors are
+    /// left, and clients are refused. With `isLast`, there are not even enough to refuse them.
+    package func accept(_ stream: any ByteStreamOutput, isShort: Bool, isLast: Bool) -> ClientConnection? {
+        readClocks()
+        guard let decision = admission.admit(stream, isShort: isShort, isLast: isLast) else { return nil }
+        let connection = connections.insert {
+            ClientConnection(edge: self, stream: stream, entry: $0, admission: decision)
+        }
+        metrics.activeConnections += 1
+        metrics.connectionsTotal += 1
+        connection.start()
+        return connection
+    }
+
+    /// The connection is closed. `code` is nil if it was never a WebSocket.
+    func remove(_ connection: ClientConnection, code: UInt16?) {
+        guard connections.remove(connection) else { return }
+        metrics.activeConnections -= 1
+        admission.release(connection.admission)
+        if let code { metrics.closedByCode[code, default: 0] += 1 }
+        finishInput()
+    }
+
+    /// The maximum number of unprocessed input bytes that a connection may buffer.
+    package var maxTail: Int {
+        max(configuration.httpHead, configuration.httpBody, configuration.maxSize) + 65536
+    }
+
+    /// The next client will be refused.
+    package var isFull: Bool { admission.isFull }
+
+    package var redirectTargets: RedirectTargets {
+        get { admission.redirectTargets }
+        set { admission.redirectTargets = newValue }
+    }
+
+    // MARK: Sessions
+
+    func add(_ session: ClientSession) {
+        sessions.add(session)
+        dispatcher.delivery.open(session.id.slot, form: session.form.rawValue)
+    }
+
+    func remove(_ session: ClientSession) {
+        sessions.remove(session)
+        dispatcher.delivery.close(session.id.slot)
+        drainNotices.forget(session.id)
+        broker.closeSession(session.id)
+        calledBroker()
+    }
+
+    /// Returns a 32-bit number for a request that a session makes on its own initiative.
+    func nextRequestNumber() -> UInt64 {
+        lastRequest &+= 1
+        return UInt64(lastRequest)
+    }
+
+    /// Requests a page of history from the broker, or returns why it cannot. The caller has checked that the client may
+    /// read the room.
+    func requestHistory(_ request: HistoryRequest, by identity: Identity, _ token: RequestToken) -> ClientError? {
+        let room = RoomName(request.channel)
+        policy.audit(.read, room, by: identity)
+        var since: Position?
+        if let wanted = request.since {
+            switch wanted.epoch {
+            case .none: since = Position(epoch: 0, offset: wanted.offset)
+            case .epoch(let epoch): since = Position(epoch: epoch, offset: wanted.offset)
+            case .foreign: return .unrecoverablePosition
+            }
+        }
+        let limit = min(request.limit ?? .max, configuration.historyPage)
+        broker.history(token, room: room, since: since, limit: limit, reverse: request.reverse)
+        return nil
+    }
+
+    /// Closes the sessions of newly revoked users. See `ClientAuthenticator.use` for the result.
+    package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
+        readClocks()
+        defer { finishInput() }
+        return authenticator.use(revocations)
+    }
+
+    // MARK: Server API calls about connections
+
+    private var calls: SessionCallHandler {
+        SessionCallHandler(context: context, sessions: sessions, dispatcher: dispatcher)
+    }
+
+    package func execute(_ call: SessionCall) -> EdgeAnswer {
+        readClocks()
+        defer { finishInput() }
+        return calls.execute(call)
+    }
+
+    package func stillJoining(_ ids: [SessionID], _ room: RoomName) -> [SessionID] { calls.stillJoining(ids, room) }
+
+    package var connectionsByRoom: [RoomName: Int] { calls.connectionsByRoom }
+
+    // MARK: Ticks and turns
+
+    package func tick(now: Instant, wall: Timestamp) {
+        context.setClocks(now: now, wall: wall)
+        timers.fireDue()
+        deferred.runResumes()
+        if !drainNotices.isEmpty, !broker.isBackedUp {
+            for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.send(session.appendDrain) }
+        }
+        presence.sendBacklog()
+        rosterMaps.tick()
+        drain.closeFinished()
+        finishInput()
+    }
+
+    /// Called after any input. Schedules its output for the end of the turn.
+    func finishInput() {
+        deferred.runCloses()
+        if dispatcher.delivery.hasOutput { context.loop.needsFlush() }
+    }
+
+    package func endTurn() {
+        dispatcher.endTurn()
+        finishInput()
+    }
+
+    // MARK: Directives
+
+    /// Carries out the broker's directives for this shard's connections.
+    package func handle(_ directives: [EdgeDirective]) {
+        readClocks()
+        // With many Redis clients, most directives are for the RESP server. Checking this without copying the directive
+        // costs nothing.
+        for index in directives.indices {
+            if case .keys = directives[index] { continue }
+            handle(directives[index])
+        }
+        deferred.runResumes()
+        finishInput()
+    }
+
+    private func handle(_ directive: EdgeDirective) {
+        switch directive {
+        case .broadcast(let room, let publication): dispatcher.broadcast(publication, in: room)
+        case .publications(let id, let room, let publications):
+            guard let session = sessions[id] else { return }
+            dispatcher.deliver(batch: publications, room: room, to: session)
+        case .published(let token, let result):
+            if let session = sessions[token.session] {
+                if case .failure(.busy) = result { drainNotices.noteRefusal(of: session.id) }
+                session.published(token.command, result)
+                session.answered()
+            } else {
+                sessions.apiCaller(of: token.session)?.take(.published(result), to: token.command)
+            }
+        case .subscribed(let token, let room, let result):
+            guard let session = sessions[token.session], session.settle(token.command, room) else { return }
+            session.joined(token.command, room, result)
+        case .history(let token, _, let result):
+            if let session = sessions[token.session] {
+                session.historyAnswered(token.command, result)
+                session.answered()
+            } else {
+                sessions.apiCaller(of: token.session)?.take(.history(result), to: token.command)
+            }
+        case .gap(let id, let room, let gap): sessions[id]?.announce(gap, dispatcher.record(of: room), room)
+        case .resubscribe(let id, let room): sessions[id]?.resubscribe(room)
+        case .presenceChanged(let room, let events, let watchers): presence.announce(events, in: room, to: watchers)
+        case .presenceAnswered(let token, let result):
+            if let session = sessions[token.session] as? CentrifugoSession {
+                session.presenceAnswered(token.command, result)
+                session.answered()
+            } else {
+                sessions.apiCaller(of: token.session)?.take(.presence(result), to: token.command)
+            }
+        case .roster(let serial, let events): rosterMaps.apply(events, toRoster: serial)
+        case .channels(let token, let result):
+            if let session = sessions[token.session] as? CentrifugoSession {
+                session.tableWasRead(token.command, result)
+                session.answered()
+            } else {
+                sessions.apiCaller(of: token.session)?.take(.channels(result), to: token.command)
+            }
+        // For the RESP server.
+        case .keys, .served, .keysChanged, .received, .patternSubscribed, .patternMessage: break
+        }
+    }
+
+    // MARK: Drain
+
+    package var isDraining: Bool { admission.isDraining }
+    /// The number of connections that a drain has to wait for.
+    package var clientsLeft: Int { admission.admittedOnShard }
+
+    /// Stops admitting clients. Connected ones stay until `move` and `cut`.
+    package func retire() {
+        admission.startDraining()
+        drain.restart()
+    }
+
+    /// Admits clients again.
+    package func serve() { admission.stopDraining() }
+
+    /// Asks up to `count` more clients to leave, and returns how many it asked. Each session is closed once everything
+    /// it waits for has been sent.
+    package func move(_ count: Int) -> Int {
+        readClocks()
+        defer { finishInput() }
+        return drain.move(count)
+    }
+
+    /// Closes all remaining connections immediately. Returns how many clients this interrupted.
+    package func cut() -> Int {
+        readClocks()
+        let count = drain.cut()
+        metrics.cut += UInt64(count)
+        finishInput()
+        return count
+    }
+
+    /// Refuses new connections and closes the existing ones. Sessions are closed with 3001 or 1012.
+    package func stop() {
+        admission.stop()
+        readClocks()
+        for case let connection? in connections.slots { connection.stop() }
+        finishInput()
+    }
+}

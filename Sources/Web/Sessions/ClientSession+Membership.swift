@@ -1,0 +1,94 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+extension ClientSession {
+    /// A room that the session is in, or has asked to join.
+    struct Membership {
+        /// What has to be undone when the client leaves.
+        enum Stay {
+            case none
+            case arrived
+            /// The client has also set the row whose key is its connection id.
+            case keyed
+        }
+
+        let name: RoomName
+        /// The number of the subscribe request, until the broker has answered it.
+        var pending: UInt64?
+        /// -1 until the broker has answered.
+        var room: HubRoomID = -1
+        /// The index of the room's namespace.
+        let namespace: Int32
+        /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
+        let isServerSide: Bool
+        var ackWindow: UInt32?
+        var cursor: [UInt8] = []
+        /// The token's data and permissions for this room. The flags that follow fit into its padding, which matters
+        /// because each idle connection has several memberships.
+        var details: RoomDetails
+        /// The client has named a position to continue from.
+        var recovers = false
+        /// The subscription must fail if it cannot continue from that position.
+        var rejectsUnrecovered = false
+        /// The client was told that it continues from its position, before the room's owner had confirmed this.
+        var isPromised = false
+        /// The client presented a subscription token, which may be its only authorization for the room.
+        var hasToken = false
+        /// The client requested join and leave events.
+        var wantsJoinLeave = false
+        /// The cursor is shared between users.
+        var sharesCursor = false
+        var map = MapRequest.Kind.none
+        /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
+        var tokenEnd: Timestamp?
+        var stay = Stay.none
+        /// When the subscription expires unless the token is refreshed.
+        var tokenDeadline = Instant.distantFuture
+
+        /// A map subscription to a room's members. The edge serves it, and the broker does not know about it.
+        var followsRoster: Bool { map == .clients || map == .users }
+    }
+
+    /// Applies a subscription token.
+    final func admit(_ membership: inout Membership, by claims: TokenClaims) {
+        membership.hasToken = true
+        membership.details = claims.details[membership.name] ?? RoomDetails()
+        membership.tokenEnd = claims.end
+        membership.tokenDeadline = edge.authenticator.deadline(of: claims)
+        edge.timers.arm(connection, at: membership.tokenDeadline)
+    }
+
+    final func membership(_ name: RoomName, for number: UInt64, isServerSide: Bool) -> Membership {
+        Membership(
+            name: name.compacted(),
+            pending: number,
+            namespace: edge.namespaces.row(of: name),
+            isServerSide: isServerSide,
+            details: identity.details[name] ?? RoomDetails()
+        )
+    }
+
+    /// The broker has answered the subscribe to a room. Returns false if it is no longer wanted.
+    final func settle(_ number: UInt64, _ name: RoomName) -> Bool {
+        guard let row = memberships.firstIndex(where: { $0.name == name && $0.pending == number }) else { return false }
+        memberships[row].pending = nil
+        return true
+    }
+
+    /// The broker has refused the subscription. If it was to replace another, the client has left the room.
+    final func failed(toJoin name: RoomName) {
+        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        let former = memberships.remove(at: row)
+        departed(from: former)
+        connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
+    }
+
+    /// Fails a subscription without calling the broker, because its namespace is at its connection limit.
+    final func refuseForQuota(_ membership: Membership) {
+        edge.policy.deny(.read, membership.name, to: identity, because: .namespaceQuota)
+        joined(membership.pending ?? 0, membership.name, .failure(.namespaceFull))
+    }
+}

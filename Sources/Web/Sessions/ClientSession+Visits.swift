@@ -1,0 +1,94 @@
+import Access
+import ClientProtocol
+import Hubs
+import Rooms
+
+/// Lifecycle events and cleanup when a client connects, joins, leaves or disconnects.
+extension ClientSession {
+    /// Reports the connection, once the client is identified.
+    final func arrive() {
+        guard edge.configuration.lifecycleRoom != nil else { return }
+        isReported = true
+        report(nil, isEnd: false)
+    }
+
+    /// Reports the disconnect and cleans up after the client. Only the first call has an effect.
+    final func depart(code: UInt16, reason: String) {
+        guard !hasDeparted else { return }
+        hasDeparted = true
+        for membership in memberships { stopFollowing(membership) }
+        guard isReported || memberships.contains(where: { $0.stay == .keyed }) else { return }
+        edge.broker.perform(.departures) { [self, memberships] _ in
+            for membership in memberships { endStay(membership, "disconnected") }
+            if isReported {
+                let more = Array(#","code":\#(code)"#.utf8) + ClientSession.member("reason", reason.utf8)
+                report(nil, isEnd: true, more: more)
+            }
+            return ClientSession.reportCost * (memberships.count + 1)
+        }
+    }
+
+    /// The units of work of one lifecycle event.
+    private static let reportCost = 8
+
+    final func arrive(in row: Int) {
+        guard memberships[row].stay == .none else { return }
+        memberships[row].stay = .arrived
+        let membership = memberships[row]
+        if isReported, edge.namespaces[membership.namespace].reportsMembers { report(membership, isEnd: false) }
+    }
+
+    final func departed(from membership: Membership) {
+        guard !hasDeparted else { return }
+        stopFollowing(membership)
+        endStay(membership, "unsubscribed")
+    }
+
+    private final func stopFollowing(_ membership: Membership) {
+        guard membership.followsRoster else { return }
+        edge.rosterMaps[membership.name]?.followers.remove(id)
+        edge.presence.discardBacklog(in: membership.name, of: id)
+    }
+
+    private final func endStay(_ membership: Membership, _ reason: StaticString) {
+        guard membership.stay != .none else { return }
+        if isReported, edge.namespaces[membership.namespace].reportsMembers {
+            report(membership, isEnd: true, more: ClientSession.member("reason", reason.description.utf8))
+        }
+        guard membership.stay == .keyed else { return }
+        let key = connectionID
+        edge.broker.change(
+            .nobody,
+            PublishCommand(membership.name, MessageBody(removing: key), TableTerms([.present(key)]))
+        )
+        edge.calledBroker()
+    }
+
+    private final func report(_ membership: Membership?, isEnd: Bool, more: [UInt8] = []) {
+        guard let room = edge.configuration.lifecycleRoom else { return }
+        let client = connectionID
+        var details = membership.map { ClientSession.member("channel", $0.name.bytes) } ?? []
+        details += ClientSession.member("client", client) + ClientSession.member("user", identity.user)
+        details += ClientSession.member("node", edge.configuration.nodeName.utf8)
+        for (name, info) in [("conn_info", identity.info), ("chan_info", membership?.details.info ?? [])]
+        where !info.isEmpty {
+            details += #","\#(name)":"#.utf8
+            JSONWriter.append(value: info[...], to: &details)
+        }
+        let visit = VisitChange(
+            client: client,
+            room: membership?.name,
+            isEnd: isEnd,
+            details: Array(details.dropFirst()) + more
+        )
+        edge.broker.report(visit, in: room)
+        edge.calledBroker()
+    }
+
+    /// A member of a JSON object, after a comma.
+    private static func member(_ name: String, _ text: some Sequence<UInt8>) -> [UInt8] {
+        var member = Array(#","\#(name)":"#.utf8)
+        JSONWriter.append(text: Array(text)[...], to: &member)
+        return member
+    }
+}

@@ -1,0 +1,692 @@
+import Access
+import ClientProtocol
+import FanOut
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// The WebSocket session of a client: its rooms, its outbound queue, backpressure, and closing. `CentrifugoSession` and
+/// `PlainSession` add their protocols.
+class ClientSession {
+    /// Refers back to the session until the connection ends.
+    final let connection: ClientConnection
+    final let edge: ClientEdge
+    private final let stream: any ByteStreamOutput
+    final let id: SessionID
+    /// The encoding of the publications for this client.
+    final let form: PublicationForm
+    /// Who the client is. It may be known only after the upgrade.
+    final private(set) var identity: Identity
+    /// When the session is closed unless its token is refreshed.
+    private final var tokenDeadline = Instant.distantFuture
+
+    // Inbound.
+    private final var parser: FrameParser
+    /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
+    /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
+    private(set) final var outstanding = 0
+    /// The remaining allowance of the namespaces' publish rates.
+    private final var allowance = PublishAllowance()
+
+    // Outbound.
+    /// Frames waiting for the connection to become writable. Nil if there are none.
+    private final var backlog: OutboundQueue?
+    /// Rooms whose messages will be read from the log later.
+    private final var pausedRooms: [HubRoomID] = []
+    private final var droppedCount: UInt64 = 0
+    /// The room of the messages dropped since the last notice, or -1 if there were several rooms.
+    private final var droppedRoom: HubRoomID?
+    private final var stalledSince: Instant?
+    /// True if something was written since the last flush.
+    private final var hasUnflushed = false
+    /// As last reported by the connection.
+    private final var isWritable: Bool
+    /// The connection has been reported to the lifecycle room.
+    final var isReported = false
+    /// The end of the connection has been reported.
+    final var hasDeparted = false
+    /// A drain has asked the session to leave. Nothing more is read, but pending replies and messages are still
+    /// written.
+    private final var isLeaving = false
+    /// Nothing is written yet, because the connect reply has to be first.
+    private final var isHeld = false
+
+    final var memberships: [Membership] = []
+
+    // Time.
+    /// The tightest heartbeat of the rooms and the node.
+    final private(set) var heartbeat: Heartbeat
+    private final var nextPing = Instant.distantFuture
+    /// When the pong for the last ping is due.
+    private final var pongDeadline = Instant.distantFuture
+
+    init(_ connection: ClientConnection, _ id: SessionID, _ identity: Identity, _ form: PublicationForm) {
+        self.connection = connection
+        edge = connection.edge
+        stream = connection.stream
+        isWritable = connection.isWritable
+        self.id = id
+        self.identity = identity
+        self.form = form
+        heartbeat = edge.heartbeat
+        parser = FrameParser(role: .server, maxMessageSize: edge.configuration.maxSize)
+        parser.allowsDeflate = form.isDeflated
+    }
+
+    final var format: ClientFormat { form.format }
+
+    /// Identifies the client in logs.
+    final var name: String {
+        identity.user.isEmpty
+            ? identity.address : "\(identity.address), user \(String(decoding: identity.user, as: UTF8.self))"
+    }
+
+    /// Adopts the claims of a verified token.
+    final func authenticate(_ claims: TokenClaims) {
+        let address = identity.address
+        identity = Identity(claims)
+        identity.address = address
+        tokenDeadline = edge.authenticator.deadline(of: claims)
+        edge.timers.arm(connection, at: tokenDeadline)
+    }
+
+    /// Sets the token's expiry at a backend's request. Nil means never.
+    final func setTokenExpiry(to end: Timestamp?) {
+        if let end, end <= edge.wall { return close(.expired) }
+        tokenDeadline = edge.authenticator.deadline(ofTokenUntil: end)
+        edge.timers.arm(connection, at: tokenDeadline)
+    }
+
+    /// Discards the client's data for this room, which is only sent once.
+    final func dataWasSent(of room: RoomName) {
+        guard identity.details[room] != nil || !memberships.isEmpty else { return }
+        identity.forgetData(of: room)
+        guard let row = memberships.firstIndex(where: { $0.name == room }) else { return }
+        if !memberships[row].details.data.isEmpty { memberships[row].details.data = [] }
+    }
+
+    // MARK: Overridden by the protocols
+
+    /// The id by which other clients and backends know the connection.
+    var connectionID: [UInt8] { edge.clientIDs.derived(from: id) }
+    /// Subscribes the client at a backend's request. Returns false if it is still connecting or a quota refuses it.
+    func receive(_ subscription: ServerSubscription) -> Bool { false }
+    /// Unsubscribes the client at a backend's request. Returns false if it was not subscribed.
+    func dismiss(from room: RoomName) -> Bool { false }
+    /// Handles a complete message of the client.
+    func receive(_ payload: [UInt8], _ kind: FrameEvent.Kind) {}
+    /// The broker has answered the publish with this number.
+    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {}
+    func historyAnswered(_ number: UInt64, _ result: Result<HistoryResult, RequestError>) {}
+    /// The broker has answered the subscribe to a room, and the session still wants it.
+    func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {}
+    func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
+    func left(_ room: HubRoomID) {}
+    /// Called for each message that is delivered individually, which includes all those of a subscription with
+    /// acknowledgements. Returns the attempt number of a redelivery, and otherwise 0.
+    func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 { 0 }
+    /// The session left a room before the broker had answered its subscribe.
+    func gaveUp(_ number: UInt64) {}
+    /// The room's history has restarted, and the session is no longer in the room.
+    func lost(_ membership: Membership) {}
+    func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {}
+    func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {}
+    func appendDrain(to out: inout [UInt8]) { PushEncoder.appendDrain(as: format, to: &out) }
+    /// A complete frame that the client has to answer.
+    var pingFrame: [UInt8] { [] }
+    /// The reason for closing sessions when the node stops or is drained. Its code makes clients reconnect, to another
+    /// node.
+    var farewell: Disconnect { .shutdown }
+    /// The close code for a session that was silent for too long.
+    var idleCode: UInt16 { 1001 }
+    /// True if the rest of a message waits until replies have been sent.
+    var hasPausedInput: Bool { false }
+    func resumeInput() {}
+    /// True if a drain has to wait for something other than the counted requests.
+    var isBusy: Bool { false }
+    /// The protocol's own deadline. `deadlineIsOver` is called when it has passed.
+    var deadline: Instant { .distantFuture }
+    func deadlineIsOver() {}
+
+    // MARK: Inbound
+
+    /// Handles as many messages as possible. Returns the number of bytes consumed.
+    final func take(_ raw: UnsafeMutableRawBufferPointer) -> Int {
+        var consumed = 0
+        while !isBlocked {
+            var event: FrameEvent?
+            do throws(WebSocketError) {
+                event = try parser.next(raw, consumed: &consumed)
+                if let inflater = edge.inflater {
+                    event = try event?.inflated(in: raw, by: inflater, limit: edge.configuration.maxSize)
+                }
+            } catch {
+                close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
+                return raw.count
+            }
+            guard let event else {
+                stream.bytesNeeded = parser.bytesNeeded
+                return consumed
+            }
+            handle(event, in: raw)
+            guard !hasEnded else { return raw.count }
+        }
+        return consumed
+    }
+
+    private final func handle(_ event: FrameEvent, in raw: UnsafeMutableRawBufferPointer) {
+        switch event.kind {
+        case .text, .binary:
+            edge.metrics.messagesReceived += 1
+            receive(event.payload(in: raw), event.kind)
+        case .ping:
+            event.withPayload(in: raw) { payload in
+                var frame: [UInt8] = []
+                FrameWriter.append(.pong, payload, to: &frame)
+                send(reply: frame)
+            }
+        case .pong: noteAlive()
+        case .close:
+            var frame: [UInt8] = []
+            FrameWriter.appendClose(event.closeCode, to: &frame)
+            depart(code: (event.closeCode ?? .noStatus).rawValue, reason: "closed by the client")
+            finish(with: frame, code: event.closeCode ?? .noStatus, waitsForPeer: true)
+        }
+    }
+
+    /// The client has answered a ping.
+    final func noteAlive() { (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall) }
+
+    /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
+    private final var isBlocked: Bool { !mayRequest || hasPausedInput }
+    final var mayRequest: Bool {
+        outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp
+    }
+
+    final var mustPauseReading: Bool { isBlocked || isLeaving }
+    /// Reading is paused because too many of the client's requests are unanswered.
+    final var asksTooMuch: Bool { !mayRequest }
+
+    /// A request was sent to the broker. It counts until its reply.
+    final func asked() {
+        outstanding += 1
+        edge.calledBroker()
+    }
+
+    /// A reply was sent. Paused input may continue after the current directive.
+    final func answered() {
+        outstanding -= 1
+        if connection.isReadingPaused || hasPausedInput { edge.deferred.resume(self) }
+    }
+
+    /// Handles the input that waited for replies. Must not be called from `take`.
+    final func resume() {
+        guard !hasEnded else { return }
+        if hasPausedInput { resumeInput() }
+        connection.updateReading()
+    }
+
+    /// Returns why a publication is refused, or nil if it is accepted.
+    final func publishRefusal(of room: RoomName, bytes: Int, isKeyed: Bool = false) -> ClientError? {
+        let isAllowed = memberships.contains { $0.details.mayPublish && $0.name == room }
+        let publisher = isAllowed ? identity.asPublisher : identity
+        return edge.policy.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher, &allowance)?.error
+    }
+
+    /// The same for an action that is only subject to the rate limits.
+    final func rateRefusal(in room: RoomName) -> ClientError? {
+        edge.policy.rateRefusal(in: room, namespace: edge.namespaces.row(of: room), by: identity, &allowance)
+    }
+
+    // MARK: Rooms
+
+    final var clientSideRooms: Int { memberships.count { !$0.isServerSide } }
+
+    /// Subscribes to a room at the broker.
+    final func join(_ membership: Membership, _ options: SubscribeOptions) {
+        guard !hasEnded else { return }
+        memberships.append(membership)
+        guard connection.acquirePermit(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
+        edge.policy.audit(.read, membership.name, by: identity)
+        edge.broker.subscribe(
+            RequestToken(session: id, command: membership.pending ?? 0),
+            room: membership.name,
+            options: options
+        )
+        edge.calledBroker()
+    }
+
+    /// The session has joined the room.
+    @discardableResult
+    final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
+        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return nil }
+        edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
+        memberships[row].room = success.room
+        joinedNamespace(memberships[row].namespace)
+        entered(memberships[row], success)
+        arrive(in: row)
+        return memberships[row]
+    }
+
+    final func deliver(_ publications: ArraySlice<Publication>, room: HubRoomID) {
+        for publication in publications { edge.dispatcher.deliver(publication, room: room, to: self) }
+    }
+
+    /// Leaves a room. Its queued messages are removed, so that none is delivered after a new subscription.
+    final func leave(_ name: RoomName) {
+        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        let former = memberships.remove(at: row)
+        departed(from: former)
+        if former.room >= 0 { forget(former.room) }
+        leftNamespace(former.namespace)
+        connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
+        _ = edge.broker.unsubscribe(id, room: name)
+        edge.calledBroker()
+        // The broker no longer answers the request.
+        if let number = former.pending { gaveUp(number) }
+    }
+
+    /// Replaces a server-side subscription with the client's own. The reply overtakes the room's queued messages, and
+    /// its position must not be ahead of what the client has, so they are removed and will be read again. The client
+    /// never leaves the room: the new membership inherits the returned `Stay`.
+    final func takeOver(_ row: Int) -> Membership.Stay {
+        let given = memberships.remove(at: row)
+        leftNamespace(given.namespace)
+        if given.room >= 0, edge.dispatcher.rooms[given.room]?.isStored == true {
+            spill()
+            if let next = forget(given.room) { edge.broker.pause(id, given.room, nextOffset: next) }
+        }
+        return given.stay
+    }
+
+    /// The broker has ended a subscription.
+    final func resubscribe(_ name: RoomName) {
+        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        let membership = memberships.remove(at: row)
+        departed(from: membership)
+        if membership.room >= 0 { forget(membership.room) }
+        leftNamespace(membership.namespace)
+        lost(membership)
+        connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)
+    }
+
+    /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.
+    @discardableResult
+    private final func forget(_ room: HubRoomID) -> UInt64? {
+        left(room)
+        pausedRooms.removeAll { $0 == room }
+        if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
+            edge.presence.discardBacklog(in: RoomName(name), of: id)
+        }
+        guard let backlog else { return nil }
+        let before = backlog.bytes
+        defer { edge.metrics.queuedBytes -= before - backlog.bytes }
+        return backlog.remove(room)
+    }
+
+    /// Announces missing messages of a room.
+    final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
+        // A table that misses a change would stay wrong. The SDK reconnects, is refused its position, and reads the
+        // table again.
+        guard !memberships.contains(where: { $0.room == room && $0.map == .keys }) else {
+            return close(.insufficientState)
+        }
+        var frame: [UInt8] = []
+        FrameWriter.append(format.opcode, lengthHint: 160, to: &frame) { appendGap(gap, record, to: &$0) }
+        // The notice keeps its place among the room's messages, and is repeated with them if the queue is full.
+        enqueue(
+            OutboundFrame(
+                bytes: frame,
+                room: room,
+                offset: gap.from,
+                priority: record.priority,
+                isStored: true
+            )
+        )
+    }
+
+    // MARK: Outbound
+
+    /// Queues a complete frame that answers the client or concerns the connection. Such frames are never dropped.
+    final func send(reply frame: [UInt8]) { if !hasEnded { enqueue(OutboundFrame(reply: frame)) } }
+
+    /// Queues a frame with one message.
+    final func send(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
+        var frame: [UInt8] = []
+        frame.reserveCapacity(bytes + 72)
+        FrameWriter.append(format.opcode, lengthHint: bytes, to: &frame, body: body)
+        send(reply: frame)
+    }
+
+    final func enqueue(_ frame: OutboundFrame) {
+        if !edge.dispatcher.delivery.give(frame, to: id.slot) { enqueueBehind(frame) }
+    }
+
+    final func isPaused(_ room: HubRoomID) -> Bool { pausedRooms.contains(room) }
+    /// Output is waiting for the connection.
+    final var isBehind: Bool { backlog != nil || !pausedRooms.isEmpty || !isWritable }
+
+    /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
+    /// the list is full.
+    final func enqueueBehind(_ frame: OutboundFrame) {
+        guard !hasEnded else { return }
+        if frame.isStored, pausedRooms.contains(frame.room) { return }
+        if writeEarly(), edge.dispatcher.delivery.give(frame, to: id.slot) { return }
+        guard !hasEnded else { return }
+        // A session that leaves still gets what is queued. Later messages that do not fit are left to the client's next
+        // node.
+        if isLeaving, !frame.isReply {
+            return frame.isStored ? pause(frame.room, nextOffset: frame.offset) : countDrop(frame.room)
+        }
+        spill()
+        let queue = openBacklog()
+        let before = queue.bytes
+        defer { edge.metrics.queuedBytes += queue.bytes - before }
+        let configuration = edge.configuration
+        while !queue.isEmpty,
+            queue.bytes + frame.count > configuration.queueBytes || queue.count >= configuration.writeMessages
+        {
+            if let dropped = queue.dropBestEffort(notBetterThan: frame.rank) {
+                countDrop(dropped.room)
+            } else if let evicted = queue.evictRoom(worseThan: frame.rank) {
+                pause(evicted.room, nextOffset: evicted.from)
+            } else if frame.isStored {
+                return pause(frame.room, nextOffset: frame.offset)
+            } else if frame.isReply {
+                return edge.deferred.close(self, with: .slow)
+            } else {
+                return countDrop(frame.room)
+            }
+        }
+        queue.append(frame)
+        edge.dispatcher.delivery.mark(id.slot)
+    }
+
+    /// If the connection is writable, a full list is written before the end of the turn, so that a burst does not cause
+    /// drops. Returns false if the connection has not taken all of it.
+    private final func writeEarly() -> Bool {
+        guard backlog == nil, !isHeld, isWritable else { return false }
+        let list = edge.dispatcher.delivery.take(id.slot)
+        guard !list.isEmpty else { return false }
+        writeList(list)
+        hasUnflushed = false
+        edge.metrics.flushes += 1
+        stream.flush()
+        return isWritable
+    }
+
+    /// The number of bytes that wait to be written, including those of this turn.
+    final var waitingBytes: Int { (backlog?.bytes ?? 0) + edge.dispatcher.delivery.bytes(for: id.slot) }
+
+    /// Moves this turn's list to the queue, ahead of later frames.
+    private final func spill() {
+        let list = edge.dispatcher.delivery.take(id.slot)
+        if !list.isEmpty { spill(list) }
+    }
+
+    private final func spill(_ list: FrameList) {
+        let queue = openBacklog()
+        for frame in edge.dispatcher.delivery.frames(of: list) {
+            queue.append(frame)
+            edge.metrics.queuedBytes += frame.count
+        }
+    }
+
+    @discardableResult
+    private final func openBacklog() -> OutboundQueue {
+        if let backlog { return backlog }
+        let queue = OutboundQueue()
+        backlog = queue
+        edge.dispatcher.delivery.setDirect(id.slot, false)
+        return queue
+    }
+
+    /// The room's messages stay in the log until the queue is empty.
+    private final func pause(_ room: HubRoomID, nextOffset: UInt64) {
+        if !pausedRooms.contains(room) { pausedRooms.append(room) }
+        edge.metrics.pauses += 1
+        edge.broker.pause(id, room, nextOffset: nextOffset)
+        edge.calledBroker()
+    }
+
+    private final func countDrop(_ room: HubRoomID) {
+        droppedRoom = droppedCount == 0 || droppedRoom == room ? room : -1
+        droppedCount += 1
+        edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
+    }
+
+    /// Holds back all output until `release`, so that a pending reply can go first.
+    final func hold() {
+        isHeld = true
+        openBacklog()
+    }
+
+    /// Sends the output that was held back, at the end of this turn.
+    final func release() {
+        guard isHeld else { return }
+        isHeld = false
+        edge.dispatcher.delivery.mark(id.slot)
+        edge.finishInput()
+    }
+
+    // MARK: Writing
+
+    /// Writes this turn's list and the queue, as far as the connection takes them, and flushes once.
+    final func flush(_ list: FrameList) {
+        if !list.isEmpty {
+            if backlog == nil, !isHeld, isWritable {
+                writeList(list)
+            } else {
+                spill(list)
+            }
+        }
+        if !isHeld { drain() }
+        if hasUnflushed {
+            hasUnflushed = false
+            edge.metrics.flushes += 1
+            stream.flushAtEndOfTurn()
+        }
+        // Usually the connection was writable and still is, so there is nothing to note.
+        if !hasEnded, stalledSince != nil || !isWritable { noteWritability() }
+    }
+
+    private final func writeList(_ list: FrameList) {
+        let bytes = edge.dispatcher.delivery.bytes(of: list)
+        let count = edge.dispatcher.delivery.count(of: list)
+        edge.metrics.messagesSent &+= UInt64(count)
+        // Large frames are not copied into one buffer, unless many connections share it.
+        if count == 1 || bytes <= (edge.dispatcher.delivery.isShared(list) ? 64 << 10 : ClientSession.joinedBytes) {
+            return write(edge.dispatcher.delivery.joined(list))
+        }
+        for frame in edge.dispatcher.delivery.frames(of: list) { write(frame.bytes) }
+    }
+
+    private static let joinedBytes = 16 << 10
+
+    /// Writes from the queue while the connection is writable. When the queue is empty, the session returns to direct
+    /// delivery, is told what was dropped, and its paused rooms catch up.
+    private final func drain() {
+        guard let queue = backlog, !hasEnded else { return }
+        let before = queue.bytes
+        while isWritable, let first = queue.popFirst() {
+            edge.metrics.messagesSent += 1
+            var bytes = first.bytes
+            while let next = queue.first, bytes.count + next.count <= ClientSession.joinedBytes {
+                bytes += next.bytes
+                _ = queue.popFirst()
+                edge.metrics.messagesSent += 1
+            }
+            write(bytes)
+        }
+        edge.metrics.queuedBytes -= before - queue.bytes
+        guard queue.isEmpty, isWritable else { return }
+        backlog = nil
+        edge.dispatcher.delivery.setDirect(id.slot, true)
+        if droppedCount > 0 {
+            var frame: [UInt8] = []
+            let room = droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
+            FrameWriter.append(format.opcode, lengthHint: 96, to: &frame) {
+                appendDropped(droppedCount, room: room, to: &$0)
+            }
+            droppedCount = 0
+            write(frame)
+        }
+        if !pausedRooms.isEmpty, !isLeaving {
+            pausedRooms.removeAll(keepingCapacity: true)
+            edge.broker.sessionWritable(id)
+            edge.calledBroker()
+        }
+    }
+
+    private final func write(_ bytes: [UInt8]) {
+        edge.metrics.bytesOut &+= UInt64(bytes.count)
+        hasUnflushed = true
+        stream.write(bytes)
+    }
+
+    final func writabilityChanged(_ isWritable: Bool) {
+        self.isWritable = isWritable
+        guard !hasEnded else { return }
+        noteWritability()
+        if isWritable, backlog != nil { edge.dispatcher.delivery.mark(id.slot) }
+    }
+
+    private final func noteWritability() {
+        if isWritable {
+            stalledSince = nil
+            if backlog == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
+        } else {
+            edge.dispatcher.delivery.setDirect(id.slot, false)
+            if stalledSince == nil {
+                stalledSince = edge.now
+                edge.timers.arm(connection, at: edge.now + edge.configuration.slowTimeout)
+            }
+        }
+    }
+
+    // MARK: Heartbeat
+
+    /// Schedules the first ping.
+    final func beginHeartbeat() {
+        nextPing = edge.timers.firstPing(heartbeat)
+        edge.timers.arm(connection, at: min(nextPing, connection.idleDeadline))
+    }
+
+    /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
+    private final func joinedNamespace(_ row: Int32) {
+        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: heartbeat) else { return }
+        heartbeat = wanted
+        // The next ping moves forward. The deadline for a pending pong stays the same.
+        guard nextPing < .distantFuture else { return }
+        nextPing = min(nextPing, edge.now + wanted.pingInterval)
+        edge.timers.arm(connection, at: nextPing)
+    }
+
+    /// The client has left a room of this namespace. The tightest heartbeat of the remaining rooms is used.
+    private final func leftNamespace(_ row: Int32) {
+        guard edge.namespaces[row].heartbeat == heartbeat else { return }
+        heartbeat = edge.heartbeat
+        for membership in memberships where membership.room >= 0 {
+            if let wanted = edge.namespaces[membership.namespace].heartbeat, wanted.isTighter(than: heartbeat) {
+                heartbeat = wanted
+            }
+        }
+    }
+
+    /// Does the work that is due, and returns when to call it again.
+    final func onTimer() -> Instant {
+        let now = edge.now
+        if deadline <= now {
+            deadlineIsOver()
+            if hasEnded { return .distantFuture }
+        }
+        if tokenDeadline <= now {
+            close(.expired, waitsForPeer: false)
+            return .distantFuture
+        }
+        if let stalled = stalledSince, stalled + edge.configuration.slowTimeout <= now {
+            close(.slow, waitsForPeer: false)
+            return .distantFuture
+        }
+        if pongDeadline <= now {
+            close(.noPong, waitsForPeer: false)
+            return .distantFuture
+        }
+        if connection.idleDeadline <= now {
+            close(Disconnect(code: idleCode, reason: "idle"), waitsForPeer: false)
+            return .distantFuture
+        }
+        if nextPing <= now {
+            nextPing = now + heartbeat.pingInterval
+            pongDeadline = min(pongDeadline, now + heartbeat.pingTimeout)
+            enqueue(OutboundFrame(reply: pingFrame))
+        }
+        let next = min(nextPing, pongDeadline, connection.idleDeadline, deadline, tokenDeadline)
+        return stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
+    }
+
+    // MARK: Closing
+
+    /// The last frame was written, or the connection is closed.
+    final private(set) var hasEnded = false
+
+    final func close(_ disconnect: Disconnect, waitsForPeer: Bool = true) {
+        guard !hasEnded else { return }
+        if let refusal = ClientRefusal(closing: disconnect.code) {
+            edge.context.recordRefusal(
+                refusal,
+                "closed with code \(disconnect.code), \(disconnect.reason)",
+                client: name
+            )
+        }
+        depart(code: disconnect.code, reason: disconnect.reason)
+        let code = CloseCode(disconnect.code)
+        var frame: [UInt8] = []
+        FrameWriter.appendClose(code, reason: disconnect.reason, to: &frame)
+        finish(with: frame, code: code, waitsForPeer: waitsForPeer)
+    }
+
+    /// Writes as many queued frames as the connection takes, then a last frame, and ends the session.
+    private final func finish(with frame: [UInt8], code: CloseCode, waitsForPeer: Bool) {
+        isHeld = false
+        flush(edge.dispatcher.delivery.take(id.slot))
+        guard !hasEnded else { return }
+        if backlog == nil || isWritable { stream.write(frame) }
+        stream.flush()
+        connection.end(code: code.rawValue, waitsForPeer: waitsForPeer)
+    }
+
+    /// Removes the session from the broker and the edge when its connection closes.
+    final func end() {
+        depart(code: CloseCode.abnormal.rawValue, reason: "connection lost")
+        hasEnded = true
+        if let backlog { edge.metrics.queuedBytes -= backlog.bytes }
+        backlog = nil
+        memberships = []
+        ended()
+        edge.remove(self)
+    }
+
+    /// Releases the state of the protocol.
+    func ended() {}
+
+    // MARK: Drain
+
+    final func beginLeaving() {
+        isLeaving = true
+        // Pongs are no longer read.
+        nextPing = .distantFuture
+        pongDeadline = .distantFuture
+    }
+
+    /// Closes the session if all its requests are answered and all its output is in the kernel. Returns true if the
+    /// session has ended.
+    final func leaveWhenDone() -> Bool {
+        if hasEnded { return true }
+        guard outstanding == 0, !isBusy, !hasPausedInput, backlog == nil, stream.queuedBytes == 0 else { return false }
+        edge.metrics.moved += 1
+        close(farewell)
+        return true
+    }
+}

@@ -1,0 +1,223 @@
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// The edge's data about a room. It is needed while some session of the shard is subscribed.
+struct RoomRecord {
+    var name: ArraySlice<UInt8>
+    var epoch: UInt64
+    var isStored: Bool
+    var deliveryClass: DeliveryClass
+    var priority: RoomPriority
+    /// Publications are compressed for clients that support it.
+    var isDeflated: Bool
+    var countsDeliveries = false
+}
+
+/// The shard's rooms, indexed by the hub's dense numbers.
+struct EdgeRooms {
+    private var records: ContiguousArray<RoomRecord?> = []
+
+    subscript(room: HubRoomID) -> RoomRecord? {
+        room >= 0 && Int(room) < records.count ? records[Int(room)] : nil
+    }
+
+    mutating func set(_ room: HubRoomID, _ record: RoomRecord) {
+        guard room >= 0 else { return }
+        while records.count <= Int(room) { records.append(nil) }
+        records[Int(room)] = record
+    }
+}
+
+/// Generates the ids of messages. Every message needs one, including those of unstored rooms, which have no offsets.
+struct MessageIDs {
+    private let prefix: [UInt8]
+    private var next: UInt64 = 1
+
+    init(node: NodeID, shard: Int, start: Timestamp) {
+        var text: [UInt8] = []
+        EpochText.append(node.rawValue, to: &text)
+        text.append(UInt8(ascii: "."))
+        EpochText.append(UInt64(shard), to: &text)
+        text.append(UInt8(ascii: "."))
+        EpochText.append(start, to: &text)
+        text.append(UInt8(ascii: "-"))
+        prefix = text
+    }
+
+    /// Appends the id of a message: the position at which it was stored, or else the next number of this shard.
+    mutating func append(epoch: UInt64, offset: UInt64, isStored: Bool, to out: inout [UInt8]) {
+        out.reserveCapacity(out.count + 40)
+        if isStored {
+            EpochText.append(epoch, to: &out)
+            out.append(UInt8(ascii: "-"))
+            JSONWriter.append(number: offset, to: &out)
+        } else {
+            out.append(contentsOf: prefix)
+            JSONWriter.append(number: next, to: &out)
+            next += 1
+        }
+    }
+}
+
+/// A publication and its frames, which are encoded once per form and only when needed.
+struct EncodedPublication {
+    let room: HubRoomID
+    let record: RoomRecord
+    let publication: Publication
+    let id: [UInt8]
+    /// Non-zero for a redelivery. Set it before encoding a frame.
+    var attempt: UInt64 = 0
+    /// The message exceeds a connection's entire write limit. Clients get a notice instead.
+    let isSkipped: Bool
+    /// While a room's delivery class is changing, it may carry both stored and unstored messages.
+    private var isStored: Bool { record.isStored && publication.offset > 0 }
+    /// Nil if nothing is compressed.
+    private let deflater: MessageDeflater?
+    private var frames: ContiguousArray<(form: PublicationForm, frame: OutboundFrame)> = []
+
+    init(
+        _ publication: Publication,
+        room: HubRoomID,
+        record: RoomRecord,
+        ids: inout MessageIDs,
+        deflater: MessageDeflater?,
+        writeLimit: Int
+    ) {
+        isSkipped =
+            publication.body.count > writeLimit && EncodedPublication.isSkippable(publication, above: writeLimit)
+        self.publication = publication
+        self.room = room
+        self.record = record
+        self.deflater = record.isDeflated ? deflater : nil
+        var id: [UInt8] = []
+        let isStored = record.isStored && publication.offset > 0
+        ids.append(epoch: publication.origin(in: record.epoch), offset: publication.offset, isStored: isStored, to: &id)
+        self.id = id
+    }
+
+    /// Changes to a keyed room are never skipped, because the client's table would stay wrong.
+    private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
+        let body = decode(publication)
+        return body.payload.count > limit && body.key == nil
+    }
+
+    /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
+    static func outgoing(_ publication: Publication, isStored: Bool, id: [UInt8]) -> OutgoingPublication {
+        let offset = isStored ? publication.offset : 0
+        if let data = MessageBody.plainJSON(in: publication.body) {
+            return OutgoingPublication(data: data, offset: offset, time: publication.timestamp, id: id[...])
+        }
+        let body = EncodedPublication.decode(publication)
+        return OutgoingPublication(
+            data: body.payload,
+            form: body.isJSON ? .json : PayloadForm.classifyOpaque(body.payload),
+            offset: offset,
+            time: publication.timestamp,
+            id: id[...],
+            tags: body.tags,
+            info: body.sender.flatMap {
+                $0.user.isEmpty
+                    ? nil
+                    : ClientInfo(user: $0.user, client: $0.client, connectionInfo: $0.info, channelInfo: $0.roomInfo)
+            },
+            key: body.key,
+            isRemoval: body.isRemoval
+        )
+    }
+
+    /// The same for a row of a table, which needs no id.
+    static func row(_ publication: Publication) -> OutgoingPublication { outgoing(publication, isStored: true, id: []) }
+
+    /// A body that cannot be decoded is delivered as opaque bytes rather than lost.
+    private static func decode(_ publication: Publication) -> MessageBody {
+        (try? MessageBody(decoding: publication.body)) ?? MessageBody(payload: publication.body, isJSON: false)
+    }
+
+    /// Returns true if this is the same message. Only stored messages can be compared, by their positions.
+    func isSame(_ other: Publication, room: HubRoomID, epoch: UInt64) -> Bool {
+        isStored && publication.offset == other.offset && self.room == room && record.epoch == epoch
+    }
+
+    /// Returns the complete WebSocket frame.
+    mutating func frame(as form: PublicationForm) -> OutboundFrame {
+        if let known = frames.first(where: { $0.form == form }) { return known.frame }
+        let frame = form.isDeflated ? deflated(self.frame(as: form.inflated)) : encoded(as: form)
+        frames.append((form, frame))
+        return frame
+    }
+
+    private func encoded(as form: PublicationForm) -> OutboundFrame {
+        if isSkipped { return notice(as: form) }
+        if form == .plain {
+            var body = EncodedPublication.decode(publication)
+            if let sender = body.sender, body.isJSON {
+                body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: record.name)
+            }
+            let payload = body.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload)
+            return make(.text) { PlainEncoder.appendDelivery(body.payload, payload, to: &$0) }
+        }
+        let format = form.format
+        var outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
+        outgoing.attempt = attempt
+        return make(format.opcode) {
+            PushEncoder.appendPublication(channel: record.name, outgoing, as: format, to: &$0)
+        }
+    }
+
+    private func notice(as form: PublicationForm) -> OutboundFrame {
+        let (name, offset, reason) = (record.name, publication.offset, "too_large")
+        return make(form == .plain ? .text : form.format.opcode) { out in
+            switch (form == .plain, isStored) {
+            case (true, true): PlainNotice.appendGap(from: offset, to: offset, room: name, to: &out)
+            case (true, false): PlainNotice.appendDropped(count: 1, room: name, to: &out)
+            case (false, true):
+                PushEncoder.appendGap(
+                    channel: name,
+                    epoch: record.epoch,
+                    first: offset,
+                    last: offset,
+                    reason: reason,
+                    as: form.format,
+                    to: &out
+                )
+            case (false, false):
+                PushEncoder.appendDropped(channel: name, count: 1, reason: reason, as: form.format, to: &out)
+            }
+        }
+    }
+
+    /// Returns the compressed frame, or the original if compression gains nothing. Binary payloads are not compressed:
+    /// most of them already are (images, sound), and a failed attempt costs as much as a successful one.
+    private func deflated(_ frame: OutboundFrame) -> OutboundFrame {
+        guard let deflater, !isSkipped else { return frame }
+        let body = EncodedPublication.decode(publication)
+        guard body.isJSON || PayloadForm.classifyOpaque(body.payload) == .text,
+            let bytes = frame.bytes.withUnsafeBytes({ FrameWriter.deflated($0, by: deflater) })
+        else { return frame }
+        var deflated = frame
+        deflated.bytes = bytes
+        return deflated
+    }
+
+    private func make(_ opcode: Opcode, _ body: (inout [UInt8]) -> Void) -> OutboundFrame {
+        var bytes: [UInt8] = []
+        let hint = (isSkipped ? 0 : publication.body.count) + record.name.count + 96
+        bytes.reserveCapacity(hint + FrameWriter.maxHeaderSize)
+        FrameWriter.append(opcode, lengthHint: hint, to: &bytes, body: body)
+        return OutboundFrame(
+            bytes: bytes,
+            room: room,
+            offset: publication.offset,
+            priority: record.priority,
+            isStored: isStored
+        )
+    }
+}
+
+extension ClientFormat {
+    /// The opcode of frames in this format.
+    var opcode: Opcode { self == .json ? .text : .binary }
+}

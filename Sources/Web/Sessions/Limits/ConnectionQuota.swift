@@ -1,0 +1,42 @@
+import Access
+import Primitives
+
+/// Decides whether a client may have one more WebSocket. All shards of a node share it.
+package protocol ConnectionQuota: Sendable {
+    /// Acquires a permit for the client's address. Returns nil if the limit is reached.
+    ///
+    /// - Parameters:
+    ///   - peer: the address at the other end of the connection, which may be a proxy.
+    ///   - forwarded: the addresses in the request's `X-Forwarded-For`.
+    func permit(at peer: String, forwarded: [String]) -> (any ConnectionPermit)?
+
+    /// Acquires a permit for the user and all of its roles. Returns nil if any of them is at its limit.
+    ///
+    /// - Parameter former: the permit of the client's previous identity, which the new one replaces.
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
+}
+
+/// The publish rate limit per user. All shards of a node share it.
+package protocol PublishQuota: Sendable {
+    func take(_ identity: Identity, at now: Instant) -> Bool
+}
+
+/// The connect and publish rate limits per IP address. All shards of a node share them.
+package protocol AddressQuota: Sendable {
+    func takeUpgrade(from address: String, at now: Instant) -> Bool
+    /// Rooms of critical priority have an allowance of their own, which other traffic cannot use up.
+    func takePublish(of identity: Identity, isCritical: Bool, at now: Instant) -> Bool
+}
+
+/// The quotas that count the clients of all nodes. All shards of a node share it.
+package protocol ClusterQuota: Sendable {
+    /// As in `ConnectionQuota`.
+    func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
+    /// Returns nil if the namespace is at its connection limit.
+    func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)?
+    /// Counts a publication, or returns which quota is used up.
+    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal?
+}
+
+/// Counts one connection against a quota until this object is released.
+package protocol ConnectionPermit: AnyObject, Sendable {}

@@ -1,0 +1,104 @@
+import Access
+import ClientProtocol
+import Primitives
+import Rooms
+import WebSocket
+
+/// Why a message did not reach a connection.
+package enum DropReason: Int, CaseIterable, Sendable {
+    /// The connection reads too slowly.
+    case slow
+    /// Its time to live has passed.
+    case stale
+    /// It is larger than `limits.write_limit`.
+    case size
+}
+
+/// Counters of one shard since its start. They are a plain value, so the admin port gets a copy.
+package struct GatewayMetrics: Sendable {
+    package var activeConnections = 0
+    package var activeSessions = 0
+    package var connectionsTotal: UInt64 = 0
+    package var sessionsTotal: UInt64 = 0
+    /// Sessions closed, by close code (1006 = broken). All known codes start with 0, because `increase()` does not see
+    /// the first event of a series that starts with 1.
+    package var closedByCode = GatewayMetrics.zeros(CloseCode.common.map(\.rawValue) + Disconnect.all.map(\.code))
+    /// Refused HTTP requests and upgrades, by status. All known statuses start with 0, too.
+    package var refusedByStatus = GatewayMetrics.zeros(HTTPStatus.refusals.map(\.rawValue))
+    /// New clients that were sent to another node.
+    package var redirects: UInt64 = 0
+    /// Sessions that left because of a drain, and clients that were cut off at its end.
+    package var moved: UInt64 = 0
+    package var cut: UInt64 = 0
+    package var messagesSent: UInt64 = 0
+    package var messagesReceived: UInt64 = 0
+    /// When a client last answered a ping.
+    package var lastPong: Timestamp = 0
+    /// Messages that consumers have acknowledged.
+    package var acknowledged: UInt64 = 0
+    /// Redelivered messages, and those that went to a dead-letter room after the last attempt.
+    package var redeliveries: UInt64 = 0
+    package var deadLetters: UInt64 = 0
+    /// For webhooks and the lifecycle stream: accepted messages, failed attempts, dead letters, and messages that
+    /// retention removed before they were sent.
+    package var forwarded: UInt64 = 0
+    package var forwardFailures: UInt64 = 0
+    package var forwardsGivenUp: UInt64 = 0
+    package var forwardsMissed: UInt64 = 0
+    package var forwardBacklogBytes = 0
+    package var sendErrors: UInt64 = 0
+    package var flushes: UInt64 = 0
+    package var bytesIn: UInt64 = 0
+    package var bytesOut: UInt64 = 0
+    /// The total size of all compressed publications, before and after compression. Each publication counts once.
+    package var plainBytes: UInt64 = 0
+    package var deflatedBytes: UInt64 = 0
+    /// Bytes that are in the connections' own queues at the moment.
+    package var queuedBytes = 0
+    /// How often a full queue paused a stored room.
+    package var pauses: UInt64 = 0
+    /// How often reading paused because of too many unanswered requests.
+    package var readPauses: UInt64 = 0
+    /// The time from a publish to its writes to sockets.
+    package internal(set) var latency = DurationBuckets(
+        [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000].map { .milliseconds($0) }
+    )
+    /// The time to authenticate a client, by token or through a backend.
+    package internal(set) var identification = DurationBuckets(
+        [50, 100, 250, 500, 1000, 5000, 25_000, 100_000, 500_000, 2_500_000].map { Interval(nanoseconds: $0 * 1000) }
+    )
+    private var drops = [UInt64](repeating: 0, count: 3 * DropReason.allCases.count)
+    package var tokensAccepted: UInt64 = 0
+    private var tokenRefusals = [UInt64](repeating: 0, count: TokenRefusal.Reason.allCases.count)
+    private var clientRefusals = [UInt64](repeating: 0, count: ClientRefusal.allCases.count)
+    private var policyRefusals = [UInt64](repeating: 0, count: PolicyRefusal.allCases.count)
+
+    package init() {}
+
+    private static func zeros(_ labels: [UInt16]) -> [UInt16: UInt64] {
+        Dictionary(uniqueKeysWithValues: labels.map { ($0, 0) })
+    }
+
+    package func dropped(_ deliveryClass: DeliveryClass, _ reason: DropReason) -> UInt64 {
+        drops[Int(deliveryClass.rawValue) * DropReason.allCases.count + reason.rawValue]
+    }
+
+    mutating func drop(_ deliveryClass: DeliveryClass, _ reason: DropReason, _ count: UInt64 = 1) {
+        drops[Int(deliveryClass.rawValue) * DropReason.allCases.count + reason.rawValue] += count
+    }
+
+    /// The number of clients that were turned away for this reason.
+    package func refused(_ refusal: ClientRefusal) -> UInt64 { clientRefusals[refusal.rawValue] }
+
+    mutating func refuse(_ refusal: ClientRefusal) { clientRefusals[refusal.rawValue] += 1 }
+
+    /// The number of requests that a namespace's policy refused for this reason.
+    package func refused(_ reason: PolicyRefusal) -> UInt64 { policyRefusals[reason.rawValue] }
+
+    mutating func refuse(_ reason: PolicyRefusal) { policyRefusals[reason.rawValue] += 1 }
+
+    /// The number of tokens that were refused for this reason.
+    package func refused(_ reason: TokenRefusal.Reason) -> UInt64 { tokenRefusals[reason.rawValue] }
+
+    mutating func refuse(_ reason: TokenRefusal.Reason) { tokenRefusals[reason.rawValue] += 1 }
+}

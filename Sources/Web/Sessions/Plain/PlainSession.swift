@@ -1,0 +1,248 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// A session of the plain JSON protocol of `/ws`.
+final class PlainSession: ClientSession {
+    /// The numbers of requests to the broker. Requests of the client have numbers above `named`.
+    private enum Number {
+        /// A server-side room that the session joins on connect.
+        static let given: UInt64 = 0
+        /// The room in the URL, or one that a backend requests. The client gets a `joined` message for it.
+        static let named: UInt64 = 1
+    }
+
+    private var lastNumber = Number.named
+    /// The raw JSON ids of requests that the broker has not answered, by number.
+    private var ids: [UInt64: [UInt8]] = [:]
+
+    /// Joins the initial rooms of the session.
+    func begin(room: [UInt8]) {
+        arrive()
+        beginHeartbeat()
+        let named = RoomName(room)
+        // The client expects a `joined` message for the room in its URL, even if that is also a server-side room.
+        for name in edge.policy.serverRooms(of: identity) where name != named {
+            join(name, Number.given, isServerSide: true)
+        }
+        if !room.isEmpty { join(named, Number.named, isServerSide: false) }
+    }
+
+    override func ended() { ids = [:] }
+
+    override var farewell: Disconnect { Disconnect(code: CloseCode.serviceRestart.rawValue, reason: "service restart") }
+
+    override var isBusy: Bool {
+        memberships.contains { ($0.pending ?? 0) > Number.named && !$0.isServerSide }
+    }
+
+    override var pingFrame: [UInt8] { PlainSession.ping }
+    private static let ping: [UInt8] = {
+        var frame: [UInt8] = []
+        FrameWriter.append(.ping, [], to: &frame)
+        return frame
+    }()
+
+    // MARK: Messages
+
+    override func receive(_ payload: [UInt8], _ kind: FrameEvent.Kind) {
+        guard kind == .text else {
+            return close(Disconnect(code: CloseCode.unsupportedData.rawValue, reason: "text frames only"))
+        }
+        let message: PlainMessage
+        let id: ArraySlice<UInt8>
+        do throws(JSONError) {
+            (message, id) = try PlainMessage.decode(payload[...], limits: edge.protocolLimits)
+        } catch {
+            return send { PlainEncoder.appendError(.badRequest, to: &$0) }
+        }
+        switch message {
+        case .message(let content, let user, let room): publish(content, user, room, id)
+        case .join(let room): join(RoomName(room), number(for: id), isServerSide: false)
+        case .leave(let room):
+            leave(RoomName(room))
+            send { PlainEncoder.appendLeft(room: room, to: &$0) }
+            if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
+        case .ping: send { PlainEncoder.appendPong(to: &$0) }
+        case .pong: noteAlive()
+        case .invalid(let error): refuse(error, id)
+        }
+    }
+
+    private func refuse(_ error: ClientError, _ id: ArraySlice<UInt8>) {
+        send { PlainEncoder.appendError(error, id: id, to: &$0) }
+    }
+
+    private func number(for id: ArraySlice<UInt8>) -> UInt64 {
+        lastNumber += 1
+        if !id.isEmpty { ids[lastNumber] = Array(id) }
+        return lastNumber
+    }
+
+    private func takeID(_ number: UInt64) -> ArraySlice<UInt8> { (ids.removeValue(forKey: number) ?? [])[...] }
+
+    private func publish(
+        _ content: ArraySlice<UInt8>,
+        _ user: ArraySlice<UInt8>,
+        _ room: ArraySlice<UInt8>?,
+        _ id: ArraySlice<UInt8>
+    ) {
+        let target = room.map(RoomName.init) ?? RoomName(edge.configuration.broadcastRoom)
+        guard target.count > 0 else { return refuse(.notAvailable, id) }
+        // An authenticated client cannot impersonate another user.
+        var user = user
+        if identity.isAuthenticated || edge.configuration.deniesByDefault {
+            var name: [UInt8] = []
+            JSONWriter.append(text: identity.user[...], to: &name)
+            user = name[...]
+        }
+        var payload: [UInt8] = []
+        PlainEncoder.appendMessage(content: content, user: user, room: room, to: &payload)
+        if let refusal = publishRefusal(of: target, bytes: payload.count) { return refuse(refusal, id) }
+        edge.broker.publish(
+            RequestToken(session: self.id, command: number(for: id)),
+            room: target,
+            body: MessageBody(payload: payload[...]).encoded()[...],
+            producer: nil,
+            idempotencyKey: [],
+            author: edge.policy.author(identity)
+        )
+        asked()
+    }
+
+    override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
+        let id = takeID(number)
+        switch result {
+        case .success(let outcome):
+            guard let accepted = outcome.accepted else { return refuse(outcome.clientError, id) }
+            guard !id.isEmpty else { return }
+            send {
+                PlainEncoder.appendAcknowledge(
+                    id: id,
+                    epoch: accepted.position?.epoch,
+                    offset: accepted.position?.offset ?? 0,
+                    to: &$0
+                )
+            }
+        case .failure(let error): refuse(error.clientError, id)
+        }
+    }
+
+    // MARK: Rooms
+
+    private func join(_ name: RoomName, _ number: UInt64, isServerSide: Bool) {
+        let failure: ClientError?
+        var (takesOver, stay) = (false, Membership.Stay.none)
+        if let refusal = edge.policy.readRefusal(of: name, by: identity) {
+            failure = refusal
+        } else if let row = memberships.firstIndex(where: { $0.name == name }) {
+            takesOver = memberships[row].isServerSide && !isServerSide
+            if takesOver { stay = takeOver(row) }
+            failure = takesOver ? nil : .alreadySubscribed
+        } else if !isServerSide, clientSideRooms >= edge.configuration.roomsPerConnection {
+            failure = RequestError.tooManySubscriptions.clientError
+        } else {
+            failure = nil
+        }
+        if let failure {
+            // Two of the initial rooms may be the same.
+            if number != Number.given { refuse(failure, takeID(number)) }
+            return
+        }
+        // The client can retry a join that it sent as a message, but not one that was part of connecting.
+        let timeout: SubscribeOptions.Timeout = number > Number.named ? .brief : .endless
+        var options = SubscribeOptions(timeout: timeout)
+        options.takesOver = takesOver
+        var membership = membership(name, for: number, isServerSide: isServerSide)
+        membership.stay = stay
+        join(membership, options)
+    }
+
+    override func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
+        let id = takeID(number)
+        switch result {
+        case .success(let success):
+            if let membership = enter(name, success) { edge.presence.enter(self, membership, as: connectionID) }
+            if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
+            if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
+            deliver(success.publications[...], room: success.room)
+        case .failure(let error):
+            failed(toJoin: name)
+            // Without its initial rooms, the session would miss their messages. The client has to reconnect, here or
+            // elsewhere.
+            guard number != Number.given else { return close(Disconnect(code: 1013, reason: "try again later")) }
+            refuse(error.clientError, id)
+        }
+    }
+
+    override func gaveUp(_ number: UInt64) {
+        let id = takeID(number)
+        if !id.isEmpty { refuse(.unsubscribedTooSoon, id) }
+    }
+
+    /// Clients of `/ws` have no positions, so the server joins the room again.
+    override func lost(_ membership: Membership) {
+        guard membership.hasToken else {
+            return join(membership.name, Number.given, isServerSide: membership.isServerSide)
+        }
+        var renewed = membership
+        (renewed.pending, renewed.room) = (Number.given, -1)
+        join(renewed, SubscribeOptions(timeout: .endless))
+    }
+
+    override func receive(_ subscription: ServerSubscription) -> Bool {
+        let given = membership(by: subscription, for: Number.named)
+        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
+        var options = SubscribeOptions(subscription.request)
+        options.timeout = .endless
+        join(given, options)
+        return memberships.contains { $0.name == given.name }
+    }
+
+    override func dismiss(from room: RoomName) -> Bool {
+        guard memberships.contains(where: { $0.name == room }) else { return false }
+        leave(room)
+        send { PlainEncoder.appendLeft(room: room.bytes, to: &$0) }
+        return true
+    }
+
+    // MARK: Losses
+
+    override func appendGap(_ gap: Gap, _ room: RoomRecord, to out: inout [UInt8]) {
+        PlainNotice.appendGap(from: gap.from, to: gap.to, room: room.name, to: &out)
+    }
+
+    override func appendDrain(to out: inout [UInt8]) { PlainEncoder.appendDrain(to: &out) }
+
+    override func appendDropped(_ count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+        PlainNotice.appendDropped(count: count, room: room, to: &out)
+    }
+}
+
+/// Notices about lost messages. `/ws` clients get them in addition to the messages of `PlainEncoder`.
+enum PlainNotice {
+    static func appendDropped(count: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+        out.append(contentsOf: #"{"type":"dropped","count":"#.utf8)
+        JSONWriter.append(number: count, to: &out)
+        appendRoom(room, to: &out)
+        out.append(UInt8(ascii: "}"))
+    }
+
+    static func appendGap(from first: UInt64, to last: UInt64, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+        out.append(contentsOf: #"{"type":"gap","from":"#.utf8)
+        JSONWriter.append(number: first, to: &out)
+        out.append(contentsOf: #","to":"#.utf8)
+        JSONWriter.append(number: last, to: &out)
+        appendRoom(room, to: &out)
+        out.append(UInt8(ascii: "}"))
+    }
+
+    private static func appendRoom(_ room: ArraySlice<UInt8>, to out: inout [UInt8]) {
+        guard !room.isEmpty else { return }
+        out.append(contentsOf: #","room":"#.utf8)
+        JSONWriter.append(text: room, to: &out)
+    }
+}

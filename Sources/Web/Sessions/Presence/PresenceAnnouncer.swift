@@ -1,0 +1,140 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// Registers sessions as members of rooms, and delivers joins and leaves to the sessions that watch them.
+final class PresenceAnnouncer {
+    private let context: EdgeContext
+    private let sessions: SessionRegistry
+    private let deferred: DeferredActions
+    private var backlog = PresencePushes()
+
+    init(context: EdgeContext, sessions: SessionRegistry, deferred: DeferredActions) {
+        self.context = context
+        self.sessions = sessions
+        self.deferred = deferred
+    }
+
+    /// Makes the session a member of a room that it has joined, if the room's namespace has members.
+    ///
+    /// - Parameter client: the id of the connection.
+    func enter(_ session: ClientSession, _ membership: ClientSession.Membership, as client: @autoclosure () -> [UInt8])
+    {
+        let rules = context.namespaces[membership.namespace].presence
+        guard rules.hasMembers, !session.hasEnded else { return }
+        let member = PresenceMember(
+            client: client()[...],
+            user: session.identity.user[...],
+            info: session.identity.info[...],
+            roomInfo: membership.details.info[...],
+            since: context.wall
+        )
+        let watches =
+            rules.announces && session.form.inflated != .plain && (rules.announcesToAll || membership.wantsJoinLeave)
+        context.broker.enter(session.id, room: membership.name, as: member, watches: watches)
+        context.calledBroker()
+    }
+
+    // MARK: Joins and leaves
+
+    func announce(_ events: [PresenceEvent], in room: RoomName, to watchers: [SessionID]) {
+        let moves = events.compactMap { event -> (info: ClientInfo, hasLeft: Bool)? in
+            switch event {
+            case .joined(let member): (ClientInfo(member), false)
+            case .left(let member): (ClientInfo(member), true)
+            case .updated: nil
+            }
+        }
+        push(moves, in: room, to: watchers) { move, format, out in
+            if move.hasLeft {
+                PushEncoder.appendLeave(channel: room.bytes, move.info, as: format, to: &out)
+            } else {
+                PushEncoder.appendJoin(channel: room.bytes, move.info, as: format, to: &out)
+            }
+        }
+    }
+
+    /// Sends pushes that must not be dropped. They are encoded once for each format.
+    func push<Item>(
+        _ items: [Item],
+        in room: RoomName,
+        to watchers: [SessionID],
+        _ append: (Item, ClientFormat, inout [UInt8]) -> Void
+    ) {
+        for format in [ClientFormat.json, .protobuf] where !items.isEmpty {
+            var frames: [[UInt8]] = []
+            var kept: Range<Int>?
+            for id in watchers {
+                guard let session = sessions[id], session.format == format else { continue }
+                if frames.isEmpty { frames = PresencePushes.frames(of: items, as: format) { append($0, format, &$1) } }
+                var sent = 0
+                if !backlog.isBehind(id) {
+                    while sent < frames.count, offer(frames[sent], to: session) { sent += 1 }
+                }
+                guard sent < frames.count else { continue }
+                let numbers = kept ?? backlog.keep(frames)
+                kept = numbers
+                backlog.enqueue(numbers.dropFirst(sent), of: room, to: id)
+            }
+        }
+    }
+
+    var hasBacklog: Bool { !backlog.isEmpty }
+
+    /// Call it when a session leaves a room, so that unsent pushes do not reach a later subscription.
+    func discardBacklog(in room: RoomName, of session: SessionID) { backlog.cancel(room, of: session) }
+
+    /// Sends as much of the backlog as now fits into the connections' queues. Called on every tick.
+    func sendBacklog() {
+        guard hasBacklog else { return }
+        // Sending may close a session, which accesses `backlog`. Moving it out avoids overlapping access.
+        var pushes = PresencePushes()
+        swap(&pushes, &backlog)
+        for id in pushes.sessions {
+            guard let session = sessions[id] else {
+                pushes.cancel(id)
+                continue
+            }
+            if !pushes.flush(id, { offer($0, to: session) }) { deferred.close(session, with: .slow) }
+        }
+        if !pushes.isEmpty { backlog = pushes }
+    }
+
+    /// These frames are never dropped, so they only get a small part of the queue: publications need the rest.
+    private func offer(_ frame: [UInt8], to session: ClientSession) -> Bool {
+        let waiting = session.waitingBytes
+        guard waiting == 0 || waiting + frame.count <= context.configuration.queueBytes / 4 else { return false }
+        session.send(reply: frame)
+        return true
+    }
+}
+
+extension PresenceError {
+    var clientError: ClientError {
+        switch self {
+        case .featureLevel:
+            ClientError(
+                code: 108,
+                message: "presence needs feature level 3: upgrade all nodes, and see cluster.highest_feature_level"
+            )
+        case .noQuorum: RequestError.noQuorum.clientError
+        case .busy: RequestError.busy.clientError
+        case .timeout:
+            ClientError(code: 100, message: "timeout: the room's owner has not answered; try again", isTemporary: true)
+        }
+    }
+}
+
+extension PresenceQuery {
+    /// A query for a page of members, of at most `bytes`.
+    init(_ room: RoomName, _ page: PageRequest, bytes: Int = PresenceQuery.bytesMax) {
+        self.init(
+            room: room,
+            from: page.cursor,
+            limit: page.limit > 0 ? page.limit : PresenceQuery.limitMax,
+            bytes: bytes
+        )
+    }
+}

@@ -1,0 +1,124 @@
+import ClientProtocol
+import Hubs
+import Rooms
+
+/// Translates the broker's errors for clients.
+extension RequestError {
+    var clientError: ClientError {
+        switch self {
+        case .noQuorum:
+            ClientError(
+                code: 100,
+                message: "no quorum: the room's partition has no owner; nothing was done",
+                isTemporary: true
+            )
+        case .diskFull:
+            ClientError(
+                code: 100,
+                message: "disk full: no replica of the room has disk space left; nothing was done",
+                isTemporary: true
+            )
+        case .noMemory:
+            ClientError(code: 100, message: "the nodes' memory is full; nothing was done", isTemporary: true)
+        case .refusedByRedis(let reason):
+            ClientError(code: 100, message: "Redis refuses the message: \(reason); nothing was done", isTemporary: true)
+        case .busy: ClientError(code: 111, message: "too many requests in flight; nothing was done", isTemporary: true)
+        case .timeout:
+            ClientError(
+                code: 100,
+                message: "timeout: the outcome is unknown; retry with the same idempotency key",
+                isTemporary: true
+            )
+        case .alreadySubscribed: .alreadySubscribed
+        case .notSubscribed: ClientError(code: 103, message: "not subscribed with acknowledgements")
+        case .badPosition: ClientError(code: 112, message: "the position does not belong to the subscription")
+        case .tooManySubscriptions: ClientError(code: 106, message: "too many subscriptions of this connection")
+        case .namespaceFull:
+            ClientError(code: 111, message: "this room's namespace has too many connections", isTemporary: true)
+        case .tooManyCursors:
+            ClientError(
+                code: 107,
+                message:
+                    "limit reached: \(PartitionState.cursorsPerRoom) named cursors per room, or rooms per partition, "
+                    + "or this user's cursors_per_user or rooms_per_user"
+            )
+        case .messageTooLarge(let limit):
+            ClientError(code: 107, message: "message too large: the limit is \(limit) bytes")
+        case .refused(let outcome): outcome.clientError
+        case .notStored: ClientError(code: 108, message: "the room keeps no history")
+        case .keyed: ClientError(code: 107, message: "the room is keyed: use map_publish, or a map subscription")
+        case .operationsUnsupported:
+            ClientError(
+                code: 108,
+                message: "this needs cluster or standalone mode at feature level 3: finish the takeover from Redis if "
+                    + "there is one, upgrade all nodes, and see cluster.highest_feature_level"
+            )
+        case .tooLong: .badRequest
+        }
+    }
+}
+
+extension PublishOutcome {
+    /// The error for a publish that was refused. Outcomes that are not refusals map to a bad request.
+    var clientError: ClientError {
+        switch self {
+        case .sequenceGap(let expected):
+            ClientError(code: 107, message: "producer sequence gap: expected \(expected)")
+        case .fenced(let current): ClientError(code: 107, message: "producer fenced: its epoch is now \(current)")
+        case .unknownProducer:
+            ClientError(code: 107, message: "unknown producer: begin at sequence 0 with a higher epoch")
+        case .limitReached: ClientError(code: 107, message: "limit reached: rooms per partition or producers per room")
+        case .tooManyRoomsOfUser:
+            ClientError(
+                code: 107,
+                message: "limit reached: this user has created limits.rooms_per_user rooms; use one that exists"
+            )
+        case .scheduleFull:
+            ClientError(
+                code: 107,
+                message: "limit reached: \(Schedule.bytesMax >> 20) MiB of scheduled messages per partition; cancel "
+                    + "some, or wait until they are published"
+            )
+        case .tableFull:
+            ClientError(
+                code: 107,
+                message: "limit reached: max_keys of the room, or \(KeyedTable.bytesMax >> 20) MiB of tables per "
+                    + "partition; remove some keys"
+            )
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet: .badRequest
+        }
+    }
+
+    /// The result of an accepted publish, or nil if it was refused.
+    var accepted: (position: Position?, isDuplicate: Bool)? {
+        switch self {
+        case .appended(let position): (position.epoch == 0 ? nil : position, false)
+        case .duplicate(let position): (position, true)
+        case .duplicateUnknownOffset: (nil, true)
+        // A client has removed a key that was not there.
+        case .unmet: (nil, false)
+        default: nil
+        }
+    }
+}
+
+extension ClientError {
+    /// The client left the room before its subscribe was answered.
+    static let unsubscribedTooSoon = ClientError(code: 100, message: "unsubscribed before it began", isTemporary: true)
+}
+
+/// Converts a publish request for the broker.
+extension PublishRequest {
+    /// The error for fields that are not supported and would change the meaning.
+    static func refusal(of unsupported: [String]) -> ClientError {
+        ClientError(code: 108, message: "not supported: " + unsupported.joined(separator: ", "))
+    }
+
+    func encodedBody(from sender: MessageBody.Sender? = nil) -> ArraySlice<UInt8> {
+        MessageBody(payload: data, isJSON: !isBinary, timeToLive: timeToLive, tags: tags, sender: sender).encoded()[...]
+    }
+
+    var producerStamp: ProducerStamp? {
+        producer.map { ProducerStamp(id: $0.id, epoch: $0.epoch, sequence: $0.sequence) }
+    }
+}

@@ -1,0 +1,409 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// Carries out the calls of the server API that one HTTP connection makes, one request at a time.
+struct ServerCalls {
+    /// Why a call has failed.
+    struct Failure: Error {
+        var status: HTTPStatus
+        var error: ClientError
+    }
+
+    typealias Outcome = Result<ServerResult, Failure>
+
+    /// A reply from the broker, or the combined reply of all nodes.
+    enum Answer {
+        case published(Result<PublishOutcome, RequestError>)
+        case history(Result<HistoryResult, RequestError>)
+        case presence(Result<PresencePage, PresenceError>)
+        case channels(Result<ChannelReply, RequestError>)
+        case sessions(Result<SessionReport, ClientError>)
+    }
+
+    /// A call in progress. Each of its steps is one request to the broker.
+    private final class Run {
+        let call: ServerCall
+        var steps: [ServerCall]
+        let identity: Identity
+        /// The request of the first step. The others have the following numbers.
+        let first: RequestToken
+        /// The sizes of the groups that have not started. The steps of one group run concurrently.
+        var groups: ArraySlice<Int>
+        /// One for each step that has started. Nil until the broker has answered.
+        var outcomes: [Outcome?] = []
+        var unanswered = 0
+        /// The payloads of the unanswered steps.
+        var unansweredBytes = 0
+        /// The number of steps up to the end of the current group.
+        var groupEnd = 0
+
+        init(_ call: ServerCall, by identity: Identity, _ first: RequestToken) {
+            self.call = call
+            let steps = call.steps
+            self.steps = steps
+            self.identity = identity
+            self.first = first
+            if case .batch(let calls, isParallel: false) = call {
+                groups = calls.map(\.steps.count)[...]
+            } else {
+                groups = [steps.count]
+            }
+        }
+    }
+
+    private let edge: ClientEdge
+    /// The remaining allowance of the namespaces' publish rates.
+    private var allowance = PublishAllowance()
+    /// Numbers are never reused, so a late reply to an earlier request can be recognized.
+    private var nextNumber: UInt64 = 1
+    private var run: Run?
+
+    init(_ edge: ClientEdge) { self.edge = edge }
+
+    /// Returns the outcome, or nil if it has to wait for the broker.
+    mutating func begin(_ call: ServerCall, by identity: Identity, in session: SessionID) -> Outcome? {
+        let run = Run(call, by: identity, RequestToken(session: session, command: nextNumber))
+        nextNumber += UInt64(run.steps.count)
+        self.run = run
+        return advance(run)
+    }
+
+    /// Returns the outcome, or nil if more replies are outstanding.
+    mutating func take(_ answer: Answer, to number: UInt64) -> Outcome? {
+        guard let run, number >= run.first.command else { return nil }
+        let row = Int(number - run.first.command)
+        guard row < run.outcomes.count, case .none = run.outcomes[row] else { return nil }
+        run.outcomes[row] = outcome(of: run.steps[row], answer)
+        run.unanswered -= 1
+        run.unansweredBytes -= run.steps[row].payloadBytes
+        return advance(run)
+    }
+
+    private mutating func advance(_ run: Run) -> Outcome? {
+        // Each room of a broadcast gets a copy of the payload, so a small request can expand to a hundred megabytes.
+        let window = edge.broker.isBackedUp ? 16 << 10 : 1 << 20
+        while run.unansweredBytes < window {
+            let row = run.outcomes.count
+            if row == run.groupEnd {
+                guard run.unanswered == 0, let count = run.groups.popFirst() else { break }
+                run.groupEnd += count
+                continue
+            }
+            let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
+            name(&run.steps[row])
+            let failure = ask(run.steps[row], by: run.identity, token)
+            run.outcomes.append(failure.map { .failure($0) })
+            guard failure == nil else { continue }
+            run.unanswered += 1
+            run.unansweredBytes += run.steps[row].payloadBytes
+        }
+        guard run.unanswered == 0 else {
+            edge.calledBroker()
+            return nil
+        }
+        self.run = nil
+        var outcomes = run.outcomes.compactMap { $0 }[...]
+        return ServerCalls.outcome(of: run.call, from: &outcomes)
+    }
+
+    /// Assigns an id to a scheduled message that has none. Using the idempotency key makes a retry identical to the
+    /// original request.
+    private func name(_ step: inout ServerCall) {
+        guard case .publish(var request) = step, request.schedule?.id.isEmpty == true else { return }
+        let key = request.idempotencyKey
+        request.schedule?.id = key.isEmpty ? edge.clientIDs.nextUUID()[...] : key
+        step = .publish(request)
+    }
+
+    // MARK: Outcomes
+
+    /// Combines the outcomes of a call's steps.
+    private static func outcome(of call: ServerCall, from steps: inout ArraySlice<Outcome>) -> Outcome {
+        switch call {
+        case .broadcast(let requests):
+            return .success(.broadcast(requests.map { _ in steps.removeFirst().mapError(\.error) }))
+        case .batch(let calls, _):
+            return .success(.batch(calls.map { outcome(of: $0, from: &steps).mapError(\.error) }))
+        case .report:
+            let (sessions, history) = (steps.removeFirst(), steps.removeFirst())
+            guard case .success(.sessions(_, let report)) = sessions else { return sessions }
+            // A room that keeps no history, or that has no owner at the moment, does not know its last offset.
+            guard case .success(.history(_, _, let offset)) = history else {
+                return .success(.report(report, published: nil))
+            }
+            return .success(.report(report, published: offset))
+        default: return steps.removeFirst()
+        }
+    }
+
+    private func outcome(of step: ServerCall, _ answer: Answer) -> Outcome {
+        if case .table(let call) = step, let result = TableResult(answer, to: call) {
+            return .success(.table(call.method, result))
+        }
+        if case .webhookRetry = step, case .published(.success) = answer { return .success(.webhookRetry) }
+        switch answer {
+        case .published(.success(.scheduled(let due))):
+            guard case .publish(let request) = step else { return .failure(Failure(.internalError)) }
+            return .success(.schedule(id: Array(request.schedule?.id ?? []), due: due))
+        case .published(.success(.removed(let count))):
+            if case .unschedule = step { return .success(.unschedule(wasWaiting: count > 0)) }
+            return .success(.historyRemove(removed: count))
+        case .channels(.success(let reply)):
+            guard case .scheduled(let page) = reply else { return .failure(Failure(.internalError)) }
+            let cursor = page.next.map { ScheduleCursor(due: $0.due, serial: $0.serial) }
+            return .success(.scheduled(page.messages.map { ListedMessage($0) }, total: page.total, cursor: cursor))
+        case .sessions(let result):
+            guard case .sessions(let call) = step else { return .failure(Failure(.internalError)) }
+            return result.map { .sessions(call.method, $0) }.mapError { Failure($0) }
+        case .published(.success(let outcome)):
+            guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
+            return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
+        case .history(.success(let page)):
+            let publications = page.publications.map { edge.dispatcher.outgoing($0, epoch: page.epoch) }
+            return .success(.history(publications, epoch: page.epoch, offset: page.offset))
+        case .presence(.success(let page)):
+            if case .presenceStats = step { return .success(.presenceStats(clients: page.clients, users: page.users)) }
+            return .success(.presence(page.members.map { ClientInfo($0) }, cursor: page.next))
+        case .published(.failure(let error)), .history(.failure(let error)), .channels(.failure(let error)):
+            return .failure(Failure(error.clientError))
+        case .presence(.failure(let error)): return .failure(Failure(error.clientError))
+        }
+    }
+
+    // MARK: Requests to the broker
+
+    /// Sends a step to the broker, or returns why it is refused.
+    private mutating func ask(_ step: ServerCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        switch step {
+        case .publish(let request): return publish(request, by: identity, token)
+        case .history(let request):
+            let refusal = edge.policy.readRefusal(of: RoomName(request.channel), by: identity)
+            return (refusal ?? edge.requestHistory(request, by: identity, token)).map { Failure($0) }
+        case .presence(let channel, let page):
+            return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
+        case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
+        case .historyRemove(let channel):
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
+            edge.policy.audit(.publish, RoomName(channel), by: identity)
+            edge.broker.perform(token, .clear(RoomName(channel)))
+        case .scheduled(let channel, let cursor, let limit):
+            // A client with read-only access must not see scheduled messages before they are due.
+            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity)
+                ?? edge.policy.readRefusal(of: RoomName(channel), by: identity)
+            {
+                return Failure(refusal)
+            }
+            let place = SchedulePosition(due: cursor.due, serial: cursor.serial)
+            edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
+        case .unschedule(let channel, let id):
+            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity) {
+                return Failure(refusal)
+            }
+            edge.broker.perform(token, .cancel(RoomName(channel), id: Array(id)))
+        case .sessions(let call): return ask(everyNode: call, by: identity, token)
+        case .table(let call): return ask(call, by: identity, token)
+        case .webhookRetry(let name):
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
+            let room = RoomForwarder.deadLetterRoom(of: name)
+            guard edge.configuration.deadLetterRooms.contains(room) else {
+                return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
+            }
+            edge.broker.publish(
+                token,
+                room: room,
+                body: RoomForwarder.retry,
+                producer: nil,
+                idempotencyKey: [],
+                author: .unknown
+            )
+        case .broadcast, .batch, .report: preconditionFailure("these consist of steps")
+        }
+        return nil
+    }
+
+    /// Without an API key, any request from loopback is accepted, including those that a local load balancer forwards.
+    private func refuseWithoutKey(_ identity: Identity) -> Failure {
+        edge.context.recordRefusal(
+            .credentials,
+            "it has called a method that needs auth.api_key",
+            client: identity.address
+        )
+        return Failure(ClientError(code: 103, message: "permission denied: this method needs auth.api_key"))
+    }
+
+    private func ask(everyNode call: SessionCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        guard identity.isBackend else { return refuseWithoutKey(identity) }
+        if case .report(let room) = call.action,
+            !edge.namespaces[edge.namespaces.row(of: RoomName(room))].countsDeliveries
+        {
+            return Failure(ClientError(code: 108, message: "the room has no report: its namespace needs report = true"))
+        }
+        guard let finder = edge.finder else {
+            return Failure(ClientError(code: 108, message: "this node cannot reach the clients of other nodes yet"))
+        }
+        finder.ask(call) { [edge] result in
+            edge.readClocks()
+            edge.sessions.apiCaller(of: token.session)?.take(.sessions(result), to: token.command)
+            edge.finishInput()
+        }
+        return nil
+    }
+
+    private mutating func ask(_ call: TableCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+        let room = RoomName(call.channel)
+        guard edge.policy.isKeyed(room) else { return Failure(.notKeyed) }
+        let query: TableQuery
+        switch call.action {
+        case .change(let request, let mode): return change(request, mode, by: identity, token)
+        case .clear:
+            guard identity.isBackend else { return refuseWithoutKey(identity) }
+            guard !edge.configuration.ownRooms.contains(room) else {
+                edge.policy.deny(.publish, room, to: identity, because: .reservedRoom)
+                return Failure(.permissionDenied)
+            }
+            edge.policy.audit(.publish, room, by: identity)
+            edge.broker.perform(token, .clearTable(room))
+            return nil
+        case .read(let key, let limit): query = TableQuery(room: room, after: key, limit: limit)
+        case .readKey(let key): query = TableQuery(room: room, only: key)
+        case .count: query = TableQuery(room: room, limit: 0)
+        }
+        if let refusal = edge.policy.readRefusal(of: room, by: identity) { return Failure(refusal) }
+        edge.policy.audit(.read, room, by: identity)
+        edge.broker.table(token, query: query)
+        return nil
+    }
+
+    private mutating func change(
+        _ request: PublishRequest,
+        _ mode: TableCall.KeyMode,
+        by identity: Identity,
+        _ token: RequestToken
+    ) -> Failure? {
+        let room = RoomName(request.channel)
+        if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
+        let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
+        // Otherwise anyone could overwrite other clients' rows.
+        guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
+        let discardsDeadLetter =
+            identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
+        if !discardsDeadLetter,
+            let refusal = edge.policy.publishRefusal(
+                of: room,
+                bytes: request.data.count,
+                isKeyed: true,
+                by: identity,
+                &allowance
+            )
+        {
+            return Failure(status: refusal.status, error: refusal.error)
+        }
+        var command = request.change(request.key ?? [], mode, rules, from: nil)
+        command.author = edge.policy.author(identity, of: request)
+        edge.broker.change(token, command)
+        return nil
+    }
+
+    private func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
+        if let error = edge.policy.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
+        edge.broker.presence(token, query: query)
+        return nil
+    }
+
+    private mutating func publish(_ request: PublishRequest, by identity: Identity, _ token: RequestToken) -> Failure? {
+        let room = RoomName(request.channel)
+        if let error = refusal(ofUnsupported: request.unsupported.map(\.description), room) { return Failure(error) }
+        if let refusal = edge.policy.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
+            return Failure(status: refusal.status, error: refusal.error)
+        }
+        if let schedule = request.schedule {
+            var message = ScheduledMessage(
+                id: Array(schedule.id),
+                due: schedule.time,
+                idempotencyKey: Array(request.idempotencyKey),
+                body: Array(request.encodedBody())
+            )
+            message.author = edge.policy.author(identity, of: request)
+            edge.broker.perform(token, .schedule(room, message, delay: schedule.delay))
+            return nil
+        }
+        edge.broker.publish(
+            token,
+            room: room,
+            body: request.encodedBody(),
+            producer: request.producerStamp,
+            idempotencyKey: request.idempotencyKey,
+            author: edge.policy.author(identity, of: request)
+        )
+        return nil
+    }
+
+    /// Returns an error if the request has fields of Centrifugo's API that are not supported and would change its
+    /// meaning.
+    private func refusal(ofUnsupported names: [String], _ room: RoomName) -> ClientError? {
+        var reasons: [String] = []
+        for name in names {
+            switch name {
+            case "skip_history":
+                // Rooms of this class keep no history, so there is nothing to skip.
+                guard edge.broker.policy(for: room).deliveryClass.isLogged else { continue }
+                reasons.append("skip_history (this room keeps every message; rooms of class best_effort keep none)")
+            case "version", "version_epoch":
+                reasons.append("\(name) (every message is delivered, in publish order)")
+            default: reasons.append(name)
+            }
+        }
+        return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
+    }
+}
+
+extension ServerCall {
+    /// The approximate memory that a step holds while it is in flight.
+    fileprivate var payloadBytes: Int {
+        guard case .publish(let request) = self else { return 512 }
+        return 512 + request.data.count + request.tags.count
+    }
+}
+
+extension ServerCalls.Failure {
+    /// Derives the HTTP status from the error code.
+    init(_ error: ClientError) {
+        self.error = error
+        status =
+            switch error.code {
+            case ClientError.internalError.code: .serviceUnavailable
+            case ClientError.tooManyRequests.code: .tooManyRequests
+            case ClientError.permissionDenied.code: .forbidden
+            default: .badRequest
+            }
+    }
+}
+
+extension TableResult {
+    /// Nil if the call has failed.
+    fileprivate init?(_ answer: ServerCalls.Answer, to call: TableCall) {
+        switch (answer, call.action) {
+        case (.published(.success(.appended(let at))), _): self = .changed(epoch: at.epoch, offset: at.offset)
+        case (.published(.success(.duplicate)), _): self = .suppressed("idempotency")
+        case (.published(.success(.unmet)), .change(_, let mode)):
+            self = .suppressed(mode == .ifNew ? "key_exists" : "key_not_found")
+        case (.published(.success(.removed(let count))), _): self = .count(count)
+        case (.channels(.success(.table(let page))), .count): self = .count(page.count)
+        case (.channels(.success(.table(let page))), _):
+            let rows = page.publications.map(EncodedPublication.row)
+            self = .rows(rows, epoch: page.position.epoch, offset: page.position.offset, next: page.next)
+        default: return nil
+        }
+    }
+}
+
+extension ListedMessage {
+    fileprivate init(_ message: ScheduledMessage) {
+        let publication = Publication(offset: 0, timestamp: 0, body: message.body[...])
+        self.init(id: message.id, due: message.due, EncodedPublication.outgoing(publication, isStored: false, id: []))
+    }
+}

@@ -1,0 +1,89 @@
+import Access
+import ClientProtocol
+import Primitives
+
+/// Parses a backend's responses to connect and RPC requests, in the format of Centrifugo's proxies.
+/// Source: https://centrifugal.dev/docs/server/proxy
+package enum BackendAnswer {
+    /// The setting that names the backend.
+    package enum Hook: String, Sendable {
+        case connect = "auth.connect_url"
+        case rpc = "gateway.rpc_url"
+    }
+
+    private static func result(in body: [UInt8], at hook: Hook) throws(ConnectRefusal) -> JSONMembers {
+        guard let members = try? JSONMembers(body) else { throw unusable(hook, "has sent no JSON object") }
+        if let refusal = members.object("disconnect") { throw disconnect(refusal) }
+        if let refusal = members.object("error") { throw error(refusal) }
+        guard let result = members.object("result") else {
+            throw unusable(hook, "has sent neither result, nor error, nor disconnect")
+        }
+        return result
+    }
+
+    /// Reads the body of the response to a client's call, and returns the data for the client.
+    package static func readCall(_ body: [UInt8]) throws(ConnectRefusal) -> [UInt8] {
+        let result = try result(in: body, at: .rpc)
+        guard let text = result.text("b64data"), !text.isEmpty else { return result.valueText("data") ?? [] }
+        guard let bytes = Base64.standard.decode(text[...]) else {
+            throw unusable(.rpc, "has sent b64data that is not base64")
+        }
+        return bytes
+    }
+
+    /// Parses the response to a connect request. Throws if the client is refused.
+    package static func read(_ body: [UInt8]) throws(ConnectRefusal) -> TokenClaims {
+        let result = try result(in: body, at: .connect)
+        do throws(TokenRefusal) {
+            var claims = try TokenClaims(result, rolesIn: "roles", userIn: "user")
+            try claims.readData(result)
+            claims.isGuest = claims.user.isEmpty
+            return claims
+        } catch {
+            throw unusable(.connect, "has sent a result that is not usable: \(error.text)")
+        }
+    }
+
+    /// A temporary error for a backend that misbehaves, so that SDKs retry later.
+    ///
+    /// - Parameters:
+    ///   - what: what the backend has done.
+    ///   - more: details for the log, which the client must not see.
+    package static func unusable(_ hook: Hook, _ what: String, _ more: String = "") -> ConnectRefusal {
+        let error = ClientError(code: 100, message: "the backend \(what)", isTemporary: true)
+        return ConnectRefusal(
+            .error(error),
+            because: "\(hook.rawValue): the backend \(what)" + (more.isEmpty ? "" : ": \(more)")
+        )
+    }
+
+    private static func error(_ members: JSONMembers) -> ConnectRefusal {
+        let code = members.seconds("code").flatMap { UInt32(exactly: $0) } ?? 0
+        let text = text(members.string("message") ?? ClientError.internalError.message, limit: 1000)
+        let error = ClientError(
+            code: code > 0 ? code : ClientError.internalError.code,
+            message: text,
+            isTemporary: members.isTrue("temporary")
+        )
+        return ConnectRefusal(.error(error), because: "the backend has answered with error \(error.code), \(text)")
+    }
+
+    /// Only the close codes reserved for applications and libraries are allowed.
+    private static func disconnect(_ members: JSONMembers) -> ConnectRefusal {
+        let standard = Disconnect.permissionDenied
+        let code = members.seconds("code").flatMap { UInt16(exactly: $0) }.flatMap { 3000...4999 ~= $0 ? $0 : nil }
+        let text = text(members.string("reason") ?? standard.reason, limit: 120)
+        let disconnect = Disconnect(code: code ?? standard.code, reason: text)
+        return ConnectRefusal(
+            .disconnect(disconnect),
+            because: "the backend has answered with disconnect \(disconnect.code), \(text)"
+        )
+    }
+
+    /// Truncates a string at a character boundary.
+    private static func text(_ text: String, limit: Int) -> String {
+        var short = text[...]
+        while short.utf8.count > limit { short.removeLast() }
+        return String(short)
+    }
+}

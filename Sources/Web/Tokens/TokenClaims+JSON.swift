@@ -1,0 +1,189 @@
+import Access
+import ClientProtocol
+import Primitives
+import Rooms
+
+/// Reads the claims that Centrifugo's tokens have, so that a backend's tokens work with both. Claims that Centrifugo
+/// does not know do not invalidate a token: ignoring them leaves the client with fewer permissions, and is logged.
+/// Source: https://centrifugal.dev/docs/server/authentication, channel_token_auth, and pro/capabilities.
+extension TokenClaims {
+    /// The maximum number of rooms and permissions in one token.
+    private static let countMax = 512
+    /// The size limit of `info`, which is attached to each of the client's publications.
+    private static let infoMax = 4096
+    /// The size limit of all `data` combined, which has to fit into the client's queue.
+    private static let dataMax = 64 << 10
+
+    /// - Parameters:
+    ///   - rolesName: the member with the roles.
+    ///   - userName: the member with the user.
+    init(_ members: JSONMembers, rolesIn rolesName: String, userIn userName: String = "sub") throws(TokenRefusal) {
+        self.init()
+        if members.has(userName) {
+            guard let subject = members.text(userName), TokenClaims.isName(subject, limit: 254) else {
+                throw TokenRefusal(.malformed, "\(userName) must be a user name of at most 254 bytes, in quotes")
+            }
+            user = subject
+        }
+        readRoles(members, in: rolesName)
+        readPermissions(members)
+        if members.has("channel") {
+            guard let name = members.text("channel") else {
+                throw TokenRefusal(.malformed, "the claim channel must be the name of a room")
+            }
+            // Libraries encode unset members as empty strings.
+            if !name.isEmpty { subscription = try TokenClaims.room(name, "channel") }
+        }
+        if let subscription {
+            connection = members.text("client") ?? []
+            details[subscription] = try TokenClaims.details(members)
+        } else {
+            try readRooms(members)
+            info = try TokenClaims.info(members)
+        }
+        if details.values.reduce(0, { $0 + $1.data.count }) > TokenClaims.dataMax {
+            for room in details.keys { details[room]?.data = [] }
+            ignored.append("the data of its rooms, which have more than \(TokenClaims.dataMax >> 10) KiB")
+        }
+        // `expire_at` lets the connection expire at a different time than the token. 0 means never.
+        let name = members.has("expire_at") ? "expire_at" : "exp"
+        if let time = try TokenClaims.time(members, name), time > 0 { end = time }
+        issued = try TokenClaims.time(members, "iat")
+    }
+
+    static func time(_ members: JSONMembers, _ name: String) throws(TokenRefusal) -> Timestamp? {
+        guard members.has(name) else { return nil }
+        guard let seconds = members.seconds(name), (0...1e12).contains(seconds) else {
+            throw TokenRefusal(.malformed, "the claim \(name) must be a number of seconds since 1970")
+        }
+        return Timestamp(seconds * 1000)
+    }
+
+    // MARK: Data
+
+    /// Returns the JSON of a member, or the bytes that another member has in base64, such as `b64data`.
+    private static func bytes(_ members: JSONMembers, _ name: String) throws(TokenRefusal) -> [UInt8] {
+        var bytes = members.valueText(name) ?? []
+        if let text = members.text("b64" + name), !text.isEmpty {
+            guard let decoded = Base64.standard.decode(text) else {
+                throw TokenRefusal(.malformed, "b64\(name) is not in base64")
+            }
+            bytes = decoded
+        }
+        return bytes
+    }
+
+    /// Reads the data for the connect reply.
+    mutating func readData(_ members: JSONMembers) throws(TokenRefusal) {
+        data = try TokenClaims.bytes(members, "data")
+        guard data.count > TokenClaims.dataMax else { return }
+        data = []
+        ignored.append("its data, which has more than \(TokenClaims.dataMax >> 10) KiB")
+    }
+
+    private static func info(_ members: JSONMembers) throws(TokenRefusal) -> [UInt8] {
+        let bytes = try bytes(members, "info")
+        guard !bytes.isEmpty else { return [] }
+        let info = Array(PayloadForm.asJSON(bytes[...]))
+        guard info.count <= infoMax else { throw TokenRefusal(.malformed, "info has more than \(infoMax) bytes") }
+        return info
+    }
+
+    private static func details(_ members: JSONMembers) throws(TokenRefusal) -> RoomDetails? {
+        // The other values of `allow` are permissions that every subscriber has anyway.
+        let mayPublish = members.strings("allow")?.contains(Array("pub".utf8)) == true
+        let details = RoomDetails(info: try info(members), data: try bytes(members, "data"), mayPublish: mayPublish)
+        return details.isEmpty ? nil : details
+    }
+
+    // MARK: Rooms
+
+    private mutating func readRooms(_ members: JSONMembers) throws(TokenRefusal) {
+        var names: [[UInt8]] = []
+        let subscriptions = members.object("subs")
+        if members.has("subs") {
+            guard let subscriptions else {
+                throw TokenRefusal(.malformed, "the claim subs must be an object that maps rooms to options")
+            }
+            names = subscriptions.names.sorted().map { Array($0.utf8) }
+        }
+        if names.isEmpty, members.has("channels") {
+            guard let list = members.strings("channels") else {
+                throw TokenRefusal(.malformed, "the claim channels must be a list of rooms")
+            }
+            names = list
+        }
+        guard names.count <= TokenClaims.roomsMax else {
+            throw TokenRefusal(.malformed, "the token has more than \(TokenClaims.roomsMax) rooms")
+        }
+        for name in names where !name.isEmpty {
+            let room = try TokenClaims.room(name, "channels")
+            if !rooms.contains(room) { rooms.append(room) }
+            guard let options = subscriptions?.object(String(decoding: name, as: UTF8.self)) else { continue }
+            details[room] = try TokenClaims.details(options)
+        }
+    }
+
+    private static func room(_ name: [UInt8], _ claim: String) throws(TokenRefusal) -> RoomName {
+        guard isName(name, limit: 255) else {
+            throw TokenRefusal(.malformed, "the claim \(claim) must contain room names of at most 255 bytes")
+        }
+        return RoomName(name)
+    }
+
+    private static func isName(_ bytes: [UInt8], limit: Int) -> Bool {
+        bytes.count <= limit && !bytes.contains { $0 < 0x20 || $0 == 0x7F }
+    }
+
+    // MARK: Permissions
+
+    /// A member's own name may contain dots, as in `https://example.org/roles`. Otherwise dots select nested members,
+    /// as in `realm_access.roles`.
+    private mutating func readRoles(_ members: JSONMembers, in name: String) {
+        var (object, member) = (members, name)
+        while !object.has(member) {
+            guard let dot = member.firstIndex(of: "."), let inner = object.object(String(member[..<dot])) else {
+                return
+            }
+            (object, member) = (inner, String(member[member.index(after: dot)...]))
+        }
+        guard let strings = object.strings(member), strings.count <= TokenClaims.countMax else {
+            return ignored.append(
+                "the roles in \(name), which is not a list of at most \(TokenClaims.countMax) strings"
+            )
+        }
+        roles = strings.map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    private mutating func readPermissions(_ members: JSONMembers) {
+        guard members.has("caps") else { return }
+        guard let rows = members.objects("caps") else {
+            return ignored.append("the claim caps, which is not a list of objects")
+        }
+        for row in rows {
+            let match = row.string("match") ?? ""
+            guard ["", "wildcard"].contains(match) else {
+                ignored.append(
+                    "permissions from caps.match = \"\(match.prefix(20))\", which can only be \"wildcard\" here"
+                )
+                continue
+            }
+            guard let channels = row.strings("channels"), permissions.count + channels.count <= TokenClaims.countMax
+            else {
+                ignored.append("permissions from caps.channels, which is not a list, or has too many rooms")
+                continue
+            }
+            var actions: Set<Action> = []
+            for word in row.strings("allow") ?? [] {
+                if word == Array("sub".utf8) { actions.insert(.read) }
+                if word == Array("pub".utf8) { actions.insert(.publish) }
+                if word == Array("prs".utf8) { actions.insert(.presence) }
+            }
+            let special = Array((match.isEmpty ? #"\*?[]"# : #"\?[]"#).utf8)
+            for name in channels where !name.isEmpty {
+                let pattern = name.flatMap { special.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
+                permissions.append(RoomPermission(pattern: Glob(pattern), actions: actions))
+            }
+        }
+    }
+}

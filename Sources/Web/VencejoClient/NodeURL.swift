@@ -1,0 +1,19 @@
+import WebSocket
+
+/// The URL of a node's gateway: `ws://host:port/path`, or `wss://…` with TLS.
+struct NodeURL: Equatable, Sendable {
+    var host: String
+    var port: Int
+    var target: String
+    var usesTLS: Bool
+
+    /// The defaults are port 8000, or 443 with TLS, and the path `/connection/websocket`.
+    init(_ text: String) throws(ClientFailure) {
+        guard let url = HTTPURL(text, scheme: "ws", plainPort: 8000) else { throw .invalidURL(text) }
+        host = url.host
+        port = url.port
+        usesTLS = url.isSecure
+        let isWithoutPath = url.target == "/" || url.target.hasPrefix("/?")
+        target = isWithoutPath ? "/connection/websocket" + url.target.dropFirst() : url.target
+    }
+}

@@ -1,0 +1,142 @@
+import Broker
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Rooms
+import Testing
+
+/// Subscribers whose positions the rooms keep.
+@Suite(.ownThread(nice: 5)) struct ConsumerTests {
+    private func start() throws -> MiniCluster {
+        let cluster = try MiniCluster()
+        cluster.announceLevels([1: 3, 2: 3, 3: 3])
+        cluster.run(milliseconds: 2000)
+        return cluster
+    }
+
+    private func consumer(_ name: String, _ cluster: MiniCluster, on node: Int) -> MiniClient {
+        let client = MiniClient(cluster, on: node)
+        client.subscribe("jobs", SubscribeOptions(ackWindow: 10, consumer: Array(name.utf8)))
+        return client
+    }
+
+    @Test("concurrent consumers get cursors up to the limit, and the others get an error")
+    func burstAtLimit() throws {
+        let cluster = try start()
+        let first = consumer("first", cluster, on: 1)
+        first.publish("jobs", "1")
+        cluster.run(milliseconds: 1500)
+        MiniClient.deliver(cluster, [first])
+        let position = Position(epoch: try #require(try first.subscribed["jobs"]?.get()).epoch, offset: 1)
+        let (hub, room) = (cluster.broker(1).hub, RoomName("jobs"))
+        let partition = hub.settings.map.partition(of: room)
+        for number in 1..<PartitionState.cursorsPerRoom - 5 {
+            let update = CursorUpdate(room: room, consumer: Array("c\(number)".utf8), position: position)
+            hub.requests.append((hub.settings.map.shard(of: partition), .acknowledge(partition, update)))
+        }
+        cluster.run(milliseconds: 3000)
+        let burst = (0..<30).map { consumer("new\($0)", cluster, on: $0 % 3 + 1) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, burst)
+        let answers = burst.map { $0.subscribed["jobs"] }
+        #expect(answers.count { if case .success = $0 { true } else { false } } == 5)
+        #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
+    }
+
+    @Test("the highest offset that a client can name is beyond the room's end, like any other there")
+    func highestOffset() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 1)
+        client.publish("jobs", "1")
+        cluster.run(milliseconds: 50)
+        let position = Position(epoch: 0, offset: .max)
+        let reads = [false, true].map { client.history("jobs", since: position, limit: 5, reverse: $0) }
+        client.subscribe("jobs", SubscribeOptions(recover: position))
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(try reads.map { try client.histories[$0]?.get().publications.count } == [0, 1])
+        #expect(try client.subscribed["jobs"]?.get().gap?.reason == .epoch)
+    }
+
+    @Test("a session in very many rooms leaves them over several ticks, and its slot is free only then")
+    func manyRooms() throws {
+        var settings = HubSettings(map: PartitionMap(partitions: 1, shards: 1), namespaces: NamespaceTable([]))
+        (settings.maxSessions, settings.subscriptionsPerSession) = (1, 2000)
+        let hub = Hub(settings: settings, now: .zero)
+        let session = try #require(hub.openSession())
+        for number in 0..<UInt64(1200) {
+            let token = RequestToken(session: session, command: number)
+            hub.subscribe(token, room: RoomName("r\(number)"), options: SubscribeOptions())
+        }
+        for _ in 0..<2 { hub.closeSession(session) }
+        #expect(hub.roomCount == 688 && hub.openSession() == nil)
+        for _ in 0..<3 { hub.tick() }
+        #expect(hub.roomCount == 0 && hub.openSession() != nil)
+    }
+
+    @Test("a consumer whose cursor is from an earlier epoch gets a gap, and continues at its position")
+    func formerEpoch() throws {
+        let cluster = try start()
+        let node = try #require(cluster.owner(of: "jobs")) % 3 + 1
+        let publisher = MiniClient(cluster, on: node)
+        for number in 1...3 { publisher.publish("jobs", "\(number)") }
+        cluster.run(milliseconds: 50)
+        // The owner's reply for a position that was stored before the room's new epoch.
+        cluster.change = { _, message in
+            guard case .fetched(var reply) = message else { return }
+            (reply.cursor, reply.isCursorOfFormerEpoch) = (2, true)
+            message = .fetched(reply)
+        }
+        let reader = consumer("phone", cluster, on: node)
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [reader])
+        let answer = try #require(try reader.subscribed["jobs"]?.get())
+        #expect(answer.gap?.reason == .epoch && !answer.recovered)
+        #expect(reader.received["jobs"]?.map(\.text) == ["3"])
+    }
+
+    @Test("a worker that is back before its failure is committed is told of it, and waits behind an exhausted message")
+    func quickReturn() throws {
+        let cluster = try start()
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
+        cluster.run(milliseconds: 2000)
+        let owner = try #require(cluster.owner(of: "jobs"))
+        let (first, hub) = (consumer("worker", cluster, on: owner), cluster.broker(owner).hub)
+        cluster.run(milliseconds: 200)
+        for text in ["1", "2"] { first.publish("jobs", text) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [first])
+        let former = try #require(try first.subscribed["jobs"]?.get())
+        #expect(hub.storeCursor(first.session, former.room, failures: FailedAttempts(3, at: 1)))
+        let second = MiniClient(cluster, on: owner)
+        var options = SubscribeOptions(ackWindow: 10, consumer: Array("worker".utf8))
+        options.maxAttempts = 3
+        second.subscribe("jobs", options)
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [second])
+        #expect(try second.subscribed["jobs"]?.get().failedAttempts == 3)
+        #expect(second.received["jobs", default: []].isEmpty)
+        try hub.acknowledge(second.session, room: RoomName("jobs"), position: Position(epoch: former.epoch, offset: 1))
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [second])
+        #expect(second.received["jobs"]?.map(\.text) == ["2"])
+    }
+
+    @Test("below feature level 4, neither users nor the details of cursors reach the log")
+    func formerLevel() throws {
+        let cluster = try start()
+        let (client, broker, room) = (MiniClient(cluster, on: 1), cluster.broker(1), RoomName("jobs"))
+        var options = SubscribeOptions(ackWindow: 10, consumer: [1])
+        (options.author, options.backlogLimit) = (Author(.backend), 4096)
+        client.subscribe("jobs", options)
+        broker.hub.publish(.nobody, room: room, body: [1], idempotencyKey: [1], author: options.author)
+        var message = ScheduledMessage(id: [1], due: 0, body: [1])
+        message.author = options.author
+        _ = client.perform(.schedule(room, message, delay: 0))
+        cluster.run(milliseconds: 1000)
+        let state = try #require(broker.partitionState(broker.partition(of: room)))
+        #expect(state.head(of: room).next == 3 && state.cursor([1], in: room) != nil)
+        #expect(state.format == PartitionState.format(at: 3))
+    }
+}

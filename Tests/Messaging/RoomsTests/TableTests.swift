@@ -1,0 +1,210 @@
+import Primitives
+import Rooms
+import Testing
+
+extension Partition {
+    /// Without a value, the key is removed.
+    @discardableResult
+    fileprivate mutating func set(_ key: String, _ value: String?, _ terms: TableTerms = TableTerms()) throws
+        -> PublishOutcome?
+    {
+        var message = MessageBody(payload: Array((value ?? "null").utf8)[...])
+        (message.key, message.isRemoval) = (Array(key.utf8), value == nil)
+        return try send(PublishCommand(RoomName("t"), message, terms).encoded())
+    }
+
+    /// Removes expired keys as an owner does.
+    fileprivate mutating func expireKeys() throws {
+        while case let removals = state.expiredKeys(at: now, limit: 7), !removals.isEmpty {
+            try entry { for removal in removals { $0.change(removal) } }
+        }
+    }
+
+    /// "key=value", read in pages.
+    fileprivate func rows(limit: Int = 3) throws -> [String] {
+        var (rows, next, state) = ([String](), [UInt8]?([]), state)
+        while let after = next {
+            let page = state.page(TableQuery(room: RoomName("t"), after: after, limit: limit), at: now)
+            for body in try page.publications.map({ try MessageBody(decoding: $0.body) }) {
+                rows.append(String(decoding: (body.key ?? []) + [UInt8(ascii: "=")] + body.payload, as: UTF8.self))
+            }
+            next = page.next
+        }
+        return rows
+    }
+
+    fileprivate var keyCount: Int {
+        var state = state
+        return state.table(of: RoomName("t")).count
+    }
+}
+
+@Suite struct TableTests {
+    @Test("a table has the newest value of each key, in pages and in snapshots", arguments: 0..<UInt64(3))
+    func likeDictionary(seed: UInt64) throws {
+        var (partition, random) = (try Partition(), Xoshiro256(seed: seed))
+        var model: [String: (value: String, deadline: Timestamp)] = [:]
+        for step in 1...1500 {
+            let key = (random.below(2) == 0 ? "k" : "keys that begin alike ") + "\(random.below(150))"
+            partition.now += random.below(3)
+            if random.below(4) == 0 {
+                try partition.set(key, nil)
+                model[key] = nil
+            } else {
+                let value = String(
+                    repeating: "\(step % 10)",
+                    count: Int(random.below(random.below(40) == 0 ? 6000 : 90))
+                )
+                let life = random.below(3) == 0 ? 1 + random.below(200) : 0
+                try partition.set(key, value, TableTerms(timeToLive: life))
+                model[key] = (value, life == 0 ? .max : partition.now + life)
+            }
+            guard step % 250 == 0 else { continue }
+            model = model.filter { $0.value.deadline > partition.now }
+            let expected = model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value.value)" }
+            try #require(try partition.rows(limit: 17) == expected)
+            let snapshot = partition.state.encodeSnapshot()
+            if step % 500 == 0 { partition.state = try PartitionState(partition: PartitionID(3), snapshot: snapshot) }
+            try #require(partition.state.encodeSnapshot() == snapshot)
+            try partition.expireKeys()
+            try #require(partition.keyCount == model.count && (try partition.rows()) == expected)
+        }
+    }
+
+    @Test("long entries with changes of a large table, and other publishes between them, are applied in order")
+    func largeTable() throws {
+        var (partition, random) = (try Partition(), Xoshiro256(seed: 1))
+        var model: [String: String] = [:]
+        var sequence: UInt64 = 0
+        for _ in 0..<120 {
+            try partition.entry { batch in
+                for _ in 0..<100 {
+                    sequence += 1
+                    let number = random.below(5000)
+                    let key = (number % 3 == 0 ? "devices that begin alike:" : "device:") + "\(number)"
+                    let value = String(repeating: "\(sequence) ", count: 16)
+                    var message = MessageBody(payload: Array(value.utf8)[...])
+                    message.key = Array(key.utf8)
+                    var command = PublishCommand(RoomName(random.below(10) == 0 ? "other" : "t"), message)
+                    if random.below(5) == 0 { command.idempotencyKey = Array("\(sequence)".utf8)[...] }
+                    if random.below(5) == 0 { command.terms?.conditions = [.absent(Array("nobody".utf8))] }
+                    if command.room == RoomName("t") { model[key] = value }
+                    if random.below(50) == 0 { batch.housekeeping() }
+                    let relay = RelayID(rawValue: 2)
+                    batch.publish(
+                        relay: relay,
+                        sequence: sequence,
+                        acknowledgedBelow: 1,
+                        command: command.encoded()[...]
+                    )
+                }
+            }
+        }
+        let isEqual = try partition.rows(limit: 100) == model.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+        #expect(isEqual && model.count > 4000)
+    }
+
+    @Test(
+        "replicas have the same outcomes and snapshots, regardless of when they flush their backlogs",
+        arguments: 0..<UInt64(3)
+    )
+    func backlog(seed: UInt64) throws {
+        var (eager, lazy, random) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
+        var refused = 0
+        for step in 1...3000 {
+            let key = "k\(random.below(60))"
+            let value = step > 1500 && random.below(20) == 0 ? nil : String(repeating: "1", count: 1 + step % 70)
+            var terms = TableTerms(keysMax: step < 100 || step > 1500 ? 40 : 0)
+            if step > 1500, random.below(20) == 0 { terms.conditions = [.absent(Array(key.utf8))] }
+            let outcome = try eager.set(key, value, terms)
+            while eager.state.hasTableBacklog { eager.state.reduceTableBacklog() }
+            try #require(try lazy.set(key, value, terms) == outcome)
+            if outcome == .tableFull { refused += 1 }
+            if step == 1600 {
+                lazy.state = try PartitionState(partition: PartitionID(3), snapshot: lazy.state.encodeSnapshot())
+            }
+            if step > 1500, random.below(10) == 0 { lazy.state.reduceTableBacklog() }
+            if step % 100 == 0 { try #require(lazy.state.encodeSnapshot() == eager.state.encodeSnapshot()) }
+            try #require((0...256 << 10).contains(lazy.state.tableBytes - eager.state.tableBytes))
+        }
+        while lazy.state.hasTableBacklog { lazy.state.reduceTableBacklog() }
+        #expect(lazy.state.tableBytes == eager.state.tableBytes && refused > 0)
+    }
+
+    @Test("keys of any content and length are sorted bytewise", arguments: 0..<UInt64(3))
+    func order(seed: UInt64) {
+        var (table, random) = (KeyedTable(), Xoshiro256(seed: seed))
+        var model: [[UInt8]: UInt64] = [:]
+        for offset in 1...UInt64(6000) {
+            // Zeros look like the padding of a short key, and long keys share a prefix.
+            let start = [UInt8](repeating: 0, count: Int(random.below(20)))
+            let key = start + (0...random.below(4)).map { _ in [0, 1, 0x80, 0xff][Int(random.below(4))] }
+            let isRemoval = random.below(offset < 4000 ? 5 : 1) == 0
+            let value = [UInt8](repeating: 7, count: Int(random.below(random.below(500) == 0 ? 70_000 : 40)))
+            let body = isRemoval ? MessageBody(removing: key) : MessageBody(payload: value[...], key: key)
+            #expect(table.publication(of: key[...], at: 0)?.offset == model[key])
+            table.apply(Publication(offset: offset, timestamp: 1, body: body.encoded()[...]))
+            model[key] = isRemoval ? nil : offset
+            guard offset % 1000 == 0 else { continue }
+            let expected = model.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map(\.value)
+            let isEqual = table.page(after: [], limit: .max, bytes: .max, at: 0).publications.map(\.offset) == expected
+            #expect(isEqual && table.count == model.count)
+        }
+    }
+
+    @Test("a change whose condition fails uses no offset, even when the history is read from the log")
+    func conditions() throws {
+        var partition = try Partition(tail: 0)
+        let a = Array("a".utf8)
+        let outcomes = [
+            try partition.set("a", "0", TableTerms([.present(a)])),
+            try partition.set("a", "1", TableTerms([.absent(a)])),
+            try partition.set("a", "2", TableTerms([.absent(a)])),
+            try partition.set("b", "3", TableTerms([.present(a), .unchanged(a, offset: 2)])),
+            try partition.set("b", "4", TableTerms([.noKeyBegins(with: a)])),
+            try partition.set("b", "5", TableTerms([.unchanged(a, offset: 1), .noKeyBegins(with: a + a)])),
+        ]
+        let unmet = outcomes.map { if case .unmet(let index)? = $0 { Int(index) } else { -1 } }
+        #expect(unmet == [0, -1, 0, 1, 0, -1])
+        #expect(try partition.read("t", from: 1).map(\.1) == ["1", "5"])
+    }
+
+    @Test("the removal of an expired key is published, unless the key has been set again in the meantime")
+    func expiry() throws {
+        var partition = try Partition(tail: 0)
+        for key in ["a", "b"] { try partition.set(key, "1", TableTerms(timeToLive: 100)) }
+        #expect(partition.state.nextKeyExpiry == partition.now + 100)
+        partition.now += 100
+        let removals = partition.state.expiredKeys(at: partition.now, limit: 10)
+        try partition.set("a", "2")
+        try partition.entry { for removal in removals { $0.change(removal) } }
+        try partition.set("c", "3")
+        #expect(try partition.rows() == ["a=2", "c=3"])
+        #expect(try partition.read("t", from: 1).map(\.1) == ["1", "1", "2", "null", "3"])
+    }
+
+    @Test("a full table accepts updates and removals but no new key, and a cleared one is empty immediately")
+    func limit() throws {
+        var partition = try Partition()
+        let terms = TableTerms(keysMax: 2)
+        let outcomes = try [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2")].map { try partition.set($0, $1, terms) }
+        #expect(outcomes.map { $0 == .tableFull } == [false, false, true, false])
+        #expect(try partition.send(RoomOperation.clearTable(RoomName("t")).encoded()) == .removed(2))
+        #expect(try partition.rows() == [] && partition.keyCount == 0)
+        try partition.set("b", "3", terms)
+        try partition.expireKeys()
+        #expect(try partition.rows() == ["b=3"] && partition.keyCount == 1 && partition.head("t").next == 6)
+    }
+
+    @Test("keys outlive their room's retention, and keep the room from being deleted")
+    func retention() throws {
+        var partition = try Partition(namespaces: [NamespacePolicy(retentionMilliseconds: 1000)])
+        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.set("a", "1")
+        partition.now += 5000
+        #expect(try partition.end(["t"]) == 0 && partition.read("t", from: 1).isEmpty && partition.rows() == ["a=1"])
+        try partition.set("a", nil)
+        partition.now += 5000
+        #expect(try partition.end(["t"]) == 1 && partition.state.tableBytes == 0)
+    }
+}

@@ -1,0 +1,688 @@
+import Effort
+import Glibc
+import Hubs
+import LocalRESP
+import Locks
+import OwnThread
+import Primitives
+import RESPServer
+import Rooms
+import Testing
+
+@Suite("RESP connections", .ownThread)
+struct ConnectionTests {
+    // MARK: Framing
+
+    @Test("Inline commands, pipelines and commands in pieces are answered in order")
+    func framing() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        client.raw("PING\r\n\r\nSET \"a b\" 'c d'\nGET \"a b\"\r\n*0\r\n*-3\r\n")
+        #expect(client.reply() == "PONG")
+        #expect(client.reply() == "OK")
+        #expect(client.reply() == "c d")
+        for byte in RESPClient.encoded([Array("echo".utf8), [0, 13, 10, 255]]) { client.raw([byte]) }
+        client.raw("PING\r\n")
+        #expect(client.reply() == String(decoding: [0, 13, 10, 255], as: UTF8.self))
+        #expect(client.reply() == "PONG")
+        await server.stop()
+    }
+
+    @Test("A pipeline that spans several batches gets one reply per command, in order")
+    func pipeline() async throws {
+        var settings = RESPSettings()
+        settings.batchCommands = 100
+        let server = try await LocalRESPServer.start(settings: settings)
+        let client = try RESPClient(server)
+        var bytes: [UInt8] = []
+        for number in 0..<5000 {
+            bytes += RESPClient.encoded([Array("set".utf8), Array("k\(number)".utf8), Array("\(number)".utf8)])
+            bytes += RESPClient.encoded([Array("get".utf8), Array("k\(number)".utf8)])
+            if number % 500 == 0 { bytes += RESPClient.encoded([Array("echo".utf8), Array("e\(number)".utf8)]) }
+        }
+        client.raw(bytes)
+        for number in 0..<5000 {
+            #expect(client.reply() == "OK")
+            #expect(client.reply() == "\(number)")
+            if number % 500 == 0 { #expect(client.reply() == "e\(number)") }
+        }
+        let batches = try await server.onLoop { _, edge in edge.metrics.batches }
+        #expect(batches >= 100)
+        // Only reads, which may be answered before the rest of the input is parsed.
+        bytes = (0..<1000).flatMap { number -> [UInt8] in
+            let get = RESPClient.encoded([Array("get".utf8), Array("k\(number)".utf8)])
+            return number % 300 == 299 ? get + Array("PING\r\n".utf8) : get
+        }
+        client.raw(bytes)
+        for number in 0..<1000 {
+            #expect(client.reply() == "\(number)")
+            if number % 300 == 299 { #expect(client.reply() == "PONG") }
+        }
+        await server.stop()
+    }
+
+    @Test("A client that half-closes after a pipeline gets every reply, and no input is lost")
+    func halfClosed() async throws {
+        var settings = RESPSettings()
+        settings.batchCommands = 100
+        let server = try await LocalRESPServer.start(settings: settings)
+        for _ in 0..<Effort.of(2, thorough: 5) {
+            let client = try RESPClient(server)
+            // More than fits into one socket read.
+            for _ in 0..<20 { client.raw((0..<500).flatMap { _ in Array("INCR counter\r\n".utf8) }) }
+            client.raw("SET last one\r\nPING\r\n")
+            shutdown(client.descriptor, Int32(SHUT_WR))
+            let first = Int(client.reply().dropFirst()) ?? 0
+            for number in 1..<10_000 { #expect(client.reply() == ":\(first + number)") }
+            #expect(client.reply() == "OK")
+            #expect(client.reply() == "PONG")
+            #expect(client.reply() == "end")
+        }
+        // Also a reply that is larger than any socket buffer.
+        let client = try RESPClient(server)
+        client.raw("SETRANGE large 19999999 x\r\nGET large\r\n")
+        shutdown(client.descriptor, Int32(SHUT_WR))
+        #expect(client.reply() == ":20000000")
+        #expect(client.reply().utf8.count == 20_000_000)
+        #expect(client.reply() == "end")
+        await server.stop()
+    }
+
+    @Test(
+        "A half-closed client that blocks forever is disconnected and cleaned up",
+        arguments: [false, true]
+    )
+    func halfClosedWaiter(isLate: Bool) async throws {
+        let server = try await LocalRESPServer.start()
+        let other = try RESPClient(server)
+        #expect(other("PING") == "PONG")
+        for command in ["BLPOP list 0", "WAIT 5 0"] {
+            // The half-close may arrive before the command is known to block.
+            try await server.onLoop { broker, _ in broker.isHolding = isLate }
+            let client = try RESPClient(server)
+            client.send(command)
+            shutdown(client.descriptor, Int32(SHUT_WR))
+            usleep(50_000)
+            try await server.onLoop { broker, _ in broker.release() }
+            #expect(client.reply() == "end")
+            while field(other("INFO clients"), "connected_clients") != "1" {}
+        }
+        #expect(other("RPUSH list x") == ":1")
+        #expect(other("LLEN list") == ":1")
+        await server.stop()
+    }
+
+    @Test(
+        "Invalid RESP gets Redis's error, and the connection is closed",
+        arguments: [
+            ("*3000000000\r\n", "-ERR Protocol error: invalid multibulk length"),
+            ("*1\r\nfoo\r\n", "-ERR Protocol error: expected '$', got 'f'"),
+            ("*1\r\n$-10\r\n", "-ERR Protocol error: invalid bulk length"),
+            ("set \"x\"y z\r\n", "-ERR Protocol error: unbalanced quotes in request"),
+            ("POST / HTTP/1.1\r\n", "end"),
+        ]
+    )
+    func protocolErrors(input: String, answer: String) async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        client.raw("PING\r\n" + input + "PING\r\n")
+        #expect(client.reply() == "PONG")
+        #expect(client.reply() == answer)
+        #expect(client.reply() == "end")
+        await server.stop()
+    }
+
+    // MARK: Handshake
+
+    @Test("HELLO negotiates the protocol and replies as Redis does")
+    func hello() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("HELLO 4") == "-NOPROTO unsupported protocol version")
+        #expect(client("HELLO x") == "-ERR Protocol version is not an integer or out of range")
+        let first = client("HELLO 2 SETNAME me")
+        #expect(first.hasPrefix("[server redis version 7.4.0 proto :2 id :"))
+        #expect(client("HELLO 3").hasSuffix("mode standalone role master modules []}"))
+        #expect(client("CLIENT GETNAME") == "me")
+        #expect(client("GET nothing") == "nil")
+        #expect(client("HELLO 3 NONSENSE") == "-ERR Syntax error in HELLO option 'NONSENSE'")
+        #expect(client("RESET") == "RESET")
+        #expect(client("CLIENT GETNAME") == "nil")
+        #expect(client("CONFIG GET timeout") == "[timeout 0]")
+        await server.stop()
+    }
+
+    @Test("RESET leaks no state to the next user of a pooled connection")
+    func reset() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        func state() -> [Substring] {
+            let fresh = ["flags", "db", "sub", "psub", "ssub", "multi", "resp", "name"]
+            return client("CLIENT INFO").split(separator: " ").filter { part in
+                fresh.contains { part.hasPrefix($0 + "=") }
+            }
+        }
+        let before = state()
+        for line in [
+            "HELLO 3 SETNAME me", "SELECT 5", "CLIENT NO-EVICT ON", "CLIENT NO-TOUCH ON", "SUBSCRIBE a",
+            "SSUBSCRIBE a", "PSUBSCRIBE a", "MULTI",
+        ] {
+            #expect(!client(line).hasPrefix("-"), "\(line)")
+        }
+        #expect(client("RESET") == "RESET")
+        #expect(state() == before)
+        client.send("CLIENT REPLY OFF")
+        #expect(client("RESET") == "RESET")
+        #expect(client("PING") == "PONG")
+        await server.stop()
+    }
+
+    @Test("Before authentication, only AUTH and HELLO are allowed, with few and short arguments")
+    func password() async throws {
+        var settings = RESPSettings()
+        settings.password = Array("secret".utf8)
+        let server = try await LocalRESPServer.start(settings: settings)
+        let client = try RESPClient(server)
+        #expect(client("PING") == "-NOAUTH Authentication required.")
+        #expect(client("HELLO 3").hasPrefix("-NOAUTH HELLO must be called with the client already authenticated"))
+        #expect(client("AUTH wrong") == "-WRONGPASS invalid username-password pair or user is disabled.")
+        // In a pipeline each command has its one reply, whatever fails.
+        client.raw(RESPClient.encoded([Array("AUTH".utf8), Array("no".utf8)]))
+        client.raw("PING\r\nHELLO 3 AUTH default secret\r\nPING\r\n")
+        #expect(client.reply().hasPrefix("-WRONGPASS"))
+        #expect(client.reply().hasPrefix("-NOAUTH"))
+        #expect(client.reply().hasPrefix("{server redis"))
+        #expect(client.reply() == "PONG")
+        let stranger = try RESPClient(server)
+        stranger.raw("*11\r\n")
+        #expect(stranger.reply() == "-ERR Protocol error: unauthenticated multibulk length")
+        let other = try RESPClient(server)
+        other.raw("*2\r\n$4\r\nAUTH\r\n$16385\r\n")
+        #expect(other.reply() == "-ERR Protocol error: unauthenticated bulk length")
+        #expect(other.reply() == "end")
+        await server.stop()
+    }
+
+    @Test("CLIENT: names, LIST, INFO, KILL, and unique increasing ids")
+    func clients() async throws {
+        let server = try await LocalRESPServer.start()
+        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let first = Int(a("CLIENT ID").dropFirst()) ?? 0
+        let second = Int(b("CLIENT ID").dropFirst()) ?? 0
+        #expect(second > first)
+        #expect(
+            a.call([Array("client".utf8), Array("setname".utf8), Array("a b".utf8)]).hasPrefix("-ERR Client names")
+        )
+        #expect(a("client SETNAME one") == "OK")
+        #expect(a("CLIENT SETINFO lib-name redis-py") == "OK")
+        #expect(a("CLIENT INFO").contains("name=one "))
+        #expect(a("CLIENT LIST").contains("lib-name=redis-py"))
+        #expect(b("CLIENT LIST TYPE pubsub") == "")
+        #expect(b("CLIENT KILL ID \(first)") == ":1")
+        #expect(a.reply() == "end")
+        #expect(b("CLIENT KILL 1.2.3.4:5") == "-ERR No such client")
+        #expect(b("CLIENT NOPE") == "-ERR unknown subcommand 'NOPE'. Try CLIENT HELP.")
+        #expect(b("CLIENT KILL") == "-ERR wrong number of arguments for 'client|kill' command")
+        b.raw(
+            "CLIENT REPLY OFF\r\nPING\r\nSET x 1\r\nCLIENT REPLY ON\r\nGET x\r\nCLIENT REPLY SKIP\r\nGET x\r\nPING\r\n"
+        )
+        #expect(b.reply() == "OK")
+        #expect(b.reply() == "1")
+        #expect(b.reply() == "PONG")
+        await server.stop()
+    }
+
+    @Test("CLIENT PAUSE WRITE delays writes but not reads")
+    func pause() async throws {
+        let server = try await LocalRESPServer.start()
+        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        #expect(a("CLIENT PAUSE 60000 WRITE") == "OK")
+        #expect(b("GET x") == "nil")
+        b.send("SET x 1")
+        while field(a("INFO clients"), "blocked_clients") != "1" {}
+        #expect(b.isSilent)
+        #expect(a("CLIENT UNPAUSE") == "OK")
+        #expect(b.reply() == "OK")
+        await server.stop()
+    }
+
+    @Test("QUIT replies and closes; later commands do not run")
+    func quit() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        client.raw("SET a 1\r\nQUIT\r\nSET a 2\r\n")
+        #expect(client.reply() == "OK")
+        #expect(client.reply() == "OK")
+        #expect(client.reply() == "end")
+        #expect(try RESPClient(server)("GET a") == "1")
+        await server.stop()
+    }
+
+    @Test("Above maxclients, connections get Redis's error; a freed slot is reused")
+    func maxClients() async throws {
+        var settings = RESPSettings()
+        settings.maxClients = 2
+        let server = try await LocalRESPServer.start(settings: settings)
+        let first = try RESPClient(server)
+        #expect(first("PING") == "PONG")
+        do {
+            let second = try RESPClient(server)
+            #expect(second("PING") == "PONG")
+            #expect(try RESPClient(server).reply() == "-ERR max number of clients reached")
+            #expect(second("QUIT") == "OK")
+            #expect(second.reply() == "end")
+        }
+        while field(first("INFO clients"), "connected_clients") != "1" {}
+        #expect(try RESPClient(server)("PING") == "PONG")
+        await server.stop()
+    }
+
+    // MARK: What the server says of itself
+
+    @Test("INFO has the fields that clients and the exporter parse, by section")
+    func info() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        _ = client("SET a 1")
+        _ = client("GET a")
+        _ = client("GET b")
+        _ = client("LPUSH a 1")
+        let all = client("INFO all")
+        for name in [
+            "redis_version", "vencejo_version", "redis_mode", "run_id", "arch_bits", "tcp_port", "uptime_in_seconds",
+            "process_id", "connected_clients", "blocked_clients", "maxclients", "used_memory", "used_memory_human",
+            "used_memory_rss", "used_memory_peak", "maxmemory", "maxmemory_policy", "loading",
+            "rdb_last_save_time", "rdb_last_bgsave_status", "aof_enabled", "aof_last_write_status",
+            "total_connections_received", "total_commands_processed", "instantaneous_ops_per_sec",
+            "total_net_input_bytes", "total_net_output_bytes", "rejected_connections", "expired_keys", "evicted_keys",
+            "keyspace_hits", "keyspace_misses", "pubsub_channels", "pubsub_patterns", "pubsubshard_channels",
+            "latest_fork_usec", "total_error_replies", "role", "connected_slaves", "master_repl_offset",
+            "repl_backlog_size", "used_cpu_sys", "used_cpu_user", "cluster_enabled", "cmdstat_get",
+            "latency_percentiles_usec_get", "errorstat_WRONGTYPE", "db0",
+        ] { #expect(field(all, name) != nil, "\(name)") }
+        #expect(field(all, "keyspace_hits") == "1")
+        #expect(field(all, "keyspace_misses") == "1")
+        #expect(field(all, "db0") == "keys=1,expires=0,avg_ttl=0")
+        #expect(field(all, "cmdstat_lpush")?.contains("failed_calls=1") == true)
+        #expect(field(client("INFO"), "cmdstat_get") == nil)
+        #expect(client("INFO CPU").hasPrefix("# CPU"))
+        #expect(client("CONFIG RESETSTAT") == "OK")
+        #expect(field(client("INFO stats"), "keyspace_hits") == "0")
+        await server.stop()
+    }
+
+    @Test("CONFIG SET maxmemory and maxmemory-policy take effect and show in INFO memory")
+    func memory() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        let info = client("INFO memory")
+        #expect(field(info, "maxmemory_policy") == "noeviction")
+        #expect(field(info, "maxmemory") == "0")
+        // Set the limit slightly above the current usage, as applications do.
+        let used = try #require(field(info, "used_memory").flatMap { Int($0) })
+        #expect(client("CONFIG SET maxmemory \(used + 100 * 1024)") == "OK")
+        var count = 0
+        while count < 10_000, client("SET key\(count) value") == "OK" { count += 1 }
+        #expect(count > 100 && count < 10_000)
+        #expect(client("SET one more") == "-OOM command not allowed when used memory > 'maxmemory'.")
+        let full = try #require(field(client("INFO memory"), "used_memory").flatMap { Int($0) })
+        #expect(full > used + 100 * 1024 && full < used + 101 * 1024)
+        #expect(client("GET key0") == "value")
+        #expect(client("MULTI") == "OK")
+        #expect(client("SET one more") == "QUEUED")
+        #expect(client("EXEC").hasPrefix("-EXECABORT Transaction discarded because of: OOM"))
+        #expect(client("CONFIG SET maxmemory-policy allkeys-lru") == "OK")
+        for number in 0..<count { #expect(client("SET other\(number) value") == "OK") }
+        let after = try #require(field(client("INFO memory"), "used_memory").flatMap { Int($0) })
+        #expect(after < used + 101 * 1024)
+        var (size, evicted) = ("", 0)
+        // Eviction is gradual, and continues between two commands.
+        while client("DBSIZE") != size {
+            size = client("DBSIZE")
+            evicted = try #require(field(client("INFO stats"), "evicted_keys").flatMap { Int($0) })
+        }
+        #expect(evicted >= count)
+        #expect(size == ":\(2 * count - evicted)")
+        await server.stop()
+    }
+
+    @Test("CONFIG SET refuses changes that would have no effect, but accepts the current value")
+    func configWithoutEffect() async throws {
+        var settings = RESPSettings()
+        settings.appendfsync = "everysec"
+        let server = try await LocalRESPServer.start(settings: settings)
+        let client = try RESPClient(server)
+        func set(_ name: String, _ value: String) -> String {
+            client.call(["CONFIG", "SET", name, value].map { Array($0.utf8) })
+        }
+        // What frameworks and test suites set at startup.
+        for (name, value) in [
+            ("save", ""), ("appendonly", "YES"), ("appendfsync", "everysec"), ("stop-writes-on-bgsave-error", "no"),
+            ("notify-keyspace-events", "Ex"), ("protected-mode", "no"), ("auto-aof-rewrite-min-size", "64mb"),
+            ("list-compress-depth", "1"),
+        ] { #expect(set(name, value) == "OK", "\(name)") }
+        for (name, value) in [
+            ("save", "60 1"), ("appendonly", "no"), ("appendfsync", "always"), ("hz", "50"), ("loglevel", "debug"),
+            ("min-replicas-to-write", "1"),
+        ] {
+            #expect(
+                set(name, value)
+                    == "-ERR CONFIG SET failed (possibly related to argument '\(name)') - can't set immutable config"
+            )
+        }
+        #expect(set("requirepass", "x").contains("use ACL SETUSER default"))
+        #expect(client("CONFIG GET append*").contains("appendfsync everysec appendonly yes"))
+        await server.stop()
+    }
+
+    /// A fake disk that the test controls.
+    private final class Disk: Sendable {
+        struct State {
+            var outcome = RESPSaveOutcome.done
+            var report = RESPPersistence(lastSave: 1_700_000_000_000)
+            var held: [@Sendable (RESPSaveOutcome) -> Void] = []
+        }
+
+        let state = Lock(State())
+
+        var actions: RESPActions {
+            RESPActions(
+                save: { waitsForEnd, done in
+                    let outcome = self.state.withLock { state -> RESPSaveOutcome? in
+                        guard waitsForEnd, state.outcome == .done else { return state.outcome }
+                        state.held.append(done)
+                        return nil
+                    }
+                    if let outcome { done(outcome) }
+                },
+                process: { ProcessStatistics() },
+                persistence: { self.state.withLock { $0.report } },
+                digest: { $0 }
+            )
+        }
+    }
+
+    @Test("SAVE replies when the keys are on disk, BGSAVE when saving has started; both report failures")
+    func saving() async throws {
+        let disk = Disk()
+        let server = try await LocalRESPServer.start(actions: disk.actions)
+        let client = try RESPClient(server)
+        #expect(client("LASTSAVE") == ":1700000000")
+        #expect(client("BGSAVE") == "Background saving started")
+        #expect(client("BGSAVE nope") == "-ERR syntax error")
+        client.send("SAVE")
+        while disk.state.withLock({ $0.held.isEmpty }) { try await Task.sleep(for: .milliseconds(1)) }
+        #expect(client.isSilent)
+        disk.state.withLock { $0.held.removeFirst() }(.done)
+        #expect(client.reply() == "OK")
+        disk.state.withLock { $0.outcome = .nothingHere }
+        for command in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
+            #expect(client(command) == "-ERR this node has no replica of the keys to save: use a node that has one")
+        }
+        disk.state.withLock { $0.outcome = .failed }
+        #expect(client("SAVE").hasPrefix("-ERR the keys could not be saved"))
+        disk.state.withLock {
+            $0.report = RESPPersistence(
+                savingFor: 3000,
+                lastSave: 1_700_000_000_000,
+                isLastSaveGood: false,
+                changes: 12,
+                isLogWritten: false
+            )
+        }
+        #expect(client("BGSAVE") == "-ERR Background save already in progress")
+        let info = client("INFO persistence")
+        for (name, value) in [
+            ("rdb_bgsave_in_progress", "1"), ("rdb_current_bgsave_time_sec", "3"), ("rdb_last_bgsave_status", "err"),
+            ("rdb_last_save_time", "1700000000"), ("rdb_changes_since_last_save", "12"),
+            ("aof_last_write_status", "err"),
+        ] { #expect(field(info, name) == value, "\(name)") }
+        await server.stop()
+    }
+
+    @Test("a command that not all members of the cluster can apply is refused with the level that it needs")
+    func levels() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        // A hash as Redis 6.2 dumps it.
+        let words =
+            [Array("RESTORE".utf8), [107], [48]] + [
+                [
+                    0x0d, 0x18, 0x18, 0, 0, 0, 0x13, 0, 0, 0, 4, 0, 0, 1, 0x66, 3, 1, 0x76, 3, 1, 0x6e, 3, 0xc0, 0x2c,
+                    1,
+                    0xff, 9, 0, 0x68, 9, 0x2a, 0xd1, 0xe5, 0xc5, 0x87, 0x0b,
+                ]
+            ]
+        try await server.onLoop { broker, _ in broker.featureLevel = 1 }
+        let refusal = "-TRYAGAIN 'restore' with this value needs feature level 2, and the cluster has agreed on 1"
+        #expect(client.call(words).hasPrefix(refusal))
+        #expect(client("SET a 1") == "OK")
+        #expect(client("MULTI") == "OK")
+        #expect(client.call(words).hasPrefix(refusal))
+        #expect(client("EXEC").hasPrefix("-EXECABORT"))
+        try await server.onLoop { broker, _ in broker.featureLevel = 2 }
+        #expect(client.call(words) == "OK")
+        #expect(client("HGET k n") == "300")
+        await server.stop()
+    }
+
+    @Test("CONFIG supports patterns, atomic updates and size units, and changes take effect")
+    func config() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru") == "OK")
+        #expect(
+            client("CONFIG GET maxmemory maxmemory-policy") == "[maxmemory-policy allkeys-lru maxmemory 1073741824]"
+        )
+        #expect(client("CONFIG SET maxmemory-policy allkeys-mru").contains("must be one of the following"))
+        #expect(client("CONFIG SET maxclients 77 hash-max-listpack-entries nope").hasPrefix("-ERR CONFIG SET failed"))
+        #expect(client("CONFIG GET maxclients") == "[maxclients 10000]")
+        #expect(client("CONFIG SET nope 1") == "-ERR Unknown option or number of arguments for CONFIG SET - 'nope'")
+        #expect(client("CONFIG SET port 1").contains("can't set immutable config"))
+        #expect(client("CONFIG GET nothing-such") == "[]")
+        for pair in ["slowlog-log-slower-than 5", "timeout 100", "tcp-keepalive 60"] {
+            #expect(client("CONFIG SET \(pair)") == "OK")
+            #expect(client("CONFIG GET \(pair.split(separator: " ")[0])") == "[\(pair)]")
+        }
+        #expect(client("CONFIG SET client-output-buffer-limit pubsub").hasPrefix("-ERR"))
+        #expect(
+            client.call([
+                Array("config".utf8), Array("set".utf8), Array("client-output-buffer-limit".utf8),
+                Array("pubsub 1mb 0 0".utf8),
+            ]) == "OK"
+        )
+        #expect(client("CONFIG GET client-output-buffer-limit").contains("pubsub 1048576 0 0"))
+        #expect(client("CONFIG SET list-max-ziplist-size 5") == "OK")
+        #expect(client("CONFIG GET list-max-listpack-size") == "[list-max-listpack-size 5]")
+        await server.stop()
+    }
+
+    @Test("SLOWLOG lists slow commands up to its maximum length")
+    func slowlog() async throws {
+        var settings = RESPSettings()
+        settings.slowerThan = 0
+        settings.slowlogLength = 3
+        let server = try await LocalRESPServer.start(settings: settings)
+        let client = try RESPClient(server)
+        for number in 0..<5 { _ = client("SET k\(number) v") }
+        #expect(client("SLOWLOG LEN") == ":3")
+        let listed = client("SLOWLOG GET 10")
+        #expect(listed.contains("[SET k4 v]"))
+        #expect(!listed.contains("[SET k0 v]"))
+        #expect(client("CONFIG SET slowlog-log-slower-than -1") == "OK")
+        #expect(client("SLOWLOG RESET") == "OK")
+        #expect(client("SLOWLOG LEN") == ":0")
+        await server.stop()
+    }
+
+    // MARK: Blocking commands
+
+    @Test("BLPOP blocks only its own connection, is counted, and is cleaned up on disconnect")
+    func blocking() async throws {
+        let server = try await LocalRESPServer.start()
+        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        a.raw("BLPOP q 0\r\nPING\r\n")
+        while field(b("INFO clients"), "blocked_clients") != "1" {}
+        #expect(a.isSilent)
+        #expect(b("PING") == "PONG")
+        #expect(b("RPUSH q one") == ":1")
+        #expect(a.reply() == "[q one]")
+        #expect(a.reply() == "PONG")
+        #expect(a("BLPOP q 0.05") == "nil")
+        do {
+            let gone = try RESPClient(server)
+            gone.send("BLPOP q 0")
+            while field(b("INFO clients"), "blocked_clients") != "1" {}
+        }
+        while field(b("INFO clients"), "blocked_clients") != "0" {}
+        #expect(try await server.onLoop { broker, _ in broker.waiterCount } == 0)
+        #expect(b("RPUSH q two") == ":1")
+        #expect(b("LLEN q") == ":1")
+        await server.stop()
+    }
+
+    @Test("CLIENT UNBLOCK ends a wait with a timeout or an error")
+    func unblock() async throws {
+        let server = try await LocalRESPServer.start()
+        let (a, b) = (try RESPClient(server), try RESPClient(server))
+        let id = a("CLIENT ID").dropFirst()
+        for (reason, answer) in [("TIMEOUT", "nil"), ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
+            a.send("BLPOP q 0")
+            while field(b("INFO clients"), "blocked_clients") != "1" {}
+            #expect(b("CLIENT UNBLOCK \(id) \(reason)") == ":1")
+            #expect(a.reply() == answer)
+        }
+        #expect(b("CLIENT UNBLOCK \(id)") == ":0")
+        await server.stop()
+    }
+
+    @Test("CLIENT UNBLOCK reaches a wait that counts as blocked and is still on its way to the owner")
+    func unblockEarly() async throws {
+        let server = try await LocalRESPServer.start()
+        let (a, b, c) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
+        let id = a("CLIENT ID").dropFirst()
+        try await server.onLoop { broker, _ in broker.isHolding = true }
+        a.send("BLPOP q 0")
+        while try await server.onLoop({ _, edge in edge.metrics.blocked }) < 1 {}
+        b.send("CLIENT UNBLOCK \(id)")
+        #expect(c("PING") == "PONG")
+        #expect(c("PING") == "PONG", "the loop has read b's command, too")
+        try await server.onLoop { broker, _ in broker.release() }
+        #expect(b.reply() == ":1")
+        #expect(a.reply() == "nil")
+        await server.stop()
+    }
+
+    // MARK: Outcomes
+
+    @Test(
+        "A definite failure gets a retryable LOADING error; a write in doubt closes the connection"
+    )
+    func outcomes() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        try await server.onLoop { broker, _ in broker.failure = .noQuorum }
+        client.raw("SET a 1\r\nSET b 1\r\nPING\r\n")
+        #expect(client.reply().hasPrefix("-LOADING"))
+        #expect(client.reply().hasPrefix("-LOADING"))
+        #expect(client.reply() == "PONG")
+        // INFO answers without the keys.
+        #expect(field(client("INFO"), "loading") == "0")
+        try await server.onLoop { broker, _ in broker.failure = .timeout }
+        #expect(client("GET a").hasPrefix("-LOADING"))
+        client.send("SET a 1")
+        #expect(client.reply() == "end")
+        #expect(try await server.onLoop { _, edge in edge.metrics.unknownOutcomes } == 1)
+        await server.stop()
+    }
+
+    // MARK: Replicas, limits, metrics
+
+    @Test("WAIT returns the number of in-sync replicas, immediately or at its timeout")
+    func wait() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("WAIT 1 20") == ":0")
+        try await server.onLoop { broker, _ in broker.replicas = 2 }
+        #expect(client("WAIT 2 0") == ":2")
+        client.send("WAIT 3 0")
+        try await server.onLoop { broker, _ in broker.replicas = 3 }
+        #expect(client.reply() == ":3")
+        #expect(client("MULTI") == "OK")
+        #expect(client("WAIT 9 0") == "QUEUED")
+        #expect(client("EXEC") == "[:3]")
+        #expect(client("WAIT x 0") == "-ERR value is not an integer or out of range")
+        await server.stop()
+    }
+
+    @Test("Commands are counted by use")
+    func uses() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        for _ in 0..<3 { _ = client("SET a 1") }
+        for _ in 0..<2 { _ = client("PUBLISH a 1") }
+        _ = client("PING")
+        let counts = try await server.onLoop { _, edge in edge.metrics.commandsByUse }
+        #expect(counts == [3, 2, 1])
+        await server.stop()
+    }
+
+    @Test("Unknown commands and bad arguments get Redis's errors and keep the connection open")
+    func unknown() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("FOO bar baz") == "-ERR unknown command 'FOO', with args beginning with: 'bar' 'baz' ")
+        #expect(client("GET") == "-ERR wrong number of arguments for 'get' command")
+        #expect(client("DEBUG SLEEP 1") == "-ERR unknown command 'DEBUG': not supported by Vencejo: not for clients")
+        #expect(client("SCRIPT NOPE") == "-ERR unknown subcommand 'NOPE'. Try SCRIPT HELP.")
+        #expect(client("CLIENT NOPE") == "-ERR unknown subcommand 'NOPE'. Try CLIENT HELP.")
+        #expect(client(".configure maxmemory 1").hasPrefix("-ERR unknown command"))
+        #expect(client("DEBUG SLEEP 0").hasPrefix("-ERR unknown command 'DEBUG'"))
+        #expect(client("READONLY") == "-ERR This instance has cluster support disabled")
+        #expect(client("CLUSTER NODES") == "-ERR This instance has cluster support disabled")
+        var chance = Xoshiro256(seed: 11)
+        let words =
+            RESPMetrics.commandNames.flatMap { $0.split(separator: "|").map(String.init) } + [
+                "*", "0", "-1", "18446744073709551615", "nan", "", "LIST", "GET", "STREAMS", "BLOCK", "\u{0}\r\n",
+                "{a}",
+            ]
+        // These close the connection, or do not have exactly one reply.
+        let never = [
+            "quit", "monitor", "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe",
+            "reply", "kill", "pause", "hello",
+        ]
+        var asked = 0
+        while asked < 3000 {
+            let line = (0...chance.below(5)).map { _ in words[Int(chance.below(UInt64(words.count)))] }
+            if line.contains(where: { never.contains($0) }) || line[0].hasPrefix("b") || line[0] == "wait" { continue }
+            if line[0].hasPrefix("xread") { continue }
+            client.send(line.map { Array($0.utf8) })
+            asked += 1
+            #expect(client.reply() != "end")
+        }
+        #expect(client("DISCARD") != "end")
+        #expect(client("RESET") == "RESET")
+        #expect(client("PING") == "PONG")
+        await server.stop()
+    }
+
+    @Test("COMMAND counts, describes and filters commands, and finds their keys")
+    func commandTable() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(
+            client("COMMAND COUNT")
+                == ":\(RESPMetrics.commandNames.filter { !$0.contains("|") && $0 != "sentinel" }.count)"
+        )
+        #expect(client("COMMAND INFO get nope").hasPrefix("[[get :2 [readonly fast] :1 :1 :1 [@read @string @fast] []"))
+        #expect(client("COMMAND INFO get nope").hasSuffix(" nil]"))
+        #expect(client("COMMAND GETKEYS mset a 1 b 2") == "[a b]")
+        #expect(client("COMMAND GETKEYS xread COUNT 2 STREAMS a b 0 0") == "[a b]")
+        #expect(client("COMMAND GETKEYS zunionstore t 2 a b") == "[t a b]")
+        #expect(client("COMMAND GETKEYSANDFLAGS lmove a b left right") == "[[a [RW access delete]] [b [RW insert]]]")
+        #expect(client("COMMAND GETKEYS ping x") == "-ERR The command has no key arguments")
+        #expect(client("COMMAND LIST FILTERBY PATTERN cl*help") == "[client|help cluster|help]")
+        #expect(client("COMMAND DOCS get").contains("summary"))
+        await server.stop()
+    }
+}

@@ -1,0 +1,180 @@
+import Foundation
+import Glibc
+import Locks
+
+/// A redis-server owned by a test, without persistence unless requested, or a Vencejo node that stands in for one
+/// (`vencejoNodes`). `stop` cleans up everything, and the server is killed if the test process dies.
+public final class RedisProcess: Sendable {
+    /// Why the server is unavailable.
+    public struct Failure: Error, CustomStringConvertible {
+        /// A human-readable reason.
+        public let description: String
+    }
+
+    /// The port on the loopback interface.
+    public let port: Int
+    /// The Sentinel port, or 0 if there is none.
+    public let sentinelPort: Int
+    /// The server's private working directory.
+    public let directory: String
+    private let program: [String]
+    /// The readiness check: a command, and a string that its reply must contain.
+    private let question: (command: [String], answer: String)
+    private let running = Lock<Process?>(nil)
+
+    /// The path of redis-server, or nil if it is not installed.
+    public static let executable = ["/usr/bin/redis-server", "/usr/local/bin/redis-server"].first {
+        FileManager.default.isExecutableFile(atPath: $0)
+    }
+    /// The condition for tests that need redis-server.
+    public static var isInstalled: Bool { executable != nil }
+
+    /// A redis-server. `arguments` follow the port; the first may be a configuration file.
+    public convenience init(port: Int, _ arguments: [String] = []) throws {
+        guard let executable = RedisProcess.executable else { throw Failure(description: "no redis-server") }
+        let hasFile = arguments.first?.hasSuffix(".conf") == true
+        let directory = RedisProcess.directory(port)
+        try self.init(
+            port: port,
+            sentinelPort: arguments.contains("--sentinel") ? port : 0,
+            program: [executable] + arguments.prefix(hasFile ? 1 : 0)
+                + ["--port", String(port), "--dir", directory, "--save", ""] + arguments.dropFirst(hasFile ? 1 : 0),
+            question: (["PING"], "PONG")
+        )
+    }
+
+    init(port: Int, sentinelPort: Int, program: [String], question: (command: [String], answer: String)) throws {
+        self.port = port
+        self.sentinelPort = sentinelPort
+        self.program = program
+        self.question = question
+        directory = RedisProcess.directory(port)
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+    }
+
+    static func directory(_ port: Int) -> String {
+        FileManager.default.temporaryDirectory.path + "/vencejo-redis-\(getpid())-\(port)"
+    }
+
+    deinit { stop() }
+
+    /// Starts the server and waits until it is ready.
+    public func start() throws { try RedisProcess.start([self]) }
+
+    /// Starts all servers before waiting for any, because they may need each other to become ready.
+    public static func start(_ all: [RedisProcess]) throws {
+        for server in all { try server.launch() }
+        for server in all { try server.awaitAnswer() }
+    }
+
+    private func launch() throws {
+        let process = Process()
+        // The shell kills the server when its stdin closes, which also happens if this process exits.
+        process.executableURL = URL(fileURLWithPath: "/bin/sh")
+        let script = #""$@" >log 2>&1 & pid=$!; trap 'kill -9 $pid' TERM; cat; kill -9 $pid; wait $pid"#
+        process.arguments = ["-c", script, "redis"] + program
+        process.currentDirectoryURL = URL(fileURLWithPath: directory)
+        let input = Pipe()
+        process.standardInput = input
+        process.standardOutput = FileHandle.nullDevice
+        // Suppresses the shell's "Killed" message.
+        process.standardError = FileHandle.nullDevice
+        // A node would mistake the tests' environment variables for settings.
+        process.environment = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
+        try process.run()
+        running.withLock { $0 = process }
+        inputs.withLock { $0 = input }
+    }
+
+    private func awaitAnswer() throws {
+        for _ in 0..<3000 {
+            // NOAUTH also shows that the server is up.
+            if let reply = try? command(question.command),
+                reply.contains(question.answer) || reply.contains("NOAUTH")
+            {
+                return
+            }
+            usleep(20_000)
+        }
+        throw Failure(description: "\(program[0]) on \(port) does not answer: \((try? log()) ?? "")")
+    }
+
+    private let inputs = Lock<Pipe?>(nil)
+
+    /// The server's output so far.
+    public func log() throws -> String { try String(contentsOfFile: directory + "/log", encoding: .utf8) }
+
+    /// Simulates a crash with SIGKILL, and waits for the process to exit.
+    public func kill() {
+        let process = running.withLock { process -> Process? in
+            defer { process = nil }
+            return process
+        }
+        inputs.withLock { pipe in
+            try? pipe?.fileHandleForWriting.close()
+            pipe = nil
+        }
+        process?.waitUntilExit()
+    }
+
+    /// Kills the server and deletes its files.
+    public func stop() {
+        kill()
+        try? FileManager.default.removeItem(atPath: directory)
+    }
+
+    /// An idle connection that occupies one of the server's client slots.
+    public struct Holder {
+        fileprivate let descriptor: Int32
+        /// Frees the slot.
+        public func close() { _ = Glibc.close(descriptor) }
+    }
+
+    /// Opens a connection without sending anything.
+    public func hold() throws -> Holder { Holder(descriptor: try connected()) }
+
+    private func connected() throws -> Int32 {
+        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = in_port_t(UInt16(port)).bigEndian
+        address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
+        var limit = timeval(tv_sec: 5, tv_usec: 0)
+        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
+        let code = withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        guard code == 0 else {
+            close(descriptor)
+            throw Failure(description: "nobody listens on \(port)")
+        }
+        return descriptor
+    }
+
+    /// Sends one command on a new connection, and returns the raw reply.
+    @discardableResult
+    public func command(_ words: [String]) throws -> String {
+        let descriptor = try connected()
+        defer { close(descriptor) }
+        var text = ""
+        // QUIT closes the connection after the reply, which marks where the reply ends.
+        for words in [words, ["QUIT"]] {
+            text += "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
+        }
+        let request = Array(text.utf8)
+        guard send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count else {
+            throw Failure(description: "the connection to \(port) broke")
+        }
+        var reply: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: 65536)
+        while true {
+            let count = read(descriptor, &chunk, chunk.count)
+            guard count > 0 else { break }
+            reply += chunk[..<count]
+        }
+        let said = String(decoding: reply, as: UTF8.self)
+        return said.hasSuffix("+OK\r\n") ? String(said.dropLast(5)) : said
+    }
+}

@@ -1,0 +1,217 @@
+import Effort
+import Foundation
+import RedisProcess
+import Testing
+
+@testable import vencejo
+
+extension RealProcesses {
+    /// Small runs of `bench`, from the command line.
+    @Suite struct BenchProgramTests {
+        private static let cli = "/usr/bin/redis-cli"
+
+        @Test(
+            "one command puts cluster mode, redis mode and Redis side by side",
+            .thorough,
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .timeLimit(.minutes(8))
+        )
+        func compare() async throws {
+            let result = try await BenchProgram.run(
+                [
+                    "compare", "--rounds", "1", "--seconds", "0.5", "--subscribers", "60", "--clients", "90",
+                    "--publishers", "6", "--kills", "1", "--redis-kills", "1", "--quick",
+                ],
+                within: 400
+            )
+            let report = result.report
+            #expect(result.lines.contains { $0.hasPrefix("Side by side") }, "\(result.lines.suffix(20))")
+            let violations = report.details.first { $0.title.hasPrefix("What redis mode's clients saw") }?.rows ?? []
+            let scenarios = Set(report.measurements.map(\.scenario))
+            #expect(scenarios.count == 5)
+            for scenario in scenarios {
+                for target in ["cluster mode", "redis mode", "redis"] {
+                    let line = try #require(
+                        report.measurements.first { $0.scenario == scenario && $0.target == target }
+                    )
+                    if scenario.hasPrefix("guaranteed"), target == "redis" {
+                        #expect(line.notRun?.hasPrefix("Pub/Sub keeps nothing") == true)
+                        continue
+                    }
+                    #expect(line.notRun == nil, "\(scenario), \(target): \(line.notRun ?? "")")
+                    if scenario.hasPrefix("kill") {
+                        #expect(line.silenceMilliseconds ?? 0 > 0)
+                    } else {
+                        #expect(line.rate ?? 0 > 0 && line.cpuMicroseconds ?? -1 >= 0, "\(line)")
+                        #expect(line.latency?.count ?? 0 > 0)
+                    }
+                    // Pub/Sub clients lose what is published while they are disconnected. No other loss is allowed.
+                    guard target != "redis", let delivery = line.delivery else { continue }
+                    #expect(delivery.delivered > 0)
+                    #expect(
+                        delivery.lost == 0 && delivery.duplicated == 0 && delivery.reordered == 0,
+                        "\(violations) \(line)"
+                    )
+                }
+            }
+            let storm = report.measurements.first { $0.scenario.hasPrefix("resume storm") && $0.target == "redis" }
+            #expect(storm?.delivery?.lost ?? 0 > 0, "Pub/Sub keeps nothing, and the report says so")
+            #expect(report.goals.map(\.name) == ["guaranteed rooms", "silence at failover"])
+            #expect(report.goals.allSatisfy { $0.measured != nil })
+            #expect(report.details.map(\.title).starts(with: ["Side by side", "Concurrency", "Scalability"]))
+            // A debug build misses the performance targets. No other check may fail.
+            #expect(
+                report.breaches.allSatisfy { $0.contains("cluster mode") && $0.contains("against") },
+                "\(report.breaches)"
+            )
+            #expect(result.page.hasSuffix("</html>\n") && result.page.contains("<svg "))
+        }
+
+        @Test("without redis-server its columns are marked, and the command succeeds", .timeLimit(.minutes(3)))
+        func withoutRedis() async throws {
+            let result = try await BenchProgram.run(
+                [
+                    "compare", "--workloads", "fan-out,guaranteed", "--rounds", "1", "--seconds", "0.3",
+                    "--subscribers", "20", "--publishers", "3", "--quick", "--redis-server", "/nowhere/redis-server",
+                ],
+                within: 120
+            )
+            #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            let redis = result.report.measurements.filter { $0.target.hasPrefix("redis") }
+            #expect(redis.count == 6)
+            for line in redis {
+                #expect(
+                    line.notRun == "no /nowhere/redis-server found" || line.notRun?.hasPrefix("Pub/Sub keeps") == true
+                )
+                #expect(line.rate == nil && line.delivery == nil)
+            }
+            let ours = result.report.measurements.filter { $0.target == "cluster mode" }
+            #expect(ours.count == 3 && ours.allSatisfy { $0.rate ?? 0 > 0 })
+            #expect(result.report.goals.allSatisfy { $0.measured == nil })
+        }
+
+        @Test("p99 of GET and SET over RESP is under 10 ms", .thorough, .timeLimit(.minutes(5)))
+        func latency() async throws {
+            // A busy machine may spoil a run, but a slow server spoils all of them.
+            var seen: [Double] = []
+            for _ in 0..<10 {
+                let result = try await BenchProgram.run(
+                    [
+                        "redis", "--commands", "SET,GET,GET-MISS,HGETALL", "--connections", "1", "--pipeline", "1",
+                        "--rounds", "1", "--seconds", "0.5", "--subscribers", "0", "--no-redis", "--max-p99-ms", "10",
+                    ],
+                    within: 120
+                )
+                let ours = result.report.measurements.filter { $0.target == "vencejo" }
+                #expect(ours.map(\.scenario) == ["SET", "GET (cache hit)", "GET (cache miss)", "HGETALL (direct)"])
+                seen += ours.compactMap(\.latency?.p99)
+                if result.exit == .code(0) { return }
+            }
+            Issue.record("p99 in ms: \(seen)")
+        }
+
+        @Test("the costs of valid and forged tokens are compared", .timeLimit(.minutes(3)))
+        func admission() async throws {
+            let result = try await BenchProgram.run(
+                ["admission", "--clients", "200", "--in-flight", "8", "--rounds", "1"],
+                within: 120
+            )
+            #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            #expect(result.report.measurements.map(\.scenario) == ["client let in", "forged token refused"])
+            #expect(result.report.measurements.allSatisfy { $0.cpuMicroseconds ?? 0 > 0 })
+        }
+
+        @Test("a message published anywhere reaches the subscribers of every node", .timeLimit(.minutes(3)))
+        func propagation() async throws {
+            let result = try await BenchProgram.run(
+                ["propagation", "--subscribers", "30", "--seconds", "0.3", "--rounds", "1"],
+                within: 120
+            )
+            #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            let lines = result.report.measurements
+            #expect(lines.map(\.target) == ["all nodes", "n1", "n2", "n3", "all nodes", "n1", "n2", "n3"])
+            for line in lines {
+                let latency = try #require(line.latency)
+                #expect(latency.p50 > 0 && latency.p50 <= latency.p99 && latency.p99 <= latency.p999, "\(line)")
+                // Every node has received every message of all three publishers.
+                let all = try #require(lines.first { $0.scenario == line.scenario })
+                let share: UInt64 = line.target == all.target ? 1 : 3
+                #expect(latency.count * share == all.latency?.count, "\(line)")
+                if line.target == all.target { #expect(line.delivery?.isClean == true, "\(line)") }
+            }
+            for row in 0..<6 {
+                let fastest = result.report.number("Spread", "fastest node ms", row: row) ?? 0
+                let slowest = result.report.number("Spread", "slowest node ms", row: row) ?? 0
+                #expect(fastest > 0 && fastest <= slowest)
+            }
+        }
+
+        @Test(
+            "clients resume on any node or move off an overloaded one, and the table shows the cost",
+            .timeLimit(.minutes(4))
+        )
+        func scale() async throws {
+            let result = try await BenchProgram.run(
+                [
+                    "scale", "--clients", "60", "--rooms", "6", "--missed", "10", "--publishers", "3", "--seconds",
+                    "0.3", "--rounds", "1",
+                ],
+                within: 200
+            )
+            #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            let report = result.report
+            let cases = [
+                "resume: sticky + consistent hash", "resume: no affinity, round-robin",
+                "overload redistribution: one node dialled by all", "sharded Pub/Sub: all partitions",
+                "sharded Pub/Sub: one partition", "multi-region: standby region",
+            ]
+            #expect(report.measurements.map { "\($0.scenario): \($0.target)" } == cases)
+            for line in report.measurements.dropLast() {
+                #expect(line.connections ?? 0 > 0 && line.rate ?? 0 > 0 && line.latency?.count ?? 0 > 0, "\(line)")
+                #expect(line.delivery?.delivered ?? 0 > 0 && line.delivery?.isClean == true, "\(line)")
+            }
+            // Every client recovered all missed messages, whichever node it reconnected to.
+            for line in report.measurements.prefix(2) {
+                #expect(line.attempted == 60 && line.failed == 0 && line.delivery?.delivered == 600, "\(line)")
+            }
+            #expect(report.measurements.last?.notRun == "not built")
+            let table = try #require(report.details.first { $0.title == "Scalability" })
+            #expect(table.rows.map { $0[0] } == cases)
+            let clients = table.rows[2][4].split(whereSeparator: { $0 == " " || $0 == "," }).first { $0.contains("/") }
+            let byNode = clients?.split(separator: "/").compactMap { Int($0) } ?? []
+            #expect(byNode.count == 3 && byNode.reduce(0, +) == 60, "\(table.rows[2])")
+            #expect(byNode.first ?? 60 < 60, "the first node redirected some of them: \(byNode)")
+            #expect(report.details.contains { $0.title == "Resume at another node against resume at the same" })
+        }
+
+        @Test(
+            "a key expires on every node when its TTL runs out, and not before",
+            .enabled(if: FileManager.default.isExecutableFile(atPath: cli), "needs redis-cli"),
+            .timeLimit(.minutes(3))
+        )
+        func expiry() async throws {
+            var options = ProcessCluster.Options()
+            options.hasRedisClients = true
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                func ask(_ node: Int, _ words: String...) async throws -> String {
+                    let port = String(cluster.nodes[node].resp)
+                    return try await Executable.run(Self.cli, ["-p", port] + words).lines.joined(separator: " ")
+                }
+                #expect(try await ask(0, "SET", "cache:short", "v", "PX", "1500") == "OK")
+                #expect(try await ask(1, "SET", "cache:long", "v", "EX", "1000") == "OK")
+                let left = try #require(Int(try await ask(2, "PTTL", "cache:short")))
+                #expect(left <= 1500)
+                let isGone = try await eventually(within: 30) {
+                    var gone = 0
+                    for node in 0..<3 where try await ask(node, "EXISTS", "cache:short") == "0" { gone += 1 }
+                    return gone == 3
+                }
+                #expect(isGone)
+                #expect(try await ask(1, "GET", "cache:short").isEmpty)
+                #expect(try await ask(1, "PTTL", "cache:short") == "-2")
+                #expect(try await ask(2, "GET", "cache:long") == "v")
+            }
+        }
+    }
+}

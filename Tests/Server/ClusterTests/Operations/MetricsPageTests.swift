@@ -1,0 +1,24 @@
+import Admin
+import Node
+import Testing
+
+/// docs/reference/metrics.md: an introduction, and tables generated from the metric definitions.
+@Suite struct MetricsPageTests {
+    private static var tables: String {
+        NodeMetrics.sections.map { title, metrics in
+            let rows = metrics.map { metric in
+                let labels = metric.labels.map { "`\($0)`" }.joined(separator: ", ")
+                return "| `\(metric.name)` | \(metric.kind) | \(labels) | \(metric.help) |\n"
+            }
+            return "\n## \(title)\n\n| Metric | Kind | Labels | Meaning |\n|---|---|---|---|\n" + rows.joined()
+        }.joined()
+    }
+
+    /// A build without the Redis adapter does not have all metrics.
+    private static let isWhole = NodeMetrics.sections.allSatisfy { !$0.metrics.isEmpty }
+
+    @Test("docs/reference/metrics.md lists every metric with its current description", .enabled(if: isWhole))
+    func page() throws {
+        try GeneratedPage("metrics.md").check(against: MetricsPageTests.tables)
+    }
+}

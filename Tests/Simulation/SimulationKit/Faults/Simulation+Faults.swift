@@ -1,0 +1,236 @@
+import Broker
+import DiskSimulation
+import Glibc
+import Primitives
+import Raft
+
+/// The nemesis: injects temporary faults, which may overlap.
+extension Simulation {
+    func scheduleFault() {
+        guard !swarm.faults.isEmpty else { return }
+        after(faultRandom.around(swarm.faultSpacing) + .milliseconds(1)) { [unowned self] in
+            guard isFaultPhase else { return }
+            inject(faultRandom.pick(swarm.faults))
+            scheduleFault()
+        }
+    }
+
+    /// Registers how to heal a fault, and heals it after `interval` at the latest.
+    private func until(_ interval: Interval, _ heal: @escaping () -> Void) {
+        let id = nextHealer
+        nextHealer += 1
+        healers.append((id, heal))
+        after(interval) { [unowned self] in
+            guard let row = healers.firstIndex(where: { $0.id == id }) else { return }
+            healers.remove(at: row).heal()
+        }
+    }
+
+    /// Heals all active faults.
+    func healEverything() {
+        for healer in healers { healer.heal() }
+        healers = []
+        clone = nil
+    }
+
+    private func someNode() -> SimulatedNode { faultRandom.pick(nodes.filter { !$0.isOutside }) }
+
+    func inject(_ fault: Fault) {
+        trace.note(20, now.nanoseconds, UInt64(fault.rawValue))
+        trace.line(now) { "fault \(fault)" }
+        switch fault {
+        case .kill: die(someNode(), .kill)
+        case .powerCut: die(someNode(), .powerCut)
+        case .blackout:
+            for node in nodes where faultRandom.chance(3, in: 4) { die(node, .powerCut) }
+        case .dieInStorage:
+            let node = someNode()
+            guard node.isRunning else { return }
+            if faultRandom.chance(1, in: 2) {
+                node.disk.faults.powerOffAt = node.disk.operations + Int(faultRandom.below(12))
+            } else {
+                node.disk.faults.failSyncAfter = Int(faultRandom.below(4))
+                node.disk.faults.syncError = EIO
+            }
+            node.isSyncBroken = true
+        case .pause:
+            let node = someNode()
+            pause(node)
+            until(faultRandom.milliseconds(50...1500)) { [unowned self] in resume(node) }
+        case .split:
+            var order = Array(nodes.indices)
+            faultRandom.shuffle(&order)
+            let size = Int(faultRandom.below(UInt64(nodes.count)))
+            cutBetween(Array(order.prefix(size)), Array(order.dropFirst(size)), both: true)
+        case .isolate:
+            let node = someNode().index
+            cutBetween([node], nodes.indices.filter { $0 != node }, both: true)
+        case .oneWay:
+            let node = someNode().index
+            let others = nodes.indices.filter { $0 != node }
+            if faultRandom.chance(1, in: 2) {
+                cutBetween([node], others, both: false)
+            } else {
+                cutBetween(others, [node], both: false)
+            }
+        case .blackhole:
+            let (a, b) = somePair()
+            cutBetween([a], [b], both: faultRandom.chance(1, in: 2))
+        case .reset:
+            let (a, b) = somePair()
+            reset(a, b)
+        case .slowLink:
+            let (a, b) = somePair()
+            let row = network.link(a, b)
+            network.directions[row].slowness = faultRandom.pick([4, 20, 100])
+            until(faultRandom.milliseconds(100...2000)) { [unowned self] in network.directions[row].slowness = 1 }
+        case .swizzle: swizzle()
+        case .diskStall:
+            let node = someNode()
+            node.stalledUntil = now + faultRandom.milliseconds(100...1500)
+            sometimes.note(.diskStalled)
+            until(.zero) {}
+        case .diskFull:
+            let node = someNode()
+            if !node.isSyncBroken, faultRandom.chance(1, in: 2) {
+                // Delayed allocation: only the sync finds the disk full.
+                node.disk.faults.failSyncAfter = Int(faultRandom.below(4))
+                node.disk.faults.syncError = ENOSPC
+            }
+            node.disk.faults.capacity = node.disk.usedBytes + Int(faultRandom.below(4000))
+            until(faultRandom.milliseconds(100...1200)) { node.disk.faults.capacity = nil }
+        case .bitFlip: flipBits()
+        case .clockJump:
+            // Until it has raised its feature level, a cluster relies on each owner's clock.
+            if swarm.agreesOnTime, latestControl?.featureLevel ?? 1 < FeatureLevel.pulses { return }
+            var node = someNode()
+            let hour: Int64 = 3_600_000
+            var offset = faultRandom.pick([-hour, -1000, 0, 1000, hour])
+            let wrong = nodes.filter { $0.wallOffset != 0 && $0 !== node }
+            if swarm.agreesOnTime, (wrong.count + 1) * 2 >= swarm.nodes {
+                // Correct one clock first, because two that change at the same moment could form a majority.
+                node = wrong[0]
+                offset = 0
+            }
+            node.wallOffset = offset
+            sometimes.note(.clockJumped)
+        case .leaderChurn: churn()
+        case .join: join()
+        case .leave: leave()
+        case .rearrange: rearrange()
+        case .resign: resign(someNode())
+        case .rollBack: rollBack()
+        case .cloneDisk: cloneDisk()
+        }
+    }
+
+    /// A node hands over its leaderships as in a drain, and later cancels that unless it has died meanwhile.
+    private func resign(_ node: SimulatedNode) {
+        guard node.isRunning else { return }
+        let led = node.brokers.map(\.leadershipsToHandOver).reduce(0, +)
+        for broker in node.brokers { broker.resign() }
+        let brokers = node.brokers
+        until(faultRandom.milliseconds(100...3000)) { [unowned self] in
+            let isSame = node.isRunning && zip(brokers, node.brokers).allSatisfy { $0 === $1 }
+            guard isSame else { return }
+            let left = brokers.map(\.leadershipsToHandOver).reduce(0, +)
+            if led > 0, left == 0 { sometimes.note(.resigned) }
+            for broker in brokers { broker.standAgain() }
+        }
+    }
+
+    private func somePair() -> (Int, Int) {
+        let a = someNode().index
+        let b = (a + 1 + Int(faultRandom.below(UInt64(nodes.count - 1)))) % nodes.count
+        return (a, b)
+    }
+
+    func die(_ node: SimulatedNode, _ death: Death) {
+        guard node.isRunning else { return }
+        crash(node, death, isSilent: faultRandom.chance(1, in: 4))
+        restart(node, after: faultRandom.chance(1, in: 4) ? .microseconds(100) : faultRandom.milliseconds(20...1500))
+    }
+
+    /// Partitions the network between two sets of nodes. Connections that stay cut may time out and be reset.
+    private func cutBetween(_ left: [Int], _ right: [Int], both: Bool) {
+        for a in left {
+            for b in right {
+                cut(from: a, to: b)
+                if both { cut(from: b, to: a) }
+            }
+        }
+        let length = faultRandom.milliseconds(50...2500)
+        if faultRandom.chance(1, in: 2) {
+            let timeout = faultRandom.milliseconds(20...1000)
+            after(timeout) { [unowned self] in
+                for a in left {
+                    for b in right where !network.isOpen(a, b) { reset(a, b) }
+                }
+            }
+        }
+        until(length) { [unowned self] in
+            for a in left {
+                for b in right {
+                    mend(from: a, to: b)
+                    if both { mend(from: b, to: a) }
+                }
+            }
+        }
+    }
+
+    /// Clogs some nodes one after the other and lets them go in another order (FoundationDB's swizzle).
+    private func swizzle() {
+        var chosen = nodes.indices.filter { _ in faultRandom.chance(1, in: 2) }
+        for node in chosen {
+            after(faultRandom.milliseconds(0...300)) { [unowned self] in
+                guard isFaultPhase else { return }
+                cutBetween([node], nodes.indices.filter { $0 != node }, both: faultRandom.chance(1, in: 2))
+            }
+        }
+        chosen.removeAll()
+    }
+
+    /// Flips some bits on the one disk that may be corrupted.
+    private func flipBits() {
+        let node = nodes[fragileNode]
+        // Spare the newest file. Its last records are not yet known to be durable, so damage there looks like a torn
+        // tail, and no log can distinguish it from a disk that lied about a sync.
+        let files = node.disk.files.filter { !$0.hasSuffix("/spare") && !$0.hasSuffix(".tmp") }
+        guard let newest = files.last(where: { $0.hasSuffix(".wal") }) else { return }
+        let targets = files.filter { $0 != newest && (node.disk.bytes(of: $0)?.isEmpty == false) }
+        guard !targets.isEmpty else { return }
+        node.wasTampered = true
+        for _ in 0...faultRandom.below(3) {
+            let file = faultRandom.pick(targets)
+            let count = node.disk.bytes(of: file)?.count ?? 1
+            let byte = Int(faultRandom.below(UInt64(count)))
+            node.disk.flipBit(of: file, byte: byte, bit: Int(faultRandom.below(8)))
+            trace.line(now) { "node \(node.id): bit flipped in \(file) at \(byte)" }
+        }
+        if faultRandom.chance(2, in: 3) { die(node, .kill) }
+    }
+
+    /// Disrupts leaders right after their election, when Raft's subtle rules matter.
+    private func churn() {
+        for node in nodes where node.isRunning && !node.isPaused {
+            guard faultRandom.chance(1, in: 2) else { continue }
+            let leads = (0...swarm.allPartitions).contains { row in
+                let id = GroupID(rawValue: UInt32(row))
+                return node.broker(of: id).raftNode(id)?.role == .leader
+            }
+            guard leads else { continue }
+            switch faultRandom.below(4) {
+            case 0: die(node, .kill)
+            case 1: pause(node); until(faultRandom.milliseconds(150...700)) { [unowned self] in resume(node) }
+            case 2: cutBetween([node.index], nodes.indices.filter { $0 != node.index }, both: false)
+            default: cutBetween(nodes.indices.filter { $0 != node.index }, [node.index], both: true)
+            }
+        }
+        // Strike again during the next election.
+        if faultRandom.chance(2, in: 3) {
+            after(faultRandom.milliseconds(30...400)) { [unowned self] in
+                if isFaultPhase { churn() }
+            }
+        }
+    }
+}

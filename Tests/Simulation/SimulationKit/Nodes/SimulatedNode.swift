@@ -1,0 +1,171 @@
+import Broker
+import DequeModule
+import DiskSimulation
+import LogStorage
+import PeerProtocol
+import Primitives
+import RESPServer
+import Sessions
+
+/// The connections of a shard: browsers, and clients of Redis.
+struct ShardEdges {
+    var browsers: ClientEdge
+    var redis: RESPEdge
+    var log: SimulatedDirectLog
+}
+
+/// One node: a process that comes and goes, and a disk that stays.
+final class SimulatedNode {
+    let index: Int
+    let id: NodeID
+    let disk = SimulatedDisk()
+
+    /// Incremented at every start and crash, so that events for an earlier process are dropped.
+    var life: UInt32 = 0
+    /// One per shard; empty while the process is down.
+    var brokers: [Broker] = []
+    var store: LogStore<SimulatedDisk>?
+    var isPaused = false
+    /// What arrived during the pause.
+    var deferred: [NodeEvent] = []
+    /// The number of starts, as stored on the node's disk.
+    var starts: UInt64 = 0
+    var history = StartHistory()
+    var hasFounded = false
+    var directory = SimulatedDirectory()
+    /// Set after the process has opened its log and before it has brokers.
+    var bootstrap: (search: ClusterSearch, recovery: Recovery, verdict: DirectoryVerdict)?
+    /// What the process knows about its peers' processes and disks, and the saved part of that.
+    var duplicates = DuplicateCheck()
+    var watermarks = PeerWatermarks()
+    var savedWatermarks: [UInt8] = []
+    var nextWatermark = Instant.zero
+    /// The highest feature level that its binary supports.
+    var supportedLevel = FeatureLevel.newest
+    /// The feature level of the cluster, as the node keeps it for its next start.
+    var agreedLevel: UInt16 = 1
+    /// Milliseconds that the wall clock is off.
+    var wallOffset: Int64 = 0
+    /// The node must stay as it is: liveness runs leave it broken.
+    var isAbandoned = false
+    /// The node is not a founder, and may join later.
+    let isSpare: Bool
+    /// It does not belong to the cluster (yet, or any more), and its process does not run.
+    var isOutside: Bool
+    var hasBelonged = false
+    /// What the cluster has agreed on, as the node keeps it for its next start.
+    var agreed: AgreedSettings?
+    /// Its configuration is outdated, and would lose data if it overrode the agreed settings.
+    var hasOldConfiguration = false
+
+    /// The client connections of each shard, and its thread.
+    var edges: [ShardEdges] = []
+    var loops: [SimulatedLoop] = []
+
+    // The disk's two queues.
+    struct Append {
+        var shard: Int
+        var ticket: UInt64
+        var items: [StorageRequest.Item]
+    }
+    struct Job {
+        var shard: Int
+        var request: StorageRequest
+    }
+    var appends: Deque<Append> = []
+    var writing: [Append] = []
+    var isWriting = false
+    var isDiskFull = false
+    var jobs: Deque<Job> = []
+    var isWorking = false
+    var stalledUntil = Instant.zero
+    /// A sync failed or the power failed; cleared by the restart.
+    var isSyncBroken = false
+
+    // Damage.
+    var wasTampered = false
+    /// The image from which the disk may be restored or cloned.
+    var image: DiskImage?
+    /// The disk was restored, and the node does not know that.
+    var isUnaware = false
+    /// A second process has had the node's identity.
+    var wasCloned = false
+    /// The node knows that its disk was restored, or will see it at startup, and its logs have not all caught up yet.
+    var isInDoubt: Bool { directory.isOverwritten || directory.doubt == .all }
+    var settledShards: Set<Int> = []
+    /// Groups whose replica is damaged here.
+    var faultyGroups: [GroupID] = []
+
+    // Clients.
+    /// By shard and session slot.
+    var sessions: [[Connection?]] = []
+    /// Every connection of this life.
+    var connections: [Connection] = []
+    /// Messages between shards.
+    var shardMail: Deque<(to: Int, message: ShardMessage)> = []
+
+    init(index: Int, isSpare: Bool) {
+        self.index = index
+        self.isSpare = isSpare
+        isOutside = isSpare
+        id = NodeID(UInt64(index + 1))
+        // A mounted disk; the node makes its data directory on it.
+        do {
+            try disk.makeDirectory("/disk")
+            try disk.synchronizeDirectory("")
+        } catch {
+            preconditionFailure("a new disk refuses a directory: \(error)")
+        }
+    }
+
+    var isRunning: Bool { !brokers.isEmpty }
+
+    var name: String { "n\(id)" }
+
+    var process: DuplicateCheck.Process {
+        DuplicateCheck.Process(name: name, node: id, incarnation: starts << 32 | UInt64(life))
+    }
+
+    func broker(of group: GroupID) -> Broker {
+        guard let partition = group.partition else { return brokers[0] }
+        return brokers[Int(partition.rawValue) % brokers.count]
+    }
+
+    /// Replaces the disk with an image. The process must be down.
+    func restore(_ image: DiskImage) {
+        disk.restore(image.disk)
+        (starts, history, savedWatermarks) = (image.starts, image.history, image.watermarks)
+        directory = image.directory
+        isUnaware = false
+        wasTampered = true
+    }
+
+    /// From now on, the node's brokers begin with logs that may lack what it has acknowledged.
+    func doubt() {
+        directory.distrust()
+        isUnaware = false
+        settledShards = []
+    }
+
+    /// Discards the process's in-memory state.
+    func die() {
+        life += 1
+        brokers = []
+        duplicates = DuplicateCheck()
+        bootstrap = nil
+        edges = []
+        loops = []
+        store = nil
+        isPaused = false
+        deferred = []
+        appends = []
+        writing = []
+        isWriting = false
+        isDiskFull = false
+        jobs = []
+        isWorking = false
+        sessions = []
+        connections = []
+        shardMail = []
+    }
+}

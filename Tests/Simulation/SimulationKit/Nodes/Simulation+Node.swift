@@ -1,0 +1,392 @@
+import Broker
+import DequeModule
+import DiskSimulation
+import Hubs
+import Keys
+import LogStorage
+import PeerProtocol
+import Primitives
+import RESPServer
+import Raft
+import Rooms
+import Sessions
+
+/// A node's lifecycle: startup, events and crashes.
+extension Simulation {
+    func wall(_ node: SimulatedNode) -> UInt64 {
+        let milliseconds = Int64(1_700_000_000_000) + Int64(now.nanoseconds / 1_000_000) + node.wallOffset
+        return UInt64(milliseconds)
+    }
+
+    /// Starts the node's process from what its disk holds.
+    func start(_ node: SimulatedNode) {
+        guard !node.isRunning, node.bootstrap == nil, !node.isOutside, !node.isAbandoned else { return }
+        node.life += 1
+        node.starts = node.history.number(after: node.starts)
+        let recovery: Recovery
+        do throws(StorageError) {
+            let opened = try LogStore.open(
+                disk: node.disk,
+                directory: "/disk/data",
+                settings: swarm.log,
+                seed: SplitMix64.mix(seed ^ UInt64(node.index) << 32 ^ UInt64(node.life))
+            )
+            node.store = opened.store
+            recovery = opened.recovery
+            let found = opened.store.durableLSN - (recovery.report.isFull ? 0 : 1)
+            node.history.begin(DiskWatermark(incarnation: node.process.incarnation, record: found))
+        } catch {
+            if case .full = error {
+                let life = node.life
+                after(.milliseconds(100)) { [unowned self] in if node.life == life { start(node) } }
+                return
+            }
+            return fail("node \(node.id) cannot open its log: \(error)")
+        }
+        noteRecovery(node, recovery.report)
+        oracle.checkRecovery(node, recovery, simulation: self)
+        let verdict = node.directory.open(hasLogHoles: recovery.hasHoles)
+        if verdict.record.doubt == .all { node.history.distrust() }
+        node.watermarks = PeerWatermarks(decoding: node.savedWatermarks)
+        search(node, recovery, verdict)
+    }
+
+    /// Makes the brokers of a node that has found its cluster.
+    func begin(_ node: SimulatedNode, _ recovery: Recovery) {
+        var restored: [(GroupID, RestoredReplica)] = []
+        node.faultyGroups = []
+        for (group, replica) in recovery.replicas {
+            var replica = replica
+            if replica.isFaulty {
+                node.faultyGroups.append(group)
+                if options.planted == .ignoreDamage { replica.isFaulty = false }
+            }
+            if replica.snapshot != nil { sometimes.note(.restartedFromSnapshot) }
+            restored.append((group, replica))
+        }
+        let shards = swarm.shards[(node.index + Int(node.life)) % swarm.shards.count]
+        node.sessions = Array(repeating: [], count: shards)
+        chooseConfiguration(of: node)
+        for shard in 0..<shards {
+            var settings = swarm.broker
+            settings.node = node.id
+            settings.hub.shard = shard
+            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards)
+            if options.hasTables { TableCheck.configure(&settings) }
+            settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
+            if node.isSpare {
+                settings.nodes = [ClusterNode(id: node.id, name: "n\(node.id)")]
+                settings.controlVoters = []
+                settings.isJoining = true
+            }
+            settings.featureLevel = node.supportedLevel
+            settings.agreedFeatureLevel = node.agreedLevel
+            settings.lastAgreed = node.agreed
+            if node.hasOldConfiguration {
+                settings.hub.namespaces = NamespaceTable([
+                    NamespacePolicy(deliveryClass: .bestEffort, retentionCount: 1)
+                ])
+                settings.keyMemory = MemoryLimit(bytes: 1, policy: .allKeysRandom)
+            }
+            if node.isInDoubt {
+                settings.agreedFeatureLevel = latestControl?.featureLevel ?? 1
+                settings.doubt = options.planted == .trustOldDisk ? .none : node.directory.doubt
+                settings.hasLostRecords = settings.doubt == .all
+            }
+            // To a lease, this is the same as a clock that runs up to 5 % faster or slower than the true time.
+            let speed = 95 + SplitMix64.mix(seed &+ UInt64(node.index)) % 11
+            settings.leasePromise = Interval(nanoseconds: settings.leasePromise.nanoseconds / 100 * speed)
+            plant(into: &settings)
+            do {
+                node.brokers.append(
+                    try Broker(settings: settings, restored: restored, now: now, wall: wall(node))
+                )
+            } catch {
+                return fail("node \(node.id) cannot begin from its log: \(error)")
+            }
+        }
+        let backlog = (commands: SimulatedCount(), bytes: SimulatedCount())
+        for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
+        openGateway(node)
+        trace.line(now) { "node \(node.id) started" }
+        schedule(node, .tick, after: networkRandom.microseconds(1...10_000))
+        schedule(node, .flush, after: diskRandom.microseconds(1...50_000))
+        for peer in nodes where peer !== node {
+            connect(node.index, peer.index, after: networkRandom.microseconds(100...20_000))
+        }
+        drain(node)
+    }
+
+    /// One node at a time may have an outdated configuration, once the cluster has agreed on its settings.
+    private func chooseConfiguration(of node: SimulatedNode) {
+        node.hasOldConfiguration = false
+        guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldConfiguration) else { return }
+        node.hasOldConfiguration = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
+        if node.hasOldConfiguration { sometimes.note(.oldFile) }
+    }
+
+    private func openGateway(_ node: SimulatedNode) {
+        var configuration = GatewayConfiguration()
+        configuration.node = node.id
+        configuration.broadcastRoom = ""
+        // Small enough that slow browsers are behind all the time.
+        configuration.writeLimit = 4096
+        configuration.pingInterval = .milliseconds(700)
+        configuration.pingTimeout = .seconds(2)
+        configuration.slowTimeout = .seconds(2)
+        configuration.closeTimeout = .milliseconds(200)
+        if options.hasTables { TableCheck.configure(&configuration) }
+        let actions = RESPActions(
+            save: { _, done in done(.done) },
+            process: { ProcessStatistics() },
+            persistence: { RESPPersistence(lastSave: 0) },
+            digest: { $0 }
+        )
+        let redis = RESPNode(settings: RESPSettings(), actions: actions, now: now, wall: wall(node))
+        for (shard, broker) in node.brokers.enumerated() {
+            configuration.shard = shard
+            let seed = SplitMix64.mix(~seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
+            let loop = SimulatedLoop(self, node, shard: shard, seed: seed)
+            node.loops.append(loop)
+            let log = SimulatedDirectLog(self, node, seed: ~seed)
+            broker.directLog = log
+            node.edges.append(
+                ShardEdges(
+                    browsers: ClientEdge(configuration: configuration, loop: loop, broker: broker.hub),
+                    redis: RESPEdge(node: redis, loop: loop, broker: broker),
+                    log: log
+                )
+            )
+        }
+        for edge in node.edges { edge.redis.start() }
+    }
+
+    private func plant(into settings: inout BrokerSettings) {
+        switch options.planted {
+        case .forgetProducers: settings.planted = .forgetProducers
+        case .readAheadOfLog: settings.planted = .readAheadOfLog
+        case .stampOnArrival: settings.planted = .stampOnArrival
+        case .ignoreReplay: settings.planted = .ignoreReplay
+        case .serveBeforeNoop: settings.planted = .serveBeforeNoop
+        case .countOldTerm:
+            settings.dataRaft.countsOldTerms = true
+            settings.controlRaft.countsOldTerms = true
+        case .skipFsync, .ignoreDamage, .trustOldDisk, .trustCopy, nil: break
+        }
+    }
+
+    private func noteRecovery(_ node: SimulatedNode, _ report: RecoveryReport) {
+        if let torn = report.tornTail {
+            sometimes.note(.tornTailCut)
+            trace.line(now) { "node \(node.id): \(torn)" }
+        }
+        for damage in report.damages { trace.line(now) { "node \(node.id): \(damage)" } }
+        if !report.damages.isEmpty, !node.wasTampered {
+            fail("node \(node.id) reports damage that was not injected: \(report.damages)")
+        }
+    }
+
+    // MARK: Crashes
+
+    enum Death {
+        /// `kill -9`: the operating system keeps what was written.
+        case kill
+        /// Unsynced writes may be lost, partly lost or torn.
+        case powerCut
+    }
+
+    func crash(_ node: SimulatedNode, _ death: Death, isSilent: Bool = false) {
+        guard node.isRunning || node.store != nil else { return }
+        oracle.examine(node, simulation: self)
+        trace.line(now) { "node \(node.id) dies: \(death)" }
+        let connections = node.connections
+        noteCounters(node)
+        noteKeysAhead(node, isDying: true)
+        node.die()
+        switch death {
+        case .kill: node.disk.crash(keeping: .everything)
+        case .powerCut:
+            switch diskRandom.below(4) {
+            case 0: node.disk.crash(keeping: .nothing)
+            case 1: node.disk.crash(keeping: .prefix(seed: diskRandom.next()))
+            default: node.disk.crash(keeping: .anySectors(seed: diskRandom.next()))
+            }
+        }
+        for connection in connections {
+            after(clientRandom.microseconds(100...20_000)) { connection.breakOff() }
+        }
+        for peer in nodes where peer !== node {
+            network.believesUp[network.link(node.index, peer.index)] = false
+            let delay: Interval =
+                isSilent ? .milliseconds(networkRandom.pick(300...1500)) : networkRandom.microseconds(50...3000)
+            drop(node.index, peer.index, tellFirst: nil, tellSecond: delay)
+        }
+    }
+
+    /// Records the coverage events that show only in the node's own counters.
+    func noteCounters(_ node: SimulatedNode) {
+        for edge in node.edges {
+            sometimes.note(.sessionPaused, Int(edge.browsers.metrics.pauses))
+            sometimes.note(.sessionMoved, Int(edge.browsers.metrics.moved))
+            sometimes.note(.redisClientMoved, Int(edge.redis.metrics.moved))
+        }
+        for broker in node.brokers {
+            let counters = broker.counters
+            // A stream begins once with each partition's first owner.
+            let first = UInt64(swarm.allPartitions)
+            if counters.streamsRestarted > first {
+                sometimes.note(.streamRestarted, Int(counters.streamsRestarted - first))
+            }
+        }
+    }
+
+    func pause(_ node: SimulatedNode) {
+        guard node.isRunning, !node.isPaused else { return }
+        trace.line(now) { "node \(node.id) paused" }
+        node.isPaused = true
+    }
+
+    func resume(_ node: SimulatedNode) {
+        guard node.isPaused else { return }
+        node.isPaused = false
+        trace.line(now) { "node \(node.id) resumed with \(node.deferred.count) events" }
+        if oracle.leadsStaleGroup(node) { sometimes.note(.staleLeaderResumed) }
+        let events = node.deferred
+        node.deferred = []
+        for event in events { queue.push(.node(node.index, life: node.life, event), at: now) }
+    }
+
+    // MARK: Events
+
+    func handle(_ event: NodeEvent, at node: SimulatedNode) {
+        for broker in node.brokers { broker.advance(now: now, wall: wall(node)) }
+        switch event {
+        case .tick:
+            trace.note(2, now.nanoseconds, UInt64(node.index))
+            if stopIfRemoved(node) { return }
+            let told = nodes.filter(\.isRunning).map { ($0.id, $0.supportedLevel) }
+            node.brokers[0].onNodesSeen(
+                nodesSeen,
+                joining: nodesSeen.map(\.id),
+                levels: Dictionary(uniqueKeysWithValues: told)
+            )
+            for broker in node.brokers { broker.tick() }
+            exchangeWatermarks(node)
+            for edge in node.edges {
+                edge.browsers.tick(now: now, wall: wall(node))
+                edge.redis.tick(now: now, wall: wall(node))
+            }
+            drain(node)
+            guard node.isRunning else { return }
+            oracle.examine(node, simulation: self)
+            oracle.sample(node, simulation: self)
+            schedule(node, .tick, after: swarm.tick + networkRandom.microseconds(0...500))
+            return
+        case .deliver(let from, let epoch, let lane): deliver(from, epoch, lane, to: node)
+        case .peerUp(let peer):
+            trace.note(3, now.nanoseconds, UInt64(node.index << 8 | peer))
+            let waiting = SimulatedLinkQueue(self, row: network.link(node.index, peer))
+            for broker in node.brokers { broker.onPeerUp(nodes[peer].id, waiting: waiting) }
+        case .peerDown(let peer):
+            trace.note(4, now.nanoseconds, UInt64(node.index << 8 | peer))
+            network.believesUp[network.link(node.index, peer)] = false
+            for broker in node.brokers { broker.onPeerDown(nodes[peer].id) }
+        case .synced: finishWrite(node)
+        case .retryAppend:
+            node.isWriting = false
+        case .work: work(node)
+        case .flush: flush(node)
+        case .request(let connection, let body): request(connection, body, at: node)
+        case .edge(let shard, let body): body(node.edges[shard])
+        case .close(let connection):
+            if let session = connection.session { node.brokers[connection.shard].hub.closeSession(session) }
+        }
+        drain(node)
+    }
+
+    /// Lets the node's brokers settle and carries out everything that they ask for.
+    func drain(_ node: SimulatedNode) {
+        for broker in node.brokers { broker.resumeApplying() }
+        var isBusy = true
+        while isBusy, node.isRunning, failures.isEmpty {
+            isBusy = false
+            for shard in node.brokers.indices {
+                let broker = node.brokers[shard]
+                broker.settle()
+                guard !broker.outbox.isEmpty else { continue }
+                isBusy = true
+                let box = broker.outbox
+                broker.outbox = Outbox()
+                for event in box.events { note(event, at: node) }
+                for decision in box.decisions { execute(decision, at: node) }
+                for request in box.storage { store(request, shard: shard, at: node) }
+                for item in box.peers { send(item.message, from: node, to: item.to) }
+                for (to, message) in box.shards {
+                    if case .request(.publish) = message { sometimes.note(.shardCrossed) }
+                    node.shardMail.append((to, message))
+                }
+                for directive in box.edge { edge(directive, shard: shard, at: node) }
+                if !box.edge.isEmpty {
+                    node.edges[shard].browsers.handle(box.edge)
+                    node.edges[shard].redis.handle(box.edge)
+                }
+            }
+            for (shard, loop) in node.loops.enumerated() where loop.isFlushDue {
+                loop.isFlushDue = false
+                node.edges[shard].browsers.endTurn()
+                node.edges[shard].redis.flush()
+                isBusy = true
+            }
+            while let (to, message) = node.shardMail.popFirst() {
+                isBusy = true
+                node.brokers[to].onShardMessage(message)
+            }
+        }
+        pumpWriter(node)
+    }
+
+    private func execute(_ decision: BrokerDecision, at node: SimulatedNode) {
+        switch decision {
+        case .end(let group, let index, let reason):
+            fail("node \(node.id), group \(group), entry \(index): \(reason)")
+        case .caughtUp(let shard):
+            node.settledShards.insert(shard)
+            guard node.settledShards.count == node.brokers.count else { return }
+            node.directory.endDoubt()
+            sometimes.note(.caughtUp)
+        case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
+        case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)
+        case .records, .cluster, .leave: break
+        }
+    }
+
+    private func note(_ event: BrokerEvent, at node: SimulatedNode) {
+        trace.line(now) { "node \(node.id): \(event)" }
+        switch event {
+        case .becameOwner(let partition, let term, _): oracle.becameOwner(node, partition, term, simulation: self)
+        case .snapshotInstalled(let group, _):
+            sometimes.note(.snapshotInstalled)
+            if let row = node.faultyGroups.firstIndex(of: group) {
+                node.faultyGroups.remove(at: row)
+                sometimes.note(.replicaRepaired)
+            }
+        case .replicaFaulty: sometimes.note(.replicaFaulty)
+        case .replicaOutvoted(let group, let outvoted):
+            if changedLog?.group != group || changedLog?.node != outvoted {
+                fail("node \(node.id): \(outvoted)'s replica of \(group) is said to differ, and nobody changed it")
+            }
+        case .replicasDiffer(let group, _):
+            if changedLog?.group != group {
+                fail("node \(node.id): the replicas of \(group) are said to differ, and nobody changed one")
+            }
+        case .replicaAdded: sometimes.note(.replicaAdded)
+        case .replicaRemoved: sometimes.note(.replicaRemoved)
+        case .placementApplied(let version, _): if version > 1 { sometimes.note(.replaced) }
+        case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
+        case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
+            .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,
+            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed:
+            break
+        }
+    }
+}

@@ -1,0 +1,203 @@
+import Primitives
+import Sessions
+import Testing
+import WebSocket
+
+/// Sessions without sockets: the test is the event loop and the kernel.
+@Suite struct SessionTests {
+    /// A fake event loop for one client edge.
+    private final class Loop: EdgeLoop {
+        var now = Instant(nanoseconds: 1_000_000_000)
+        var wall: Timestamp { 1_700_000_000_000 + now.nanoseconds / 1_000_000 }
+        func needsSettling() {}
+        func needsFlush() {}
+        func randomNumber() -> UInt64 { 7 }
+        func sha1(_ bytes: [UInt8]) -> [UInt8] { Array(repeating: 1, count: 20) }
+    }
+
+    /// A connection whose peer never reads. Like a socket's stream it alone keeps its handler alive.
+    private final class Stream: ByteStreamOutput {
+        var handler: (any ByteStreamHandler)?
+        var bytesNeeded = 1
+        var queuedBytes = 0
+        var hasEnded: Bool { false }
+        var isFromLoopback: Bool { false }
+        var isPaused = false
+        var isClosed: Bool { handler == nil }
+        var last: [UInt8] = []
+        let highWater: Int
+
+        init(highWater: Int) { self.highWater = highWater }
+
+        func receive(_ bytes: [UInt8]) {
+            var bytes = bytes
+            _ = bytes.withUnsafeMutableBytes { handler?.received($0) }
+        }
+
+        func write(_ bytes: [UInt8]) {
+            let wasWritable = queuedBytes <= highWater
+            queuedBytes += bytes.count
+            last = bytes
+            if wasWritable, queuedBytes > highWater { handler?.writabilityChanged(false) }
+        }
+
+        func peerHasReadAll() {
+            queuedBytes = 0
+            handler?.writabilityChanged(true)
+        }
+
+        func flush() {}
+        func send(_ bytes: [UInt8]) { write(bytes) }
+        func flushAtEndOfTurn() {}
+        func pauseReading() { isPaused = true }
+        func resumeReading() { isPaused = false }
+        func finish(linger: Interval) { close() }
+
+        func close() {
+            let ended = handler
+            handler = nil
+            ended?.closed(.local)
+        }
+    }
+
+    private struct Node {
+        let loop = Loop()
+        let broker = FakeBroker()
+        let edge: ClientEdge
+        let stream: Stream
+
+        init(highWater: Int = 1 << 20, _ change: (inout GatewayConfiguration) -> Void = { _ in }) {
+            var configuration = GatewayConfiguration()
+            change(&configuration)
+            edge = ClientEdge(configuration: configuration, loop: loop, broker: broker)
+            stream = Stream(highWater: highWater)
+            stream.handler = edge.accept(stream, isShort: false, isLast: false)
+        }
+
+        /// Delivers what the broker has answered, and ends the turn.
+        func settle() {
+            while !broker.directives.isEmpty {
+                let directives = broker.directives
+                broker.directives = []
+                edge.handle(directives)
+            }
+            edge.endTurn()
+        }
+    }
+
+    private static let upgrade: [UInt8] = {
+        var request: [UInt8] = []
+        _ = ClientHandshake.appendRequest(
+            host: "test",
+            target: "/connection/websocket",
+            nonce: Array(repeating: 1, count: 16),
+            to: &request
+        )
+        return request
+    }()
+
+    private static func frame(_ kind: Opcode, _ text: String) -> [UInt8] {
+        var frame: [UInt8] = []
+        FrameWriter.append(kind, Array(text.utf8), mask: MaskingKey(rawValue: 0x0102_0304), to: &frame)
+        return frame
+    }
+
+    @Test("a connect reply that finds the queue full of other replies ends its session, and no other")
+    func fullQueue() {
+        let node = Node {
+            $0.writeMessages = 4
+            $0.broadcastRoom = "everybody"
+        }
+        node.broker.ownerless = ["everybody"]
+        node.stream.receive(SessionTests.upgrade)
+        node.stream.receive(SessionTests.frame(.text, #"{"id":1,"connect":{}}"#))
+        for _ in 0..<4 { node.stream.receive(SessionTests.frame(.ping, "")) }
+        node.settle()
+        #expect(!node.stream.isClosed)
+        node.broker.find("everybody")
+        node.settle()
+        #expect(node.stream.isClosed)
+        #expect(node.edge.metrics.activeSessions == 0 && node.broker.openSessions == 0)
+        let next = Stream(highWater: 1 << 20)
+        next.handler = node.edge.accept(next, isShort: false, isLast: false)
+        next.receive(SessionTests.upgrade)
+        #expect(node.edge.metrics.activeSessions == 1)
+    }
+
+    @Test("an idle HTTP connection is closed even if its timeout is beyond the range of the timer wheel")
+    func idleRequests() {
+        let node = Node { $0.idleTimeout = .seconds(300) }
+        node.stream.receive(Array("OPTIONS / HTTP/1.1\r\nHost: test\r\n\r\n".utf8))
+        for second in 1...305 {
+            #expect(!node.stream.isClosed || second > 300, "\(second)")
+            node.loop.now = node.loop.now + .seconds(1)
+            node.edge.tick(now: node.loop.now, wall: node.loop.wall)
+        }
+        #expect(node.stream.isClosed)
+    }
+
+    @Test("a connection and a subscription expire 25 seconds after their tokens, unless refreshed")
+    func expiredTokens() {
+        var tokens = NamedTokens()
+        tokens.add("hour", user: "ann", end: 1_700_003_600)
+        tokens.add("day", user: "ann", end: 1_700_086_400)
+        tokens.add("minute", user: "ann", for: "$plan", end: 1_700_000_060)
+        let node = Node {
+            $0.tokens = tokens
+            $0.broadcastRoom = ""
+            (($0.pingInterval, $0.pingTimeout), $0.idleTimeout) = ((.seconds(86_400), .seconds(10)), .zero)
+        }
+        func say(_ text: String) {
+            node.stream.receive(SessionTests.frame(.text, text))
+            node.settle()
+        }
+        func pass(until second: UInt64) {
+            node.loop.now = Instant(nanoseconds: second * 1_000_000_000)
+            // After the loop has stalled, timeouts are suspended for a second.
+            for _ in 0..<4 {
+                node.edge.tick(now: node.loop.now, wall: node.loop.wall)
+                node.loop.now = node.loop.now + .milliseconds(500)
+            }
+            node.settle()
+        }
+        node.stream.receive(SessionTests.upgrade)
+        say(#"{"id":1,"connect":{"token":"hour"}}"#)
+        say(#"{"id":2,"subscribe":{"channel":"$plan","token":"minute"}}"#)
+        pass(until: 80)
+        #expect(!String(decoding: node.stream.last, as: UTF8.self).contains("unsubscribe"))
+        pass(until: 86)
+        #expect(String(decoding: node.stream.last, as: UTF8.self).contains(#""unsubscribe":{"code":2501,"#))
+        say(#"{"id":3,"refresh":{"token":"day"}}"#)
+        #expect(String(decoding: node.stream.last, as: UTF8.self).contains(#""expires":true,"ttl":863"#))
+        pass(until: 4000)
+        #expect(!node.stream.isClosed)
+        pass(until: 86_500)
+        #expect(node.stream.isClosed && node.edge.metrics.closedByCode[3005] == 1)
+    }
+
+    @Test("a client that does not read its HTTP responses is not read from either")
+    func unreadResponses() {
+        let node = Node(highWater: 100)
+        let request = Array("OPTIONS / HTTP/1.1\r\nHost: test\r\n\r\n".utf8)
+        while !node.stream.isPaused, node.stream.queuedBytes < 10_000 { node.stream.receive(request) }
+        #expect(node.stream.isPaused && node.stream.queuedBytes < 1000)
+        node.stream.peerHasReadAll()
+        #expect(!node.stream.isPaused)
+    }
+
+    @Test("a session whose client has not read the HTTP responses before it is closed after the slow timeout")
+    func unreadBeforeUpgrade() {
+        let node = Node(highWater: 100) { $0.slowTimeout = .seconds(10) }
+        let request = Array("OPTIONS / HTTP/1.1\r\nHost: test\r\n\r\n".utf8)
+        node.stream.receive(request + request + request + SessionTests.upgrade)
+        node.stream.receive(SessionTests.frame(.text, #"{"id":1,"connect":{}}"#))
+        node.settle()
+        #expect(node.edge.metrics.activeSessions == 1)
+        for _ in 0..<12 {
+            node.loop.now = node.loop.now + .seconds(1)
+            node.edge.tick(now: node.loop.now, wall: node.loop.wall)
+            node.settle()
+        }
+        #expect(node.stream.isClosed)
+    }
+}

@@ -1,0 +1,207 @@
+import ArgumentParser
+import Foundation
+import Glibc
+import Primitives
+
+/// Measures what a backup does to publishers, and how long a backup and its restore take.
+struct BackupBenchmark: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup",
+        abstract: "Fills a cluster, then publishes with and without a backup under way, and restores the last one.",
+        discussion: """
+            Each round measures publishes without a backup, and then from the beginning of one backup to its end. The \
+            report has the round with the median ratio of the two p99. The messages that fill the cluster are random \
+            bytes, which do not compress.
+            """
+    )
+
+    @Option(help: "MiB of messages in the cluster.")
+    var fill = 1024
+    @Option(help: "Publishing connections.")
+    var connections = 4
+    @Option(help: "Publishes in flight on each connection.")
+    var window = 4
+    @Option(help: "Message size in bytes.")
+    var size = 128
+    @Option(help: "Rounds, each without and with a backup.")
+    var rounds = 3
+    @Option(help: "Seconds of each measurement without a backup.")
+    var seconds = 10.0
+    @Option(help: "Timeout for a backup or the restore, in seconds.")
+    var patience = 600.0
+    @OptionGroup var servers: ServerOptions
+    @OptionGroup var output: OutputOptions
+    @OptionGroup var limits: ThresholdOptions
+
+    func validate() throws {
+        guard (0...65_536).contains(fill), (1...1024).contains(connections), (1...1024).contains(window),
+            (1...60_000).contains(size), (1...100).contains(rounds), seconds > 0, (1...86_400).contains(patience)
+        else { throw ValidationError("a number is out of range") }
+    }
+
+    private struct Round {
+        var without: Measurement
+        var during: Measurement
+        /// How long the backup took.
+        var seconds: Double
+
+        var ratio: Double { (during.latency?.p99 ?? 0) / max(0.001, without.latency?.p99 ?? 0) }
+    }
+
+    func run() throws {
+        let workspace = try servers.makeWorkspace()
+        let binary = try servers.findVencejo()
+        let cluster = try VencejoCluster(
+            name: "backup",
+            nodeCount: 3,
+            binary: binary,
+            workspace: workspace,
+            hasRedisClients: true
+        )
+        try Filling(port: cluster.file.nodes[0].respPort).write(mebibytes: fill)
+        let configuration = "\(workspace.path)/backup/cluster.toml"
+        let file = "\(workspace.path)/last.backup"
+        let backup = [binary, "backup", "--to", file, "--config", configuration]
+        let all = try (0..<rounds).map { _ in try round(cluster, backup, file, workspace) }
+        var median = all.sorted { $0.ratio < $1.ratio }[rounds / 2]
+        let restore = try restore(binary, configuration, file, workspace)
+        median.without.scenario = "publish"
+        median.during.scenario = "publish during a backup"
+        median.during.remarks +=
+            ", p99 \((median.ratio * 100).rounded() / 100) times that without; this backup took \(median.seconds) s, "
+            + "a restore \(restore) s"
+        let report = BenchmarkReport(
+            benchmark: "backup",
+            machine: describeMachine(),
+            parameters: [
+                .init(name: "fill", value: "\(fill) MiB"), .init(name: "rounds", value: "\(rounds)"),
+                .init(name: "window", value: "\(window)"), .init(name: "size", value: "\(size)"),
+            ],
+            measurements: [median.without, median.during]
+        )
+        try output.finish(report, limits.thresholds)
+    }
+
+    private func load(_ cluster: VencejoCluster) -> PublishLoad {
+        let rooms = (0..<64).map { "publish-\($0)" }
+        return PublishLoad(cluster: cluster, connections: connections, window: window, size: size, rooms: rooms)
+    }
+
+    private func round(
+        _ cluster: VencejoCluster,
+        _ command: [String],
+        _ file: String,
+        _ workspace: Workspace
+    ) throws -> Round {
+        unlink(file)
+        let without = try load(cluster).run(seconds: seconds)
+        var backup: Result<ServerProcess, any Error>?
+        var (began, seen) = (UInt64(0), UInt64(0))
+        let during = try load(cluster).run(seconds: patience) {
+            let now = Clock.now()
+            // A system call in each turn would slow the publishers down.
+            guard now - seen > 10_000_000 else { return false }
+            seen = now
+            if backup == nil {
+                began = now
+                let log = "\(workspace.path)/backup.log"
+                backup = Result { try ServerProcess(name: "backup", arguments: command, logPath: log) }
+            }
+            return (try? backup?.get())?.isRunning != true
+        }
+        guard let process = try backup?.get() else { throw BenchError("the publishers have lost their connections") }
+        try check(process, made: file)
+        return Round(without: without, during: during, seconds: Self.seconds(from: began, to: seen))
+    }
+
+    /// Returns the seconds that the restore takes.
+    private func restore(
+        _ binary: String,
+        _ configuration: String,
+        _ file: String,
+        _ workspace: Workspace
+    ) throws -> Double {
+        let data = "\(workspace.path)/restored"
+        let began = Clock.now()
+        let process = try ServerProcess(
+            name: "restore",
+            arguments: [binary, "restore", file, "--node", "n1", "--data", data, "--config", configuration],
+            logPath: "\(workspace.path)/restore.log"
+        )
+        while process.isRunning, Clock.now() - began < UInt64(patience * 1e9) { Clock.sleep(milliseconds: 5) }
+        let seconds = Self.seconds(from: began, to: Clock.now())
+        try check(process, made: "\(data)/n1/meta/members")
+        return seconds
+    }
+
+    private func check(_ process: ServerProcess, made result: String) throws {
+        guard !process.isRunning else {
+            throw BenchError("the \(process.name) did not finish in \(patience) s: raise --patience, or lower --fill")
+        }
+        guard access(result, F_OK) == 0 else { throw BenchError("the \(process.name) failed:\n\(process.logTail())") }
+    }
+
+    private static func seconds(from began: UInt64, to end: UInt64) -> Double {
+        (Double(end - began) / 1e8).rounded() / 10
+    }
+}
+
+/// Fills rooms with random messages, through the port for Redis clients.
+private struct Filling {
+    private static let size = 16 << 10
+    private static let together = 64
+
+    let port: UInt16
+
+    func write(mebibytes: Int) throws {
+        let socket = try connectBlocking(port: port, timeoutMilliseconds: 60_000)
+        defer { close(socket) }
+        var progress = Progress()
+        var random = Xoshiro256(seed: 1)
+        let total = mebibytes << 20 / Filling.size
+        var sent = 0
+        while sent < total {
+            let count = min(Filling.together, total - sent)
+            var commands: [UInt8] = []
+            for index in 0..<count {
+                let room = "fill-\((sent + index) % 256)"
+                let head = "*3\r\n$7\r\nPUBLISH\r\n$\(room.utf8.count)\r\n\(room)\r\n$\(Filling.size)\r\n"
+                commands += Array(head.utf8)
+                for _ in 0..<(Filling.size / 8) {
+                    withUnsafeBytes(of: random.next() as UInt64) { commands += $0 }
+                }
+                commands += Array("\r\n".utf8)
+            }
+            try send(commands, to: socket)
+            try awaitReplies(count, from: socket)
+            sent += count
+            progress.show("filling", Double(sent) / Double(total))
+        }
+        progress.finish()
+    }
+
+    private func send(_ bytes: [UInt8], to socket: Int32) throws {
+        var done = 0
+        while done < bytes.count {
+            let count = bytes[done...].withUnsafeBytes {
+                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+            }
+            guard count > 0 else { throw BenchError("the cluster cannot be filled: \(lastError())") }
+            done += count
+        }
+    }
+
+    /// Every reply is a number, or an error.
+    private func awaitReplies(_ count: Int, from socket: Int32) throws {
+        var left = count
+        var buffer = [UInt8](repeating: 0, count: 4096)
+        while left > 0 {
+            let read = recv(socket, &buffer, buffer.count, 0)
+            guard read > 0 else { throw BenchError("the cluster cannot be filled: \(lastError())") }
+            if buffer[..<read].contains(UInt8(ascii: "-")) {
+                throw BenchError("the cluster cannot be filled: \(String(decoding: buffer[..<read], as: UTF8.self))")
+            }
+            left -= buffer[..<read].count { $0 == UInt8(ascii: "\n") }
+        }
+    }
+}

@@ -1,0 +1,216 @@
+import CPosixShims
+import Foundation
+import Glibc
+
+/// A server under test. It runs as a child process, logs to a file, and is killed when this process exits.
+final class ServerProcess {
+    let name: String
+    let logPath: String
+    private(set) var pid: pid_t
+    private let arguments: [String]
+
+    /// Starts `arguments[0]`, and appends its standard output and error to `logPath`.
+    init(name: String, arguments: [String], logPath: String) throws {
+        self.name = name
+        self.logPath = logPath
+        // With setpriv (util-linux), the kernel kills the server even if this process is killed with SIGKILL.
+        if let setpriv = findExecutable("setpriv") {
+            self.arguments = [setpriv, "--pdeathsig", "KILL"] + arguments
+        } else {
+            self.arguments = arguments
+        }
+        pid = 0
+        try start()
+    }
+
+    deinit { kill() }
+
+    /// Starts the server again after `kill()` or `strike()`, in the same directory. `additions` are extra arguments for
+    /// this start only.
+    func start(adding additions: [String] = []) throws {
+        kill()
+        ChildProcesses.installCleanUp()
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+        posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, logPath, O_WRONLY | O_CREAT | O_APPEND, 0o644)
+        posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO)
+        vencejo_spawn_close_from(&actions, STDERR_FILENO + 1)
+        // In its own process group, the server does not get the terminal's interrupts. The clean-up below kills it
+        // instead.
+        var attributes = posix_spawnattr_t()
+        posix_spawnattr_init(&attributes)
+        defer { posix_spawnattr_destroy(&attributes) }
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
+        posix_spawnattr_setpgroup(&attributes, 0)
+
+        let pointers: [UnsafeMutablePointer<CChar>?] = (arguments + additions).map { strdup($0) } + [nil]
+        defer { for pointer in pointers { free(pointer) } }
+        var child: pid_t = 0
+        let error = posix_spawn(&child, arguments[0], &actions, &attributes, pointers, environ)
+        guard error == 0 else {
+            throw BenchError("cannot start \(arguments[0]): \(String(cString: strerror(error)))")
+        }
+        pid = child
+        ChildProcesses.add(child)
+    }
+
+    /// Returns when the server accepts connections.
+    func awaitAnswer(port: UInt16) throws {
+        let deadline = Clock.now() + 10_000_000_000
+        while true {
+            if let descriptor = try? connectBlocking(port: port, timeoutMilliseconds: 500) {
+                close(descriptor)
+                return
+            }
+            guard isRunning, Clock.now() < deadline else {
+                throw BenchError("\(name) did not start:\n\(logTail())")
+            }
+            Clock.sleep(milliseconds: 20)
+        }
+    }
+
+    /// Kills the server with SIGKILL, and returns when it has exited.
+    func kill() {
+        guard pid > 0 else { return }
+        _ = Glibc.kill(pid, SIGKILL)
+        var status: Int32 = 0
+        waitpid(pid, &status, 0)
+        ChildProcesses.remove(pid)
+        pid = 0
+    }
+
+    /// Kills the server with SIGKILL and does not wait, so that the load can continue.
+    func strike() {
+        guard pid > 0 else { return }
+        _ = Glibc.kill(pid, SIGKILL)
+    }
+
+    /// Sends a signal, such as SIGTERM, SIGSTOP or SIGCONT.
+    func signal(_ number: Int32) {
+        guard pid > 0 else { return }
+        _ = Glibc.kill(pid, number)
+    }
+
+    /// True if the server is running. Reaps the process if it has exited.
+    var isRunning: Bool {
+        guard pid > 0 else { return false }
+        var status: Int32 = 0
+        guard waitpid(pid, &status, WNOHANG) == pid else { return true }
+        ChildProcesses.remove(pid)
+        pid = 0
+        return false
+    }
+
+    /// Returns the end of the log, for error messages.
+    func logTail(lines: Int = 15) -> String {
+        guard let text = try? String(contentsOfFile: logPath, encoding: .utf8) else { return "(no log)" }
+        return text.split(separator: "\n").suffix(lines).joined(separator: "\n")
+    }
+
+    /// Returns the user and system time of all threads so far, in microseconds.
+    func processorMicroseconds() -> UInt64 {
+        let time = processorTime()
+        return time.user + time.kernel
+    }
+
+    /// The same in its two parts (fields 14 and 15 of /proc/PID/stat).
+    func processorTime() -> (user: UInt64, kernel: UInt64) {
+        guard pid > 0, let text = try? String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8),
+            let end = text.lastIndex(of: ")")
+        else { return (0, 0) }
+        // The command name may contain spaces, so fields are counted from its closing parenthesis. The first one after
+        // it is field 3.
+        let fields = text[text.index(after: end)...].split(separator: " ")
+        guard fields.count > 12, let user = UInt64(fields[11]), let system = UInt64(fields[12]) else { return (0, 0) }
+        let tick = 1_000_000 / UInt64(sysconf(Int32(_SC_CLK_TCK)))
+        return (user * tick, system * tick)
+    }
+
+    /// Returns the resident memory (VmRSS) in bytes.
+    func residentBytes() -> UInt64 { Self.residentBytes(of: pid) }
+
+    static func residentBytes(of pid: pid_t) -> UInt64 { kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
+
+    /// Returns the proportional memory (Pss) in bytes, in which shared pages count partially.
+    func proportionalBytes() -> UInt64 { Self.kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
+
+    /// Without the pages of the program and its libraries.
+    func ownBytes() -> UInt64 { Self.ownBytes(of: pid) }
+
+    static func ownBytes(of pid: pid_t) -> UInt64 { kibibytes("RssAnon:", in: "/proc/\(pid)/status") * 1024 }
+
+    func descriptorCount() -> Int {
+        (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? 0
+    }
+
+    private static func kibibytes(_ field: String, in path: String) -> UInt64 {
+        guard let text = try? String(contentsOfFile: path, encoding: .utf8) else { return 0 }
+        for line in text.split(separator: "\n") where line.hasPrefix(field) {
+            return line.split(whereSeparator: { $0 == " " || $0 == "\t" }).dropFirst().first.flatMap { UInt64($0) } ?? 0
+        }
+        return 0
+    }
+}
+
+/// Why a benchmark could not continue.
+struct BenchError: Error, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+/// Returns the path of a program on the PATH.
+func findExecutable(_ name: String) -> String? {
+    if name.contains("/") { return access(name, X_OK) == 0 ? name : nil }
+    let path = ProcessInfo.processInfo.environment["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
+    for directory in path.split(separator: ":") {
+        let candidate = "\(directory)/\(name)"
+        if access(candidate, X_OK) == 0 { return candidate }
+    }
+    return nil
+}
+
+/// The running child processes, in a list that a signal handler can read.
+enum ChildProcesses {
+    private static let capacity = 64
+    // Safe: only one thread adds and removes, and the signal handler only reads whole words.
+    nonisolated(unsafe) private static let table: UnsafeMutablePointer<pid_t> = {
+        let table = UnsafeMutablePointer<pid_t>.allocate(capacity: capacity)
+        table.initialize(repeating: 0, count: capacity)
+        return table
+    }()
+    // Safe: only the main thread accesses it.
+    nonisolated(unsafe) private static var isInstalled = false
+
+    static func add(_ pid: pid_t) {
+        for slot in 0..<capacity where table[slot] == 0 {
+            table[slot] = pid
+            return
+        }
+    }
+
+    static func remove(_ pid: pid_t) {
+        for slot in 0..<capacity where table[slot] == pid { table[slot] = 0 }
+    }
+
+    static func killAll() {
+        for slot in 0..<capacity where table[slot] != 0 { _ = Glibc.kill(table[slot], SIGKILL) }
+    }
+
+    /// Kills the child processes at exit, and on signals that terminate this process. Called on the main thread only.
+    static func installCleanUp() {
+        guard !isInstalled else { return }
+        isInstalled = true
+        _ = table
+        atexit { ChildProcesses.killAll() }
+        for number in [SIGINT, SIGTERM, SIGHUP] {
+            signal(number) { number in
+                ChildProcesses.killAll()
+                _exit(128 + number)
+            }
+        }
+        signal(SIGPIPE, SIG_IGN)
+    }
+}

@@ -1,0 +1,116 @@
+import Foundation
+import Glibc
+
+/// A running cluster of Vencejo nodes.
+final class VencejoCluster {
+    let file: ClusterFile
+    private(set) var servers: [ServerProcess] = []
+    /// Its directory is removed with it, so it has to live as long as the nodes.
+    private let workspace: Workspace
+
+    /// Returns the named program, or by default the one in the directory of this program. Returns nil if there is none.
+    static func findBinary(_ named: String?) -> String? {
+        if let named { return access(named, X_OK) == 0 ? named : nil }
+        var buffer = [CChar](repeating: 0, count: 4096)
+        let length = readlink("/proc/self/exe", &buffer, buffer.count - 1)
+        guard length > 0 else { return nil }
+        let own = String(decoding: buffer.prefix(length).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        guard let slash = own.lastIndex(of: "/") else { return nil }
+        let candidate = own[..<slash] + "/vencejo"
+        return access(String(candidate), X_OK) == 0 ? String(candidate) : nil
+    }
+
+    /// Where a node runs.
+    struct Place {
+        var host = loopbackHost
+        /// The command that starts the node's program there, such as nsenter.
+        var launcher: [String] = []
+        /// Nil for a directory in the workspace.
+        var dataDirectory: String?
+    }
+
+    /// Starts `nodeCount` nodes, and waits until all of them are ready.
+    init(
+        name: String,
+        nodeCount: Int,
+        binary: String,
+        workspace: Workspace,
+        places: [Place] = [],
+        hasRedisClients: Bool = false,
+        redis: ClusterFile.Redis? = nil,
+        threads: Int? = nil,
+        adjust: (inout ClusterFile) -> Void = { _ in }
+    ) throws {
+        var nodes: [ClusterFile.Node] = []
+        let ports = try freePorts(count: nodeCount * 5)
+        for index in 0..<nodeCount {
+            let place = index < places.count ? places[index] : Place()
+            nodes.append(
+                ClusterFile.Node(
+                    id: "n\(index + 1)",
+                    host: place.host,
+                    gatewayPort: ports[index * 5],
+                    meshPort: ports[index * 5 + 1],
+                    gossipPort: ports[index * 5 + 4],
+                    adminPort: ports[index * 5 + 2],
+                    respPort: hasRedisClients ? ports[index * 5 + 3] : 0,
+                    dataDirectory: try place.dataDirectory ?? workspace.subdirectory("\(name)/n\(index + 1)")
+                )
+            )
+        }
+        var file = ClusterFile(nodes: nodes, redis: redis)
+        file.threads = threads
+        adjust(&file)
+        self.file = file
+        self.workspace = workspace
+        _ = try workspace.subdirectory(name)
+        let configuration = try workspace.write(file.text(), to: "\(name)/cluster.toml")
+        for (index, node) in nodes.enumerated() {
+            let launcher = index < places.count ? places[index].launcher : []
+            servers.append(
+                try ServerProcess(
+                    name: node.id,
+                    arguments: launcher + [binary, "serve", "--config", configuration, "--node", node.id],
+                    logPath: "\(workspace.path)/\(name)/\(node.id).log"
+                )
+            )
+        }
+        for index in nodes.indices { try waitUntilReady(index, seconds: 60) }
+    }
+
+    func waitUntilReady(_ index: Int, seconds: Double) throws {
+        let deadline = Clock.now() + UInt64(seconds * 1e9)
+        while !AdminPort.isReady(file.nodes[index]) {
+            guard servers[index].isRunning else {
+                throw BenchError("node \(servers[index].name) exited during startup:\n\(servers[index].logTail())")
+            }
+            guard Clock.now() < deadline else {
+                throw BenchError("node \(servers[index].name) is not ready:\n\(servers[index].logTail())")
+            }
+            Clock.sleep(milliseconds: 50)
+        }
+    }
+
+    /// Returns the port for Redis clients of a node that does not own the keys. In a cluster of one node, returns that
+    /// node's port.
+    func respPortBesideKeys() throws -> UInt16 {
+        file.nodes[file.nodes.count > 1 ? (try ownerOfKeys() + 1) % file.nodes.count : 0].respPort
+    }
+
+    /// Returns the index of the node that owns the keys.
+    func ownerOfKeys() throws -> Int {
+        let deadline = Clock.now() + 10_000_000_000
+        while Clock.now() < deadline {
+            // The partitions of keys are numbered after those of rooms.
+            if let owner = AdminPort.owner(of: file.partitions, asking: file.nodes[0], nodes: file.nodes.map(\.id)) {
+                return owner
+            }
+            Clock.sleep(milliseconds: 50)
+        }
+        throw BenchError("the keys have no owner")
+    }
+
+    func stop() { for server in servers { server.kill() } }
+
+    func processorMicroseconds() -> [UInt64] { servers.map { $0.processorMicroseconds() } }
+}
