@@ -14,6 +14,9 @@ package final class HTTPClient: @unchecked Sendable {
         package let body: [UInt8]
         /// The target of a redirect that was not followed.
         package var location: String?
+        var fields: HTTPFields?
+
+        package func header(_ name: String) -> String? { fields?.text(name.lowercased()) }
     }
 
     package struct Failure: Error, CustomStringConvertible, Sendable {

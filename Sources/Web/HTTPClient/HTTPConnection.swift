@@ -119,7 +119,7 @@ final class HTTPConnection: ByteStreamHandler, @unchecked Sendable {
         self.head = nil
         chunks = nil
         isUsed = true
-        var response = HTTPClient.Response(status: head.status.rawValue, body: body)
+        var response = HTTPClient.Response(status: head.status.rawValue, body: body, fields: head.fields)
         if [301, 302, 303, 307, 308].contains(response.status) { response.location = head.fields.text("location") }
         answered?.end(.success(response))
         // Extra bytes after the response make the connection unsafe to reuse.
