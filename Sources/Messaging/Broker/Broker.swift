@@ -384,6 +384,20 @@ package final class Broker {
     /// Whether this shard serves the room's partition.
     package func owns(_ room: RoomName) -> Bool { context.replicas.roomOwner(serving: partition(of: room)) != nil }
 
+    /// Starts watching the rooms with a prefix, except for those with the `excluded` one. The watch must not outlive
+    /// the broker.
+    package func watch(prefix: String, excluded: String, consumer: [UInt8], backlogLimit: UInt64) -> PrefixWatch {
+        let watch = PrefixWatch(
+            prefix: prefix,
+            excluded: excluded,
+            consumer: consumer,
+            backlogLimit: backlogLimit,
+            context
+        )
+        context.prefixWatches.append(watch)
+        return watch
+    }
+
     package func isServing(_ partition: PartitionID) -> Bool {
         context.replicas[GroupID(partition: partition)]?.isServing ?? false
     }

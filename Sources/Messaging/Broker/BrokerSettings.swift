@@ -103,6 +103,8 @@ package struct BrokerSettings: Sendable {
     package var lifecycleRoom: RoomName?
     /// With this many events waiting for that room's owner, new connections and joins are left out.
     package var lifecycleBacklog = 250_000
+    /// How long a room must stay empty before it is reported as vacated.
+    package var vacatedDelay = Interval.zero
     package var mirrors: [MirrorSettings] = []
     package var rebalanceInterval = Interval.seconds(2)
     /// A node whose link is younger than this gets a leadership only if no other node can take it.

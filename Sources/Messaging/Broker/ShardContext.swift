@@ -41,6 +41,7 @@ final class ShardContext {
     var hold = BackupHold()
     var transferLimit: TransferRateLimit
     let mirrors = ActiveMirrors()
+    var prefixWatches: [PrefixWatch] = []
     private var reads = PendingLogReads()
 
     // These need the context themselves, so `attach` sets them.

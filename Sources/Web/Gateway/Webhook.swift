@@ -9,41 +9,73 @@ import WebSocket
 /// Posts a room's messages to a URL, signed according to Standard Webhooks. Confined to the shard's loop.
 /// Source: https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md
 package final class Webhook: EventReceiver {
-    private let name: String
-    private let client: HTTPClient
-    private let key: [UInt8]
-    private let timeout: Interval
+    package struct Settings {
+        fileprivate let name: String
+        /// A request has one signature for each.
+        fileprivate let keys: [[UInt8]]
+        fileprivate let timeout: Interval
+        package var headers: [(name: String, value: String)] = []
+        /// The statuses after which an event is not retried.
+        package var permanentStatuses: [Int] = []
 
-    package init(name: String, _ url: HTTPURL, key: [UInt8], timeout: Interval, on shard: Shard) throws(OpenSSLError) {
-        self.name = name
-        self.key = key
-        self.timeout = timeout
+        package init(name: String, keys: [[UInt8]], timeout: Interval) {
+            self.name = name
+            self.keys = keys
+            self.timeout = timeout
+        }
+    }
+
+    private let settings: Settings
+    private let client: HTTPClient
+
+    package init(_ url: HTTPURL, _ settings: Settings, on shard: Shard) throws(OpenSSLError) {
+        self.settings = settings
         // A 302 or 303 turns the POST into a GET, whose success would be mistaken for delivery of the events.
         client = try HTTPClient(url, on: shard, followsRedirects: false)
     }
 
-    package func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void) {
+    package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
         var body = Array(#"{"webhook":"#.utf8)
-        JSONWriter.append(text: name, to: &body)
+        JSONWriter.append(text: settings.name, to: &body)
         body += #","events":["#.utf8
         body += events.map(\.json).joined(separator: [UInt8(ascii: ",")])
         body += "]}".utf8
-        // The same events have the same id, whichever node sends them.
-        let id = "\(String(decoding: events.first?.id ?? [], as: UTF8.self))_\(events.count)"
-        let time = String(WallClock.now() / 1000)
-        guard let code = try? Digest.hmacSHA256(key: key, message: Array("\(id).\(time).".utf8) + body) else {
-            return done("the request cannot be signed")
+        guard let headers = try? headers(for: events, body: body) else {
+            return done(ForwardFailure("the request cannot be signed"))
         }
-        let headers = [
-            ("Content-Type", "application/json"), ("webhook-id", id), ("webhook-timestamp", time),
-            ("webhook-signature", "v1," + String(decoding: Base64.standard.encode(code), as: UTF8.self)),
-        ]
-        client.send("POST", headers: headers, body: body, timeout: timeout) { result in
+        // The client's timer has its own clock, and may fire slightly earlier.
+        let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
+        let permanent = settings.permanentStatuses
+        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { result in
             switch result {
-            case .success(let response) where (200..<300).contains(response.status): done(nil)
-            case .success(let response): done("the receiver has answered \(response.status)")
-            case .failure(let failure): done(failure.description)
+            case .success(let response):
+                let (status, now) = (Int(response.status), WallClock.now())
+                done(WebhookResponse.failure(status: status, permanent: permanent, at: now, header: response.header))
+            case .failure(let failure):
+                done(ForwardFailure(failure.description, kind: MonotonicClock.now() < late ? .other : .timeout))
             }
         }
+    }
+
+    private func headers(for events: [ForwardedEvent], body: [UInt8]) throws -> [(name: String, value: String)] {
+        let (id, time) = (try id(of: events), String(WallClock.now() / 1000))
+        let message = Array("\(id).\(time).".utf8) + body
+        let signatures = try settings.keys.map { key in
+            let code = try Digest.hmacSHA256(key: key, message: message)
+            return "v1," + String(decoding: Base64.standard.encode(code), as: UTF8.self)
+        }
+        return settings.headers + [
+            ("Content-Type", "application/json"), ("webhook-id", id), ("webhook-timestamp", time),
+            ("webhook-signature", signatures.joined(separator: " ")),
+        ]
+    }
+
+    /// The same events have the same id, whichever node sends them.
+    private func id(of events: [ForwardedEvent]) throws -> String {
+        let id = "\(String(decoding: events.first?.id ?? [], as: UTF8.self))_\(events.count)"
+        guard events.contains(where: { !$0.isInSameRoom(as: events[0]) }) else { return id }
+        // Rooms can interleave differently on another node, so the first event does not determine the others.
+        let digest = try Digest.hmacSHA256(key: Array(id.utf8), message: events.flatMap { $0.id + [0] })
+        return id + "_" + String(decoding: Base64.url.encode(Array(digest.prefix(12))), as: UTF8.self)
     }
 }

@@ -3,9 +3,9 @@ import Primitives
 import Rooms
 
 /// Decides what an owner itself changes in its partition's tables: it removes expired keys, reports the clients of lost
-/// nodes, and keeps mirrors up to date. One is made for each ownership.
+/// nodes and vacated rooms, and keeps mirrors up to date. One is made for each ownership.
 ///
-/// All three compare with the tables as they are applied here. They therefore take a step only when the changes of the
+/// All these compare with the tables as they are applied here. They therefore take a step only when the changes of the
 /// last one are applied, which also keeps them from filling the log faster than it commits.
 final class TableKeeper {
     /// The units of work of one change.
@@ -13,6 +13,7 @@ final class TableKeeper {
 
     private let context: ShardContext
     private var sweep: LifecycleSweep?
+    private var vacancies: VacancyTimers?
     private let mirrors: [KeyMirror]
     private var inFlight = 0
 
@@ -20,7 +21,10 @@ final class TableKeeper {
         self.context = context
         let settings = context.settings
         func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
-        sweep = settings.lifecycleRoom.flatMap { isHere($0) ? LifecycleSweep(room: $0) : nil }
+        if let room = settings.lifecycleRoom, isHere(room) {
+            sweep = LifecycleSweep(room: room, writesVacated: settings.vacatedDelay == .zero)
+            vacancies = VacancyTimers(room: room, delay: settings.vacatedDelay)
+        }
         mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
         context.mirrors.add(mirrors, in: context)
     }
@@ -34,6 +38,9 @@ final class TableKeeper {
         if isRefused { mirrors.first { $0.room == room }?.wasRefused() }
     }
 
+    /// Entries have been applied.
+    func note(_ effects: [PartitionState.Effect]) { vacancies?.note(effects, at: context.now) }
+
     /// True if there may be changes although no key has expired.
     var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
 
@@ -45,6 +52,7 @@ final class TableKeeper {
         }
         if let room = sweep?.events.room {
             commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
+            commands += vacancies?.next(in: state.table(of: room), at: context.now) ?? []
         }
         for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
         inFlight = commands.count

@@ -58,6 +58,15 @@ struct LifecycleEvents {
         return UInt64(String(decoding: part, as: UTF8.self), radix: 16).map { NodeID($0) }
     }
 
+    /// For a `left` event, the key of the room that was left.
+    static func keyOfRoom(leftIn event: Publication) -> [UInt8]? {
+        let prefix = Kind.member.prefix
+        guard let member = MessageBody.key(of: event.body), member.starts(with: prefix),
+            (try? MessageBody(decoding: event.body))?.isRemoval == true
+        else { return nil }
+        return key(.room, member.dropFirst(prefix.count).prefix { $0 != separator })
+    }
+
     private static func isVacant(_ room: ArraySlice<UInt8>) -> TableTerms.Condition {
         .noKeyBegins(with: key(.member, room, []))
     }

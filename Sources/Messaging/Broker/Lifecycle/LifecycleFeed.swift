@@ -32,6 +32,8 @@ struct LifecycleFeed {
     private let node: NodeID
     private let name: String
     private let queueMax: Int
+    /// If false, that event is left to the owner's `VacancyTimers`.
+    private let writesVacated: Bool
     /// The position of the node's `node_up`.
     private var lease: Position?
     /// What has to be written to get a lease.
@@ -55,11 +57,12 @@ struct LifecycleFeed {
     /// The visits that were left out, because too many events were waiting or the table was full.
     private(set) var dropped: UInt64 = 0
 
-    init(room: RoomName, node: NodeID, name: String, queueMax: Int) {
+    init(room: RoomName, node: NodeID, name: String, queueMax: Int, writesVacated: Bool) {
         events = LifecycleEvents(room: room)
         self.node = node
         self.name = name
         self.queueMax = queueMax
+        self.writesVacated = writesVacated
     }
 
     /// If the start of a visit is dropped, its end is dropped too.
@@ -96,7 +99,7 @@ struct LifecycleFeed {
             guard let room = visit.room else { continue }
             let count = members[room, default: 0] + (visit.isEnd ? -1 : 1)
             members[room] = count > 0 ? count : nil
-            guard count == (visit.isEnd ? 0 : 1) else { continue }
+            guard count == (visit.isEnd ? 0 : 1), writesVacated || !visit.isEnd else { continue }
             requests.append(send(events.occupancy(of: room, hasEnded: visit.isEnd, holds), for: .other))
         }
         return requests

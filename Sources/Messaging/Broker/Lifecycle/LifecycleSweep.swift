@@ -10,7 +10,7 @@ struct LifecycleSweep {
         let node: NodeID
         /// The node's `node_down`.
         let row: Publication
-        var kinds: ArraySlice<LifecycleEvents.Kind> = [.member, .room, .client]
+        var kinds: ArraySlice<LifecycleEvents.Kind>
         /// The last key that was looked at.
         var after: [UInt8]?
     }
@@ -19,10 +19,14 @@ struct LifecycleSweep {
     private static let interval = Interval.milliseconds(100)
 
     let events: LifecycleEvents
+    private let kinds: ArraySlice<LifecycleEvents.Kind>
     private var run: Run?
     private var nextCheck = Instant.zero
 
-    init(room: RoomName) { events = LifecycleEvents(room: room) }
+    init(room: RoomName, writesVacated: Bool) {
+        events = LifecycleEvents(room: room)
+        kinds = writesVacated ? [.member, .room, .client] : [.member, .client]
+    }
 
     /// Returns the next changes. Those that it has returned before must have been applied to `table`.
     mutating func next(in table: KeyedTable, at now: Instant, isGone: (NodeID) -> Bool) -> [PublishCommand] {
@@ -33,7 +37,7 @@ struct LifecycleSweep {
         for row in LifecycleSweep.rows(.node, after: nil, table).rows {
             guard let node = LifecycleEvents.node(in: MessageBody.key(of: row.body) ?? [], .node) else { continue }
             if LifecycleEvents.isDown(row) {
-                run = run ?? Run(node: node, row: row)
+                run = run ?? Run(node: node, row: row, kinds: kinds)
             } else if isGone(node) {
                 commands.append(events.nodeDown(row))
             }
@@ -55,7 +59,7 @@ struct LifecycleSweep {
     }
 
     /// Returns some rows of a kind, and the key to continue after if there may be more.
-    private static func rows(
+    static func rows(
         _ kind: LifecycleEvents.Kind,
         after key: [UInt8]?,
         _ table: KeyedTable

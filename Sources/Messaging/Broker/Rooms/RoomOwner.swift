@@ -211,6 +211,8 @@ final class RoomOwner: Owner {
                 results.append(PublishedResults(partition: partition, relay: relay, results: [result]))
             }
         }
+        tables?.note(effects)
+        for watch in context.prefixWatches { watch.note(effects) }
         for result in results {
             if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
         }

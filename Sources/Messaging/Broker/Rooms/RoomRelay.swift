@@ -81,7 +81,13 @@ final class RoomRelay: Relay {
         let settings = context.settings
         if let room = settings.lifecycleRoom, settings.hub.map.partition(of: room) == partition {
             let name = settings.nodes.first { $0.id == settings.node }?.name ?? ""
-            lifecycle = LifecycleFeed(room: room, node: settings.node, name: name, queueMax: settings.lifecycleBacklog)
+            lifecycle = LifecycleFeed(
+                room: room,
+                node: settings.node,
+                name: name,
+                queueMax: settings.lifecycleBacklog,
+                writesVacated: settings.vacatedDelay == .zero
+            )
         }
     }
 

@@ -8,7 +8,7 @@ extension ClusterConfiguration {
         "keys.sync", "keys.waiter_lease", "limits.ack_window", "limits.connections_per_user", "limits.history_page",
         "limits.http_body", "limits.max_size", "limits.publishes_per_user", "limits.room_name_bytes",
         "limits.rooms_per_connection", "log.sync", "resp.channel_prefix", "resp.max_bulk", "resp.sentinel_master",
-        "lifecycle.room", "lifecycle.stream", "auth.default_access",
+        "lifecycle.room", "lifecycle.stream", "lifecycle.vacated_delay", "auth.default_access",
         "limits.cluster_connections_per_user", "limits.cluster_publishes_per_user",
     ]
 
@@ -42,9 +42,17 @@ extension ClusterConfiguration {
         for (name, settings) in groups {
             values[name] = roles.flatMap { role in settings.map { $0.line(role.name, role) } }.joined(separator: "\n")
         }
+        // The same goes for webhooks.
+        let original = ["name", "url", "room", "events", "secret", "timeout", "max_attempts"]
         values["webhook"] = webhooks.flatMap { webhook in
-            Webhook.settings.map { $0.line(webhook.name, webhook) } + ["\(key(of: webhook) ?? [])"]
+            Webhook.settings.filter { original.contains($0.key) }.map { $0.line(webhook.name, webhook) }
+                + ["\(secrets(of: webhook).current.key ?? [])"]
         }.joined(separator: "\n")
+        for setting in Webhook.settings where !original.contains(setting.key) && !setting.isSecret {
+            values["webhook.\(setting.key)"] = webhooks.map { setting.line($0.name, $0) }.joined(separator: "\n")
+        }
+        values["webhook.headers"] = "\(webhooks.map { $0.headers.map { "\($0.name): \($0.value.text)" }.sorted() })"
+        values["webhook.previous_secret"] = "\(webhooks.map { secrets(of: $0).previous.key ?? [] })"
         values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")
         return values
     }

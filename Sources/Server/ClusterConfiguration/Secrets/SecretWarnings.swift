@@ -4,6 +4,7 @@ extension ClusterConfiguration {
             ("cluster.secret", cluster.secret), ("auth.token_secret", auth.tokenSecret), ("auth.api_key", auth.apiKey),
             ("admin.password", admin.password), ("admin.read_password", admin.readPassword),
             ("resp.password", resp.password), ("auth.webhook_secret", auth.webhookSecret),
+            ("auth.webhook_previous_secret", auth.webhookPreviousSecret),
         ]
     }
 

@@ -81,6 +81,7 @@ extension ClusterConfiguration {
         package var userHeader = ""
         package var apiKey = Secret("")
         package var webhookSecret = Secret("")
+        package var webhookPreviousSecret = Secret("")
         package var apiErrorMode = ErrorMode.transport
 
         /// What applies where the configuration grants nothing explicitly.
@@ -447,6 +448,11 @@ extension ClusterConfiguration.Auth {
             Signs the requests of webhooks that have no secret of their own. Prefer setting \
             `VENCEJO_AUTH_WEBHOOK_SECRET`.
             """
+        ),
+        .secret(
+            "webhook_previous_secret",
+            \.webhookPreviousSecret,
+            "Also signs the requests of those webhooks, while `webhook_secret` is being rotated."
         ),
         .choice(
             "api_error_mode",

@@ -8,19 +8,30 @@ extension ClusterConfiguration {
         package var room = ""
         package var stream = ""
         package var streamLength = 100_000
+        package var vacatedDelay = Interval.zero
 
         package init() {}
     }
 
-    /// `[[webhook]]`: a URL that receives the messages of a room.
+    /// `[[webhook]]`: a URL that receives the messages of a room, or of all rooms with a prefix.
     package struct Webhook: Sendable, Equatable {
+        package struct Header: Sendable, Equatable {
+            package let name: String
+            package let value: Secret
+        }
+
         package var name = ""
         package var url = ""
         package var room = ""
+        package var roomPrefix = ""
         package var events: [String] = []
         package var secret = Secret("")
+        package var previousSecret = Secret("")
+        package var headers: [Header] = []
+        package var batchSize = 100
         package var timeout = Interval.seconds(10)
         package var maxAttempts = 125
+        package var giveUpOn: [Int] = []
 
         package init() {}
     }
@@ -42,14 +53,23 @@ extension ClusterConfiguration {
 
     package func isKeyed(_ room: String) -> Bool { namespace(for: room.utf8).isKeyed || roomsOfNodes.contains(room) }
 
-    package func room(of webhook: Webhook) -> String { webhook.room.isEmpty ? lifecycle.room : webhook.room }
+    /// Nil if the webhook has a prefix instead.
+    package func room(of webhook: Webhook) -> String? {
+        guard webhook.roomPrefix.isEmpty else { return nil }
+        return webhook.room.isEmpty ? lifecycle.room : webhook.room
+    }
 
-    /// The key that signs the webhook's requests. Nil if its secret is missing, too short or malformed.
-    package func key(of webhook: Webhook) -> [UInt8]? {
-        let (secret, mark) = ((webhook.secret.isEmpty ? auth.webhookSecret : webhook.secret).text.utf8, "whsec_".utf8)
-        let key =
-            secret.starts(with: mark) ? Base64.standard.decode(Array(secret.dropFirst(mark.count))) : Array(secret)
-        return key.flatMap { $0.count >= 16 ? $0 : nil }
+    /// A webhook with a secret of its own inherits neither of the shared ones.
+    func secrets(of webhook: Webhook) -> (current: WebhookSecret, previous: WebhookSecret) {
+        let inherits = webhook.secret.isEmpty
+        let previous = inherits && webhook.previousSecret.isEmpty ? auth.webhookPreviousSecret : webhook.previousSecret
+        return (WebhookSecret(inherits ? auth.webhookSecret : webhook.secret), WebhookSecret(previous))
+    }
+
+    /// The keys that sign the webhook's requests.
+    package func signingKeys(of webhook: Webhook) -> [[UInt8]] {
+        let (current, previous) = secrets(of: webhook)
+        return [current.key, current.libraryKey, previous.key, previous.libraryKey].compactMap { $0 }
     }
 
     func validateEvents(_ problems: inout ProblemList) {
@@ -69,6 +89,9 @@ extension ClusterConfiguration {
         } else if !lifecycle.stream.isEmpty {
             problems.add("lifecycle.stream", "needs lifecycle.room")
         }
+        if lifecycle.room.isEmpty, lifecycle.vacatedDelay > .zero {
+            problems.add("lifecycle.vacated_delay", "needs lifecycle.room")
+        }
         for (key, isSet) in [("lifecycle.stream", !lifecycle.stream.isEmpty), ("mirror", !mirrors.isEmpty)]
         where isSet && keys.partitions == 0 {
             problems.add(key, "needs keys: set keys.partitions to 1 or more")
@@ -85,12 +108,15 @@ extension ClusterConfiguration {
             }
             check("\(name).name", "$webhook:" + webhook.name, isWritten: true)
             if HTTPURL(webhook.url) == nil { problems.add("\(name).url", URLSecrets.requirement(for: webhook.url)) }
-            if room(of: webhook).isEmpty {
-                problems.add("\(name).room", "missing; name a room, or set lifecycle.room")
-            } else if room(of: webhook).hasPrefix("$webhook:") {
-                problems.add("\(name).room", "must not be a dead-letter room")
+            let (key, source) = room(of: webhook).map { ("room", $0) } ?? ("room_prefix", webhook.roomPrefix)
+            if source.isEmpty {
+                problems.add("\(name).room", "missing; name a room or a room_prefix, or set lifecycle.room")
+            } else if !webhook.room.isEmpty, !webhook.roomPrefix.isEmpty {
+                problems.add("\(name).room_prefix", "cannot be combined with room; remove one, or use two webhooks")
+            } else if source.hasPrefix("$webhook:") {
+                problems.add("\(name).\(key)", "must not be a dead-letter room")
             } else if mode != .redis {
-                check("\(name).room", room(of: webhook), isWritten: false)
+                check("\(name).\(key)", source, isWritten: false)
             }
         }
         for (key, count) in [("webhook", webhooks.count), ("mirror", mirrors.count)]
@@ -101,11 +127,18 @@ extension ClusterConfiguration {
 
     /// Only nodes need the secrets.
     func validateWebhookSecrets(_ problems: inout ProblemList) {
-        for (index, webhook) in webhooks.enumerated() where key(of: webhook) == nil {
+        for (index, webhook) in webhooks.enumerated() where secrets(of: webhook).current.key == nil {
             problems.add(
                 "webhook[\(index)].secret",
                 "this or auth.webhook_secret must have at least 16 bytes, as plain text or as \"whsec_\" and base64; "
                     + "`echo whsec_$(openssl rand -base64 24)` makes one"
+            )
+        }
+        for (index, webhook) in webhooks.enumerated() where secrets(of: webhook).previous.isInvalid {
+            problems.add(
+                "webhook[\(index)].previous_secret",
+                "this or auth.webhook_previous_secret must be empty, or have at least 16 bytes, as plain text or as "
+                    + "\"whsec_\" and base64"
             )
         }
     }
@@ -173,6 +206,13 @@ extension ClusterConfiguration.Lifecycle {
             100...100_000_000,
             "Approximate number of events that the stream keeps."
         ),
+        .duration(
+            "vacated_delay",
+            \.vacatedDelay,
+            .milliseconds(100)...(.seconds(300)),
+            zero: "immediately",
+            "How long a room must stay empty before it is reported as `vacated`. A few seconds cover a page reload."
+        ),
     ]
 }
 
@@ -187,8 +227,18 @@ extension ClusterConfiguration.Webhook {
             mayBeEmpty: true,
             "Stored room whose messages are sent. Empty: `lifecycle.room`."
         ),
+        .text(
+            "room_prefix",
+            \.roomPrefix,
+            limit: 255,
+            mayBeEmpty: true,
+            "Send the messages of all stored rooms whose names start with this, instead of a single `room`."
+        ),
         .list("events", \.events, "Send only messages whose `event` field is one of these. Empty: all."),
         .secret("secret", \.secret, "Signs the requests. Empty: `auth.webhook_secret`."),
+        .secret("previous_secret", \.previousSecret, "Also signs the requests, while `secret` is being rotated."),
+        headersSetting,
+        .integer("batch_size", \.batchSize, 1...1000, "Maximum number of events in a request."),
         .duration(
             "timeout",
             \.timeout,
@@ -204,7 +254,72 @@ extension ClusterConfiguration.Webhook {
             attempts take about an hour.
             """
         ),
+        giveUpSetting,
     ]
+
+    private static let reservedHeaders: Set<String> = [
+        "connection", "content-encoding", "content-length", "content-type", "expect", "host", "transfer-encoding",
+        "upgrade", "webhook-id", "webhook-signature", "webhook-timestamp",
+    ]
+
+    private static let headersSetting = Setting<Self>(
+        key: "headers",
+        type: "table",
+        allowed: "at most 32 headers with values of 1...4096 bytes",
+        isSecret: true,
+        documentation: "Additional request headers, such as `{ Authorization = \"Bearer …\" }`.",
+        render: { "{" + $0.headers.map { SettingText.quote($0.name) + " = \"...\"" }.joined(separator: ", ") + "}" },
+        assign: { node, webhook in webhook.readHeaders(node) },
+        parse: SettingText.value,
+        isSame: { $0.headers == $1.headers }
+    )
+
+    private mutating func readHeaders(_ node: TOMLNode) -> Refusal? {
+        guard case .table(let members) = node, members.count <= 32 else {
+            return Refusal(reason: "must be a table of at most 32 headers, such as { X-Tenant = \"shop\" }")
+        }
+        for member in members {
+            let name = member.key.lowercased()
+            // An invalid name is not shown, because it may be a whole header with its secret.
+            guard (1...255).contains(name.count),
+                member.key.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) })
+            else { return Refusal(reason: "a header's name must have 1...255 letters, digits, -, _ or .") }
+            guard !Self.reservedHeaders.contains(name) else {
+                return Refusal(subpath: member.key, reason: "the node controls this header; leave it out")
+            }
+            guard !headers.contains(where: { $0.name.lowercased() == name }) else {
+                return Refusal(subpath: member.key, reason: "is set twice; header names ignore case")
+            }
+            guard case .string(let value) = member.value, (1...4096).contains(value.utf8.count),
+                value.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
+            else {
+                return Refusal(
+                    subpath: member.key,
+                    reason: "must be a string of 1...4096 bytes without control characters"
+                )
+            }
+            headers.append(Header(name: member.key, value: Secret(value)))
+        }
+        return nil
+    }
+
+    private static let giveUpSetting = Setting<Self>(
+        key: "give_up_on",
+        type: "list",
+        allowed: "HTTP statuses, 300...599",
+        documentation: "Statuses that make an event a dead letter without further attempts, such as `[410, 422]`.",
+        render: { "\($0.giveUpOn)" },
+        assign: { node, webhook in
+            let refusal = Refusal(reason: "must be a list of HTTP statuses, 300...599, such as [410, 422]")
+            guard case .array(let elements) = node else { return refusal }
+            for element in elements {
+                guard case .integer(let status) = element, (300...599).contains(status) else { return refusal }
+                if !webhook.giveUpOn.contains(status) { webhook.giveUpOn.append(status) }
+            }
+            return nil
+        },
+        parse: SettingText.value
+    )
 }
 
 extension ClusterConfiguration.Mirror {

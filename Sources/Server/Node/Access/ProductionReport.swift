@@ -105,7 +105,9 @@ package struct ProductionReport {
         ]
         rooms += configuration.mirrors.map { ($0.room, "a mirror of keys") }
         rooms += configuration.namespaces.map { ($0.deadLetterRoom, "dead letters") }
-        rooms += configuration.webhooks.map { ($0.room, "sent to a webhook") }
+        rooms += configuration.webhooks.map {
+            ($0.roomPrefix.isEmpty ? $0.room : $0.roomPrefix + "*", "sent to a webhook")
+        }
         if configuration.mode != .redis, configuration.keys.partitions > 0, configuration.resp.channelPrefix.isEmpty {
             rooms += ["__keyspace@0__:*", "__keyevent@0__:*"].map { ($0, "key events") }
         }

@@ -146,6 +146,7 @@ extension BrokerSettings {
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
         lifecycleRoom = configuration.lifecycleRoom
+        vacatedDelay = configuration.lifecycle.vacatedDelay
         mirrors = configuration.mirrors.map {
             MirrorSettings(prefix: Array($0.keyPrefix.utf8), room: RoomName($0.room))
         }

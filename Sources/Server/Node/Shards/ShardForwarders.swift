@@ -15,7 +15,8 @@ import WebSocket
 final class ShardForwarders {
     private let broker: Broker
     private let logger: Logger
-    private var forwarders: [(forwarder: RoomForwarder, subject: String, backlogLine: LogThrottle)] = []
+    private var forwarders:
+        [(forwarder: RoomForwarder, watch: PrefixWatch?, subject: String, backlogLine: LogThrottle)] = []
     private var nextBacklogCheck = Instant.zero
     private var stream: StreamReceiver?
 
@@ -26,31 +27,52 @@ final class ShardForwarders {
         func isHere(_ room: RoomName) -> Bool {
             broker.settings.hub.map.shard(of: broker.partition(of: room)) == broker.settings.shard
         }
-        func add(_ settings: RoomForwarder.Settings, _ receiver: any EventReceiver, as subject: String) {
+        func add(
+            _ settings: RoomForwarder.Settings,
+            _ receiver: any EventReceiver,
+            prefix: String = "",
+            as subject: String
+        ) {
             var line = LogThrottle()
             var settings = settings
             settings.backlogLimit = UInt64(configuration.limits.webhookBacklog)
-            let forwarder = RoomForwarder(settings, gateway.edge, receiver) { reason in
+            var watch: PrefixWatch?
+            if settings.room == nil {
+                watch = broker.watch(
+                    prefix: prefix,
+                    excluded: RoomForwarder.deadLetterPrefix,
+                    consumer: settings.consumer,
+                    backlogLimit: settings.backlogLimit
+                )
+            }
+            let progress: RoomForwarder.Progress = { [watch] in watch?.progress(in: $0) }
+            let forwarder = RoomForwarder(settings, gateway.edge, receiver, progress: progress) { reason in
                 guard let unwritten = line.take(at: MonotonicClock.now()) else { return }
                 logger.warning(
                     "\(subject) has failed",
                     metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"]
                 )
             }
-            forwarders.append((forwarder, subject, LogThrottle()))
+            forwarders.append((forwarder, watch, subject, LogThrottle()))
         }
+        let hasRooms = broker.settings.shard < broker.settings.hub.map.partitions
         for hook in configuration.webhooks {
-            let room = RoomName(configuration.room(of: hook))
-            guard isHere(room), let url = HTTPURL(hook.url), let key = configuration.key(of: hook) else { continue }
+            let room = configuration.room(of: hook).map { RoomName($0) }
+            let keys = configuration.signingKeys(of: hook)
+            guard room.map(isHere) ?? hasRooms, let url = HTTPURL(hook.url), !keys.isEmpty else { continue }
+            var requests = Webhook.Settings(name: hook.name, keys: keys, timeout: hook.timeout)
+            requests.headers = hook.headers.map { ($0.name, $0.value.text) }
+            requests.permanentStatuses = hook.giveUpOn
             do {
-                let receiver = try Webhook(name: hook.name, url, key: key, timeout: hook.timeout, on: gateway.loop)
-                let settings = RoomForwarder.Settings(
+                let receiver = try Webhook(url, requests, on: gateway.loop)
+                var settings = RoomForwarder.Settings(
                     name: hook.name,
                     room: room,
                     events: hook.events,
                     attempts: hook.maxAttempts
                 )
-                add(settings, receiver, as: "webhook \(hook.name)")
+                settings.batchSize = hook.batchSize
+                add(settings, receiver, prefix: hook.roomPrefix, as: "webhook \(hook.name)")
             } catch {
                 logger.error("webhook \(hook.name) is not sent from this node", metadata: ["reason": "\(error)"])
             }
@@ -66,8 +88,9 @@ final class ShardForwarders {
     }
 
     func tick() {
-        for (forwarder, _, _) in forwarders {
-            forwarder.tick(isOwner: broker.hub.acceptsOperations && broker.owns(forwarder.settings.room))
+        for (forwarder, watch, _, _) in forwarders {
+            for room in watch?.takeRooms() ?? [] { forwarder.wake(room) }
+            forwarder.tick(isOwner: broker.hub.acceptsOperations && broker.owns(forwarder.homeRoom))
         }
         let now = MonotonicClock.now()
         guard now >= nextBacklogCheck else { return }
@@ -76,11 +99,13 @@ final class ShardForwarders {
     }
 
     private func checkBacklog(_ index: Int, at now: Instant) {
-        let (forwarder, subject, _) = forwarders[index]
-        let room = forwarder.settings.room
-        let state = broker.owns(room) ? broker.partitionState(broker.partition(of: room)) : nil
-        let backlog = state?.backlog(of: forwarder.consumer, in: room) ?? ConsumerBacklog()
-        guard forwarder.note(backlog), forwarders[index].backlogLine.take(at: now) != nil else { return }
+        let (forwarder, _, subject, _) = forwarders[index]
+        let consumer = forwarder.settings.consumer
+        let backlog = forwarder.checkBacklog { room in
+            let state = broker.owns(room) ? broker.partitionState(broker.partition(of: room)) : nil
+            return state?.backlog(of: consumer, in: room) ?? ConsumerBacklog()
+        }
+        guard let backlog, forwarders[index].backlogLine.take(at: now) != nil else { return }
         logger.warning(
             "\(subject) is falling behind, and will lose its oldest events at limits.webhook_backlog",
             metadata: [
@@ -92,7 +117,7 @@ final class ShardForwarders {
 
     func handle(_ directives: [EdgeDirective]) {
         stream?.handle(directives)
-        for (forwarder, _, _) in forwarders { forwarder.handle(directives) }
+        for (forwarder, _, _, _) in forwarders { forwarder.handle(directives) }
     }
 }
 
@@ -103,7 +128,7 @@ private final class StreamReceiver: EventReceiver {
     private let length: Int
     private let broker: Broker
     private let shard: Shard
-    private var waiting: [SessionID: (String?) -> Void] = [:]
+    private var waiting: [SessionID: (ForwardFailure?) -> Void] = [:]
 
     init(_ key: String, length: Int, _ broker: Broker, _ shard: Shard) {
         self.key = Array(key.utf8)
@@ -112,8 +137,10 @@ private final class StreamReceiver: EventReceiver {
         self.shard = shard
     }
 
-    func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void) {
-        guard let session = broker.hub.openSession() else { return done("the node has reached its session limit") }
+    func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
+        guard let session = broker.hub.openSession() else {
+            return done(ForwardFailure("the node has reached its session limit"))
+        }
         waiting[session] = done
         let commands = events.map { event in
             let words = ["MAXLEN", "~", "\(length)", "\(event.timestamp)-\(event.offset)", "event"]
@@ -133,7 +160,7 @@ private final class StreamReceiver: EventReceiver {
         for case .keys(let token, let result) in directives {
             guard let done = waiting.removeValue(forKey: token.session) else { continue }
             broker.hub.closeSession(token.session)
-            done(StreamReceiver.failure(in: result))
+            done(StreamReceiver.failure(in: result).map { ForwardFailure($0) })
         }
     }
 

@@ -6,42 +6,80 @@ import Rooms
 
 /// A message that is being forwarded to an external receiver.
 package struct ForwardedEvent: Sendable {
+    let room: RoomName
     /// Unique within the room.
     package let id: [UInt8]
     package let offset: UInt64
     package let timestamp: Timestamp
     /// An object with the room, the id and the message.
     package let json: [UInt8]
+
+    package func isInSameRoom(as other: ForwardedEvent) -> Bool { room == other.room }
 }
 
 /// An external receiver of a room's messages, such as a webhook. Confined to the edge's thread.
 package protocol EventReceiver: AnyObject {
     /// `done` is called once, with nil if all events were accepted and otherwise with the reason.
-    func send(_ events: [ForwardedEvent], _ done: @escaping (String?) -> Void)
+    func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void)
 }
 
-/// Forwards the messages of a stored room to a receiver, in order and at least once.
+/// Forwards the messages of stored rooms to a receiver, in each room's order and at least once.
 ///
 /// It is a named consumer of the room, like any client. Every node has a forwarder, but only the one on the room's
 /// owner is active, and after a failover the next one resumes from the cursor. A message that fails all attempts
 /// becomes a row in the forwarder's dead-letter room. Publishing a message without a row key to that room triggers a
 /// retry of the dead letters.
+///
+/// For a prefix, each shard's forwarder sends the rooms that the shard owns. It subscribes to a limited number of them
+/// at a time, and the others wait for their turn. The owner of the dead-letter room retries the dead letters.
 package final class RoomForwarder {
+    /// The offsets of a room's last message and of its stored cursor. Nil if this shard does not own the room.
+    package typealias Progress = (RoomName) -> (last: UInt64, stored: UInt64)?
+
     package struct Settings: Sendable {
         package let name: String
-        package let room: RoomName
+        /// Nil for a prefix, whose rooms are passed to `wake`.
+        package let room: RoomName?
         /// If there are any, only messages whose member `event` is one of these are sent.
         package let events: [String]
         /// If nil, a message is retried until it is accepted, and there is no dead-letter room.
         package let attempts: Int?
         /// Bytes of unsent messages that the room keeps even beyond its retention.
         package var backlogLimit: UInt64 = 0
+        package var batchSize = 100
 
-        package init(name: String, room: RoomName, events: [String] = [], attempts: Int? = nil) {
+        package init(name: String, room: RoomName?, events: [String] = [], attempts: Int? = nil) {
             self.name = name
             self.room = room
             self.events = events
             self.attempts = attempts
+        }
+
+        /// Clients cannot name this cursor, because theirs have either no user or one that is not empty.
+        package var consumer: [UInt8] { Array("webhook \(name)".utf8) + [ConsumerName.separator] }
+    }
+
+    /// A room that the forwarder is subscribed to.
+    private final class Source {
+        let name: RoomName
+        let id: HubRoomID
+        let epoch: UInt64
+        /// The last offset that was queued or reported as missing.
+        var taken: UInt64
+        var acknowledged: UInt64 = 0
+        var queued = 0
+        var missed: UInt64 = 0
+        var lastMessage: Instant
+        var nextRenewal = Instant.zero
+        /// Its turn is over. Further messages are read again in its next turn.
+        var isLeaving = false
+
+        init(_ name: RoomName, _ result: Hubs.SubscribeResult, at now: Instant) {
+            self.name = name
+            id = result.room
+            epoch = result.epoch
+            taken = result.offset
+            lastMessage = now
         }
     }
 
@@ -59,93 +97,119 @@ package final class RoomForwarder {
         case deadLetterWrite = 3
     }
 
-    private static let batch = (count: 100, bytes: 256 << 10)
-    private static let firstPause = Interval.milliseconds(250)
-    private static let longestPause = Interval.seconds(30)
+    private static let batchBytes = 256 << 10
+    private static let restartPause = Interval.milliseconds(250)
+    /// The number of a prefix's rooms that are read at a time, and of queued messages from each.
+    private static let turn = (rooms: 64, window: UInt32(100))
+    private static let idleTimeout = Interval.seconds(10)
     private static let deadLettersMax = 10_000
     /// A cursor that is not stored for days stops holding messages, because its webhook has probably been removed.
     private static let renewal = Interval.seconds(3600)
     static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
 
-    package static func deadLetterRoom(of name: String) -> RoomName { RoomName("$webhook:" + name) }
+    package static let deadLetterPrefix = "$webhook:"
+
+    package static func deadLetterRoom(of name: String) -> RoomName { RoomName(deadLetterPrefix + name) }
 
     package let settings: Settings
     private let edge: ClientEdge
     private let receiver: any EventReceiver
+    private let progress: Progress
     private let warn: (String) -> Void
     private let deadLetterRoom: RoomName
 
-    /// Nil while another node does the work.
+    /// Nil while other nodes do the work.
     private var session: SessionID?
-    private var subscriptions: [Number: Hubs.SubscribeResult] = [:]
+    private var isOwner = false
+    private var sources: [HubRoomID: Source] = [:]
+    /// The rooms of a prefix whose turn it is, including those whose subscriptions have yet to start.
+    private var active: Set<RoomName> = []
+    private var waiting: Deque<RoomName> = []
+    /// The rooms that are active or waiting.
+    private var awake: Set<RoomName> = []
     /// The messages that are not acknowledged. Those that are not to be sent have no event.
-    private var open: Deque<(offset: UInt64, event: ForwardedEvent?)> = []
-    private var missed: UInt64 = 0
-    private var retries: Deque<Retry> = []
-    private var lastDeadLetter: UInt64 = 0
+    private var open: Deque<(source: Source, offset: UInt64, event: ForwardedEvent?)> = []
+    private var plan: RetryPlan
+    /// The receiver has asked for no requests before this.
+    private var pausedUntil = Instant.zero
     /// A request to the receiver or the broker is in flight. There is only one at a time, to preserve order.
     private var isBusy = false
-    /// How often the first unacknowledged message has failed.
-    private var failures = 0
-    /// The messages up to this offset failed as a batch. They are retried one by one to isolate the bad one.
-    private var suspectsUpTo: UInt64 = 0
-    private var nextAttempt = Instant.zero
-    private var nextDeadLetterRead = Instant.zero
-    private var nextRenewal = Instant.zero
+    private var nextStart = Instant.zero
     private var backlogBytes = 0
+
+    private var deadLetters: Source?
+    private var retries: Deque<Retry> = []
+    private var nextDeadLetterRead = Instant.zero
     /// Dead letters alternate with new messages, so that a busy room cannot starve them.
     private var isDeadLetterTurn = false
 
+    /// - Parameter progress: only needed for a prefix.
     package init(
         _ settings: Settings,
         _ edge: ClientEdge,
         _ receiver: any EventReceiver,
+        progress: @escaping Progress,
         warn: @escaping (String) -> Void
     ) {
         self.settings = settings
         self.edge = edge
         self.receiver = receiver
+        self.progress = progress
         self.warn = warn
         deadLetterRoom = RoomForwarder.deadLetterRoom(of: settings.name)
+        plan = RetryPlan(attempts: settings.attempts)
     }
 
+    /// The room whose owner retries dead letters.
+    package var homeRoom: RoomName { settings.room ?? deadLetterRoom }
+
     /// Call it about every 10 ms.
+    ///
+    /// - Parameter isOwner: whether this shard owns `homeRoom`.
     package func tick(isOwner: Bool) {
-        if !isOwner { stop() } else if session == nil, nextAttempt <= edge.now { start() }
-        if nextRenewal <= edge.now { storeCursor(.zero) }
+        if isOwner != self.isOwner || active.contains(where: { progress($0) == nil }) { stop() }
+        self.isOwner = isOwner
+        if session == nil, isOwner || !waiting.isEmpty, nextStart <= edge.now { start() }
+        guard let session else { return }
+        if settings.room == nil { rotateRooms(in: session) }
+        for source in sources.values where source.nextRenewal <= edge.now { storeCursor(of: source, .zero) }
         advance()
     }
 
-    /// Clients cannot name this cursor, because theirs have either no user or one that is not empty.
-    package var consumer: [UInt8] { Array("webhook \(settings.name)".utf8) + [ConsumerName.separator] }
-
-    /// Records the current backlog in the metrics, and returns whether it deserves a warning.
-    package func note(_ backlog: ConsumerBacklog) -> Bool {
-        edge.metrics.forwardBacklogBytes += Int(backlog.bytes) - backlogBytes
-        backlogBytes = Int(backlog.bytes)
+    /// Records the current backlog in the metrics, and returns that of a room if it deserves a warning.
+    package func checkBacklog(_ backlog: (RoomName) -> ConsumerBacklog) -> ConsumerBacklog? {
+        let rooms = settings.room.map { [$0] } ?? Array(active) + waiting.prefix(1000 - active.count)
+        let backlogs = rooms.map(backlog)
+        let bytes = backlogs.reduce(0) { $0 + Int($1.bytes) }
+        edge.metrics.forwardBacklogBytes += bytes - backlogBytes
+        backlogBytes = bytes
+        guard settings.backlogLimit > 0 else { return nil }
         // The cursor is stored once a second, so even a healthy receiver can exceed a very short retention.
-        return settings.backlogLimit > 0
-            && (backlog.bytes >= settings.backlogLimit / 10 || backlog.exceedsRetention && failures > 0)
+        return backlogs.first { $0.bytes >= settings.backlogLimit / 10 || $0.exceedsRetention && plan.failures > 0 }
     }
 
-    private func storeCursor(_ failures: FailedAttempts) {
-        guard let session, let room = subscriptions[.room]?.room,
-            edge.broker.storeCursor(session, room, failures: failures)
-        else { return }
-        nextRenewal = edge.now + RoomForwarder.renewal
+    private func storeCursor(of source: Source, _ failures: FailedAttempts) {
+        guard let session, edge.broker.storeCursor(session, source.id, failures: failures) else { return }
+        source.nextRenewal = edge.now + (source.isLeaving && source.queued == 0 ? .seconds(1) : RoomForwarder.renewal)
         edge.calledBroker()
     }
 
     private func start() {
         guard let opened = edge.broker.openSession() else { return }
         session = opened
-        let options = SubscribeOptions(fromBeginning: true, ackWindow: 1024, consumer: consumer, timeout: .endless)
-        var holding = options
-        holding.backlogLimit = settings.backlogLimit
-        edge.broker.subscribe(token(.room, opened), room: settings.room, options: holding)
-        if settings.attempts != nil {
-            edge.broker.subscribe(token(.deadLetters, opened), room: deadLetterRoom, options: options)
-        }
+        if let room = settings.room { subscribe(.room, to: room, in: opened) }
+        if isOwner, settings.attempts != nil { subscribe(.deadLetters, to: deadLetterRoom, in: opened) }
+    }
+
+    private func subscribe(_ number: Number, to room: RoomName, window: UInt32 = 1024, in session: SessionID) {
+        var options = SubscribeOptions(
+            fromBeginning: true,
+            ackWindow: window,
+            consumer: settings.consumer,
+            timeout: .endless
+        )
+        if number == .room { options.backlogLimit = settings.backlogLimit }
+        edge.broker.subscribe(token(number, session), room: room, options: options)
         edge.calledBroker()
     }
 
@@ -153,12 +217,47 @@ package final class RoomForwarder {
         guard let closed = session.take() else { return }
         edge.broker.closeSession(closed)
         edge.calledBroker()
-        (subscriptions, open, retries, missed, lastDeadLetter) = ([:], [], [], 0, 0)
-        (isBusy, failures, suspectsUpTo, nextAttempt) = (false, 0, 0, edge.now + RoomForwarder.firstPause)
+        waiting.prepend(contentsOf: active.sorted(by: RoomName.precedes))
+        (sources, active, open, retries, deadLetters) = ([:], [], [], [], nil)
+        (isBusy, nextStart) = (false, edge.now + RoomForwarder.restartPause)
+        plan = RetryPlan(attempts: settings.attempts)
     }
 
     private func token(_ number: Number, _ session: SessionID) -> RequestToken {
         RequestToken(session: session, command: number.rawValue)
+    }
+
+    // MARK: The rooms of a prefix
+
+    /// A room of the prefix may have unsent messages.
+    package func wake(_ room: RoomName) {
+        if awake.insert(room).inserted { waiting.append(room) }
+    }
+
+    private func rotateRooms(in session: SessionID) {
+        for source in sources.values where source.isLeaving && source.queued == 0 {
+            // Leaving before the cursor is stored would repeat messages in the room's next turn.
+            guard let (last, stored) = progress(source.name), stored >= source.acknowledged else { continue }
+            _ = edge.broker.unsubscribe(session, room: source.name)
+            edge.calledBroker()
+            sources[source.id] = nil
+            active.remove(source.name)
+            awake.remove(source.name)
+            if last > source.taken { wake(source.name) }
+        }
+        for _ in active.count..<RoomForwarder.turn.rooms {
+            guard let room = waiting.popFirst() else { break }
+            if progress(room) == nil {
+                awake.remove(room)
+            } else {
+                active.insert(room)
+                subscribe(.room, to: room, window: RoomForwarder.turn.window, in: session)
+            }
+        }
+        for source in sources.values where !source.isLeaving {
+            source.isLeaving = !waiting.isEmpty || source.lastMessage + RoomForwarder.idleTimeout <= edge.now
+            if source.isLeaving, source.queued == 0 { source.nextRenewal = .zero }
+        }
     }
 
     // MARK: The broker
@@ -168,14 +267,8 @@ package final class RoomForwarder {
         for directive in directives {
             guard let session else { return }
             switch directive {
-            case .subscribed(let token, _, .success(let result)) where token.session == session:
-                subscriptions[Number(rawValue: token.command) ?? .room] = result
-                if token.command == Number.room.rawValue {
-                    (failures, nextRenewal) = (result.failedAttempts, .zero)
-                    if failures > 0 { suspectsUpTo = result.offset + 1 }
-                }
-                if let gap = result.gap { note(gap, in: result.room) }
-                take(result.publications, in: result.room)
+            case .subscribed(let token, let room, .success(let result)) where token.session == session:
+                subscribed(to: room, result)
             case .subscribed(let token, let room, .failure(let error)) where token.session == session:
                 warn("cannot read \(room): \(error.clientError.message)")
                 stop()
@@ -190,63 +283,91 @@ package final class RoomForwarder {
         advance()
     }
 
-    private func note(_ gap: Gap, in room: HubRoomID) {
-        guard room == subscriptions[.room]?.room else { return }
-        guard gap.to > 0 else {
-            return warn("\(settings.room) has a new epoch: if its data was restored, unsent messages may be lost")
+    private func subscribed(to room: RoomName, _ result: Hubs.SubscribeResult) {
+        let source = Source(room, result, at: edge.now)
+        if room == deadLetterRoom { deadLetters = source } else { sources[source.id] = source }
+        // The owner has just renewed the cursor of a prefix's room if that was necessary.
+        if settings.room == nil { source.nextRenewal = edge.now + RoomForwarder.renewal }
+        if let gap = result.gap { note(gap, in: source.id) }
+        take(result.publications, in: source.id)
+        if let first = open.first, first.source === source, first.event != nil {
+            plan = RetryPlan(attempts: settings.attempts, failures: result.failedAttempts)
         }
-        miss(gap.to + 1 - max(gap.from, 1), "see limits.webhook_backlog and the room's retention")
     }
 
-    private func miss(_ count: UInt64, _ hint: String) {
-        missed += count
+    private func note(_ gap: Gap, in room: HubRoomID) {
+        guard let source = sources[room], !source.isLeaving else { return }
+        guard gap.to > 0 else {
+            return warn("\(source.name) has a new epoch: if its data was restored, unsent messages may be lost")
+        }
+        source.taken = gap.to
+        miss(gap.to + 1 - max(gap.from, 1), of: source, "see limits.webhook_backlog and the room's retention")
+    }
+
+    private func miss(_ count: UInt64, of source: Source, _ hint: String) {
+        source.missed += count
         edge.metrics.forwardsMissed += count
-        warn("messages of \(settings.room) were gone before they could be sent: \(hint)")
+        warn("messages of \(source.name) were gone before they could be sent: \(hint)")
     }
 
     private func take(_ publications: [Publication], in room: HubRoomID) {
-        guard let source = subscriptions[.room], source.room == room else {
+        if let deadLetters, deadLetters.id == room {
             for publication in publications where MessageBody.key(of: publication.body) == nil {
                 retries.append(Retry(offset: publication.offset))
             }
-            lastDeadLetter = publications.last?.offset ?? lastDeadLetter
+            deadLetters.taken = publications.last?.offset ?? deadLetters.taken
             return acknowledgeDeadLetters()
         }
+        guard let source = sources[room], !source.isLeaving, let last = publications.last else { return }
+        (source.taken, source.lastMessage) = (last.offset, edge.now)
+        source.queued += publications.count
         for publication in publications {
             let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
             let isWanted = isWanted(outgoing)
             guard isWanted, !publication.isStale(at: edge.wall) else {
-                if isWanted { miss(1, "they had expired") }
-                open.append((publication.offset, nil))
+                if isWanted { miss(1, of: source, "they had expired") }
+                open.append((source, publication.offset, nil))
                 continue
             }
             let event = ForwardedEvent(
+                room: source.name,
                 id: Array(outgoing.id),
                 offset: publication.offset,
                 timestamp: publication.timestamp,
-                json: outgoing.json(in: settings.room.bytes, missed: missed)
+                json: outgoing.json(in: source.name.bytes, missed: source.missed)
             )
-            open.append((publication.offset, event))
-            missed = 0
+            open.append((source, publication.offset, event))
+            source.missed = 0
         }
     }
 
     private func isWanted(_ publication: OutgoingPublication) -> Bool {
         guard !settings.events.isEmpty else { return true }
-        return publication.data.withUnsafeBytes { raw in
-            var scanner = JSONScanner(raw)
-            guard publication.form == .json, (try? scanner.enterObject()) != nil else { return false }
-            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
-                guard scanner.isText(name, "event"), value.kind == .string else { continue }
-                return settings.events.contains(String(decoding: scanner.text(value), as: UTF8.self))
-            }
+        guard publication.form == .json, let event = RoomForwarder.text(of: "event", in: publication.data) else {
             return false
+        }
+        return settings.events.contains(String(decoding: event, as: UTF8.self))
+    }
+
+    /// The value of a member of a JSON object, if it is a string.
+    private static func text(of member: StaticString, in json: ArraySlice<UInt8>) -> [UInt8]? {
+        json.withUnsafeBytes { raw in
+            var scanner = JSONScanner(raw)
+            guard (try? scanner.enterObject()) != nil else { return nil }
+            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
+                if scanner.isText(name, member), value.kind == .string { return Array(scanner.text(value)) }
+            }
+            return nil
         }
     }
 
-    private func acknowledge(_ number: Number, _ room: RoomName, upTo offset: UInt64) {
-        guard let session, let epoch = subscriptions[number]?.epoch else { return }
-        _ = try? edge.broker.acknowledge(session, room: room, position: Position(epoch: epoch, offset: offset))
+    private func acknowledge(_ source: Source, upTo offset: UInt64) {
+        guard let session else { return }
+        let position = Position(epoch: source.epoch, offset: offset)
+        if (try? edge.broker.acknowledge(session, room: source.name, position: position)) != nil {
+            source.acknowledged = offset
+        }
+        if source.isLeaving, source.queued == 0 { storeCursor(of: source, .zero) }
         edge.calledBroker()
     }
 
@@ -254,9 +375,10 @@ package final class RoomForwarder {
 
     private func advance() {
         guard let session, !isBusy else { return }
-        if open.first?.event == nil { settle(upTo: open.prefix { $0.event == nil }.last?.offset) }
+        settle(events: 0)
+        guard pausedUntil <= edge.now else { return }
         let retry = nextDeadLetterRead <= edge.now ? retries.first : nil
-        if !open.isEmpty, nextAttempt <= edge.now, retry == nil || !isDeadLetterTurn {
+        if !open.isEmpty, plan.nextAttempt <= edge.now, retry == nil || !isDeadLetterTurn {
             isDeadLetterTurn = true
             return sendOpen(in: session)
         }
@@ -272,57 +394,61 @@ package final class RoomForwarder {
     private func sendOpen(in session: SessionID) {
         var events: [ForwardedEvent] = []
         var bytes = 0
-        for case (_, let event?) in open {
+        for case (_, _, let event?) in open {
             events.append(event)
             bytes += event.json.count
-            if event.offset <= suspectsUpTo || events.count == RoomForwarder.batch.count { break }
-            if bytes >= RoomForwarder.batch.bytes { break }
+            if events.count == plan.batchSize ?? settings.batchSize || bytes >= RoomForwarder.batchBytes { break }
         }
-        send(events, in: session) { [self] reason in
-            guard let reason else { return settle(upTo: events.last?.offset) }
-            failures += 1
-            storeCursor(FailedAttempts(failures, at: events[0].offset))
-            suspectsUpTo = max(suspectsUpTo, events.last?.offset ?? 0)
-            let pause = min(RoomForwarder.firstPause * (1 << UInt64(min(failures - 1, 16))), RoomForwarder.longestPause)
-            nextAttempt = edge.now + pause
-            guard let most = settings.attempts, failures >= most, events.count == 1 else { return }
-            writeDeadLetter(events[0], because: reason, in: session)
+        send(events, in: session) { [self] failure in
+            guard let failure else { return settle(events: events.count) }
+            let givesUp = plan.fail(failure.kind, count: events.count, at: edge.now)
+            storeCursor(of: open[0].source, FailedAttempts(plan.failures, at: events[0].offset))
+            if givesUp { writeDeadLetter(events[0], because: failure.reason, in: session) }
         }
     }
 
-    private func send(_ events: [ForwardedEvent], in session: SessionID, _ then: @escaping (String?) -> Void) {
+    private func send(_ events: [ForwardedEvent], in session: SessionID, _ then: @escaping (ForwardFailure?) -> Void) {
         isBusy = true
-        receiver.send(events) { [weak self] reason in
+        receiver.send(events) { [weak self] failure in
             guard let self, self.session == session else { return }
             edge.readClocks()
             isBusy = false
-            if let reason {
+            if let failure {
                 edge.metrics.forwardFailures += 1
-                warn(reason)
+                pausedUntil = edge.now + failure.retryAfter
+                warn(failure.reason)
             } else {
                 edge.metrics.forwarded += UInt64(events.count)
             }
-            then(reason)
+            then(failure)
             advance()
         }
     }
 
-    private func settle(upTo offset: UInt64?) {
-        guard let offset else { return }
-        while let first = open.first, first.offset <= offset { open.removeFirst() }
-        (failures, nextAttempt) = (0, .zero)
-        acknowledge(.room, settings.room, upTo: offset)
+    /// Acknowledges the first `events` events, and the messages around them that are not to be sent.
+    private func settle(events: Int) {
+        if events > 0 { plan.finishBatch() }
+        var left = events
+        while let first = open.first, left > 0 || first.event == nil {
+            open.removeFirst()
+            first.source.queued -= 1
+            if first.event != nil { left -= 1 }
+            let continues = open.first.map { $0.source === first.source && (left > 0 || $0.event == nil) } ?? false
+            if !continues { acknowledge(first.source, upTo: first.offset) }
+        }
     }
 
     // MARK: Dead letters
 
     private func writeDeadLetter(_ event: ForwardedEvent, because reason: String, in session: SessionID) {
-        var tags = Array(#"{"attempts":"\#(failures)","reason":"#.utf8)
+        var tags = Array(#"{"attempts":"\#(plan.failures)","reason":"#.utf8)
         JSONWriter.append(text: reason, to: &tags)
         var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
         // Row keys sort in publish order. A dead letter that a previous owner has written is not written again.
         let (time, offset) = (String(event.timestamp), String(event.offset))
-        let key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
+        var key = Array("\(time)-\(String(repeating: "0", count: 20 - offset.count))\(offset)".utf8)
+        // The rooms of a prefix can have messages with the same time and offset.
+        if settings.room == nil { key += [UInt8(ascii: "-")] + event.id }
         letter.key = key
         isBusy = true
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
@@ -334,14 +460,14 @@ package final class RoomForwarder {
         isBusy = false
         if case .failure(let error) = result { return warn("no dead letter was written: \(error.clientError.message)") }
         edge.metrics.forwardsGivenUp += 1
-        settle(upTo: open.first?.offset)
+        settle(events: 1)
     }
 
     /// Each dead letter gets one more attempt, and is kept if that fails.
     private func deadLetterWasRead(_ result: Result<ChannelReply, RequestError>) {
         isBusy = false
         guard let session, case .success(.table(let page)) = result, let retry = retries.first else {
-            nextDeadLetterRead = edge.now + RoomForwarder.firstPause
+            nextDeadLetterRead = edge.now + RoomForwarder.restartPause
             return
         }
         guard let row = page.publications.first, let letter = try? MessageBody(decoding: row.body), let key = letter.key
@@ -351,9 +477,15 @@ package final class RoomForwarder {
         }
         retries[0].after = key
         guard row.offset < retry.offset else { return }
-        let event = ForwardedEvent(id: key, offset: 0, timestamp: row.timestamp, json: Array(letter.payload))
-        send([event], in: session) { [self] reason in
-            guard reason == nil else { return }
+        let event = ForwardedEvent(
+            room: deadLetterRoom,
+            id: RoomForwarder.text(of: "id", in: letter.payload) ?? key,
+            offset: 0,
+            timestamp: row.timestamp,
+            json: Array(letter.payload)
+        )
+        send([event], in: session) { [self] failure in
+            guard failure == nil else { return }
             edge.broker.change(
                 .nobody,
                 PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
@@ -364,6 +496,7 @@ package final class RoomForwarder {
 
     /// A retry request stays unacknowledged until it is complete, so that it survives a failover.
     private func acknowledgeDeadLetters() {
-        acknowledge(.deadLetters, deadLetterRoom, upTo: retries.first.map { $0.offset - 1 } ?? lastDeadLetter)
+        guard let deadLetters else { return }
+        acknowledge(deadLetters, upTo: retries.first.map { $0.offset - 1 } ?? deadLetters.taken)
     }
 }

@@ -105,6 +105,29 @@ import Testing
         )
     }
 
+    @Test(
+        "with a delay, a room is only vacated once it has stayed empty, even if the owner dies",
+        arguments: [false, true]
+    )
+    func vacatedDelay(ownerDies: Bool) throws {
+        let (cluster, owner, one, other) = try start {
+            ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(2))
+        }
+        report("+ann chat", "-ann chat", to: cluster, at: one)
+        cluster.run(milliseconds: 1000)
+        report("+bob chat", to: cluster, at: other)
+        cluster.run(milliseconds: 2000)
+        report("-bob chat", to: cluster, at: other)
+        cluster.run(milliseconds: 1500)
+        report("+eve chat", "-eve chat", to: cluster, at: one)
+        cluster.run(milliseconds: 1500)
+        let visits = ["joined ann", "occupied chat", "left ann", "joined bob", "left bob", "joined eve", "left eve"]
+        #expect(try events(cluster, at: one) == visits)
+        if ownerDies { cluster.kill(owner) }
+        cluster.run(milliseconds: ownerDies ? 6000 : 1000)
+        #expect(try events(cluster, at: one) == visits + ["vacated chat"])
+    }
+
     @Test("a node that restarts at once has the clients of its former process reported as gone")
     func restart() throws {
         let (cluster, owner, one, _) = try start { $0.lifecycleRoom = TableTests.room }

@@ -26,6 +26,7 @@ import Testing
         "ShimListeners": ["resp.cluster_redirects"],
         "ShardForwarders": [
             "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
+            "auth.webhook_previous_secret",
         ],
         "NodeStorage, DiskWatch": ["log.sync", "log.min_free_disk"],
         "HeldLog": ["log.backup_hold_size", "log.backup_hold_time"],

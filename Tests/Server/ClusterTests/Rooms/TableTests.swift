@@ -78,6 +78,29 @@ extension RealProcesses {
         }
 
         @Test(
+            "a webhook gets all rooms of a prefix through a failover, with its own headers and both signatures",
+            .enabled(if: Python.has("standardwebhooks"), "needs a Python with standardwebhooks"),
+            .timeLimit(.minutes(3))
+        )
+        func prefixWebhook() async throws {
+            let port = try FreePorts.take(1)[0]
+            let (new, old) = ("0123456789abcdef0123456789abcdef", "whsec_YmJiYmJiYmJiYmJiYmJiYmJi")
+            let sections = """
+                [[webhook]]
+                name = "chats"
+                url = "http://127.0.0.1:\(port)/"
+                room_prefix = "chat:"
+                secret = "\(new)"
+                previous_secret = "\(old)"
+                headers = { X-Tenant = "shop" }
+                batch_size = 50
+                give_up_on = [422]
+
+                """
+            try await run("prefix_webhook.py", ["\(port)", new, old], killing: "chat:0", sections)
+        }
+
+        @Test(
             "centrifuge-js in Chromium follows tables and members through a failover, and the outbox survives its page",
             .enabled(
                 if: sdk != nil && installed("chromium") != nil && Python.has("jwt, redis"),

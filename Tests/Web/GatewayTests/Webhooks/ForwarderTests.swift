@@ -1,0 +1,143 @@
+import Gateway
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+@testable import Sessions
+
+/// Webhooks in virtual time, without sockets.
+@Suite struct ForwarderTests {
+    private final class Loop: EdgeLoop {
+        var now = Instant.zero + .seconds(1)
+        var wall: Timestamp { 1_700_000_000_000 }
+        func needsSettling() {}
+        func needsFlush() {}
+        func randomNumber() -> UInt64 { 7 }
+        func sha1(_ bytes: [UInt8]) -> [UInt8] { [] }
+    }
+
+    private final class Receiver: EventReceiver {
+        var requests: [[ForwardedEvent]] = []
+        var pending: ((ForwardFailure?) -> Void)?
+
+        func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
+            #expect(pending == nil, "only one request is in flight")
+            requests.append(events)
+            pending = done
+        }
+    }
+
+    private struct Node {
+        let loop = Loop()
+        let broker = FakeBroker()
+        let receiver = Receiver()
+        let edge: ClientEdge
+        let forwarder: RoomForwarder
+
+        init(events: Int, attempts: Int = 125, batchSize: Int = 100, prefix: RoomForwarder.Progress? = nil) {
+            edge = ClientEdge(configuration: GatewayConfiguration(), loop: loop, broker: broker)
+            let room = prefix == nil ? RoomName("orders") : nil
+            var settings = RoomForwarder.Settings(name: "shop", room: room, attempts: attempts)
+            settings.batchSize = batchSize
+            forwarder = RoomForwarder(settings, edge, receiver, progress: prefix ?? { _ in nil }) { _ in }
+            for _ in 0..<events { broker.append(RoomName("orders"), ForwarderTests.body) }
+        }
+
+        var offsets: [[UInt64]] { receiver.requests.map { $0.map(\.offset) } }
+
+        /// Answers up to ten requests a second.
+        func run(seconds: Int, _ answer: ([UInt64]) -> ForwardFailure? = { _ in nil }) {
+            for _ in 0..<seconds * 10 {
+                loop.now = loop.now + .milliseconds(100)
+                edge.readClocks()
+                forwarder.tick(isOwner: true)
+                let directives = broker.directives
+                broker.directives = []
+                forwarder.handle(directives)
+                if let done = receiver.pending.take() { done(answer(offsets.last ?? [])) }
+            }
+        }
+
+        func deliver(_ body: ArraySlice<UInt8>, at offset: UInt64, in room: String) {
+            let id = HubRoomID(broker.index(of: RoomName(room)))
+            let message = Publication(offset: offset, timestamp: loop.wall, body: body)
+            forwarder.handle([.publications(SessionID(slot: 0, generation: 1), id, [message])])
+        }
+    }
+
+    private static let body = MessageBody(payload: Array(#"{"id":"inner"}"#.utf8)[...]).encoded()[...]
+
+    /// At Sun, 06 Nov 1994 08:49:37 GMT.
+    private func response(_ status: Int, _ headers: [String: String] = [:]) -> ForwardFailure? {
+        WebhookResponse.failure(status: status, permanent: [410], at: 784_111_777_000) { headers[$0] }
+    }
+
+    @Test("Retry-After is read as seconds or as a date on the receiver's clock, up to an hour")
+    func retryAfter() {
+        let milliseconds: [String: UInt64] = [
+            "3": 3000, "1.5": 1500, "-1": 0, "soon": 0, "nan": 0, "": 0, "99999999999999999999999": 3_600_000,
+            "Sun, 06 Nov 1994 08:50:37 GMT": 60_000, "Sun Nov  6 08:49:39 1994": 2000,
+            "Sat, 05 Nov 1994 08:50:37 GMT": 0,
+        ]
+        for (text, wait) in milliseconds {
+            #expect(response(429, ["retry-after": text])?.retryAfter == .milliseconds(wait), "\(text)")
+        }
+        let dated = ["date": "Thu, 31 Dec 2026 23:59:58 GMT", "retry-after": "Friday, 01-Jan-27 00:00:05 GMT"]
+        #expect(response(503, dated)?.retryAfter == .seconds(7))
+        #expect(response(204, dated) == nil)
+    }
+
+    @Test("after the requested pause, a batch is sent again unchanged although more events have arrived")
+    func pause() {
+        let node = Node(events: 3)
+        node.run(seconds: 1) { _ in response(429, ["retry-after": "10"]) }
+        node.deliver(ForwarderTests.body, at: 4, in: "orders")
+        node.run(seconds: 8)
+        #expect(node.offsets == [[1, 2, 3]])
+        node.run(seconds: 2)
+        #expect(node.offsets == [[1, 2, 3], [1, 2, 3], [4]])
+    }
+
+    @Test("batches keep their configured size through an outage", arguments: zip([500, 503], [3, 100]))
+    func outage(status: Int, seconds: Int) {
+        let node = Node(events: 5, batchSize: 2)
+        node.run(seconds: seconds) { _ in response(status) }
+        node.run(seconds: 31)
+        #expect(Set(node.offsets) == [[1, 2], [3, 4], [5]] && node.offsets.count > 5)
+    }
+
+    @Test("only the event that keeps failing becomes a dead letter", arguments: [422, 500, 503, 504], [1, 3, 7])
+    func isolation(status: Int, attempts: Int) {
+        let node = Node(events: 20, attempts: attempts)
+        node.run(seconds: 90) { $0.contains(13) ? response(status) : nil }
+        let accepted = node.offsets.filter { !$0.contains(13) }.flatMap { $0 }
+        #expect(accepted == Array(1...20).filter { $0 != 13 })
+        #expect(node.edge.metrics.forwardsGivenUp == 1)
+    }
+
+    @Test("a permanent error makes a dead letter immediately, which is retried with its original id")
+    func permanent() throws {
+        let node = Node(events: 4)
+        node.run(seconds: 1) { $0.contains(2) ? response(410) : nil }
+        try #require(node.offsets == [[1, 2, 3, 4], [1, 2], [1], [2], [3, 4]])
+        node.deliver(RoomForwarder.retry, at: 2, in: "$webhook:shop")
+        node.run(seconds: 1)
+        #expect(node.receiver.requests.dropFirst(5).map { $0[0].id } == [node.receiver.requests[3][0].id])
+    }
+
+    @Test("the rooms of a prefix take turns, and a turn only ends once the room's cursor is stored")
+    func turns() {
+        var stored: UInt64 = 0
+        let node = Node(events: 0, prefix: { _ in (1, stored) })
+        let rooms = (0..<200).map { RoomName("chat:\($0)") }
+        for room in rooms { node.broker.append(room, ForwarderTests.body) }
+        for room in rooms + rooms { node.forwarder.wake(room) }
+        node.run(seconds: 2)
+        #expect(node.offsets.map(\.count) == [64])
+        stored = 1
+        node.run(seconds: 15)
+        #expect(node.receiver.requests.joined().map(\.room) == rooms)
+        #expect(node.broker.rooms.filter { !$0.live.isEmpty }.map(\.name) == [node.forwarder.homeRoom])
+    }
+}
