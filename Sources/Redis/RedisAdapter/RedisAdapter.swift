@@ -16,7 +16,7 @@ package final class RedisAdapter: @unchecked Sendable {
     private let hub: (Int, HubMessage) -> Void
     private let note: (BackplaneEvent) -> Void
     /// Handles other nodes' requests about client connections.
-    package var onCall: (([UInt8]) -> Void)?
+    package var onCall: (([UInt8], _ isScoped: Bool) -> Void)?
 
     private var core: Backplane
     private var flushers: RedisFlush!
@@ -64,6 +64,7 @@ package final class RedisAdapter: @unchecked Sendable {
         if !settings.sentinels.isEmpty {
             let client = SentinelClient(settings: settings, flushers: flushers, name: name(.sentinel))
             client.onSwitch = { [unowned self] address in switched(to: address) }
+            client.onRefusal = { [unowned self] reason in note(.refused(reason)) }
             sentinel = client
         }
         shard.atEndOfTurn(.step) { [unowned self] in step() }
@@ -134,7 +135,7 @@ package final class RedisAdapter: @unchecked Sendable {
             }
         case .hub(let index, let message): hub(index, message)
         case .probePeer(let peer): probe(peer)
-        case .call(let question): onCall?(question)
+        case .call(let question, let isScoped): onCall?(question, isScoped)
         case .event(let event): note(event)
         }
     }
@@ -256,9 +257,8 @@ package final class RedisAdapter: @unchecked Sendable {
                         connection.onPush = { [weak self] value in self?.core.onSubscriber(value) }
                     }
                     guard dedicated.count == wanted.count else { return }
-                    let clients = (0..<settings.backplane.readers).map { dedicated[.reader($0)]?.client ?? 0 }
                     lastServer = server
-                    core.onConnected(readers: clients, server: "\(server.host):\(server.port)", witness: witness)
+                    core.onConnected(server: "\(server.host):\(server.port)", witness: witness)
                     shard.setNeeds(.step)
                 }
             }
@@ -385,6 +385,7 @@ package final class RedisAdapter: @unchecked Sendable {
         status.probeLatency = core.probeLatency
         status.switches = switches
         status.foreignPeers = core.foreignPeers
+        status.otherDeployments = core.otherDeployments
         status.counters = core.counters
         return status
     }

@@ -28,8 +28,6 @@ final class RedisConnection: ByteStreamHandler {
 
     let role: Role
     private let address: RedisAdapterSettings.Address
-    /// The id of the connection at the server.
-    private(set) var client: Int64 = 0
     private(set) var isReady = false
     /// Called for pushes and all other messages that are not replies.
     var onPush: ((RESPValue) -> Void)?
@@ -182,8 +180,7 @@ final class RedisConnection: ByteStreamHandler {
                 handshakeError = error
                 return fallBackToRESP2()
             }
-            client = reply.member("id")?.number ?? 0
-            finishHandshake(knowsClient: true)
+            finishHandshake(isReplica: reply.member("role")?.text == "replica")
         }
     }
 
@@ -198,10 +195,11 @@ final class RedisConnection: ByteStreamHandler {
         }
         // Sentinels before 6.2 and some proxies do not know this command. The name is not required.
         send(RESPCommand("CLIENT", "SETNAME", RESPArgument(name))) { _ in }
-        finishHandshake(knowsClient: false)
+        finishHandshake(isReplica: false)
     }
 
-    private func finishHandshake(knowsClient: Bool) {
+    /// - Parameter isReplica: according to HELLO, which needs no permission, but does not name the master.
+    private func finishHandshake(isReplica: Bool) {
         if role != .sentinel {
             send(RESPCommand("CLIENT", "SETINFO", "LIB-NAME", "vencejo")) { _ in }
             if credentials.database != 0 {
@@ -209,12 +207,11 @@ final class RedisConnection: ByteStreamHandler {
                     if let error = reply.errorText { close(.refused(error)) }
                 }
             }
-            if !knowsClient {
-                send(RESPCommand("CLIENT", "ID")) { [unowned self] reply in client = reply.number ?? 0 }
-            }
             if verifiesRole {
                 send(RESPCommand("ROLE")) { [unowned self] reply in
-                    // A user without the permission for ROLE gets a READONLY error later if the server is a replica.
+                    if isReplica, reply.errorText != nil {
+                        return close(.refused("\(address.host):\(address.port) is a replica"))
+                    }
                     guard let fields = reply.elements, fields.first?.text != "master" else { return }
                     guard fields.count > 2, fields[0].text == "slave", let host = fields[1].text,
                         let port = fields[2].number

@@ -29,6 +29,7 @@ package struct RedisAdapterSettings: Sendable {
     /// Sentinels that know the master. If empty, `server` or one of `replicas` is the master.
     package var sentinels: [Address] = []
     package var sentinelMaster = "mymaster"
+    package var sentinelUser = ""
     package var sentinelPassword = ""
     /// Rooms use Redis. If false, only the commands of the pool do.
     package var isPubSubEnabled = true
@@ -104,6 +105,7 @@ package struct RedisAdapterStatus: Sendable {
     package var probeLatency: Interval?
     package var switches: UInt64 = 0
     package var foreignPeers: [String] = []
+    package var otherDeployments: [String] = []
     package var counters = BackplaneCounters()
 
     package init() {}

@@ -2,7 +2,8 @@ import EventLoops
 import Primitives
 import RESP
 
-/// Asks Sentinels for the master, and subscribes to one of them to learn about failovers. Confined to the shard's loop.
+/// Asks Sentinels for the master, and subscribes to one of them to learn about failovers. If that one refuses the
+/// subscription, it is polled instead. Confined to the shard's loop.
 /// Source: "Guidelines for Redis clients with support for Redis Sentinel", redis.io.
 final class SentinelClient {
     typealias Address = RedisAdapterSettings.Address
@@ -18,6 +19,13 @@ final class SentinelClient {
     /// The subscription was lost, and no Sentinel has been asked for the master since.
     private var hasMissed = false
     private var opening: [RedisConnection] = []
+    /// When to ask the watched Sentinel for the master. Never, once it has confirmed the subscription.
+    private var nextPoll = Instant.distantFuture
+    /// The last result of polling. It is reported once, because each report restarts a connection attempt.
+    private var polled: Address?
+    private var hasReportedRefusal = false
+    /// Called the first time that a Sentinel refuses the subscription.
+    var onRefusal: (String) -> Void = { _ in }
     /// Called with the address of the new master.
     var onSwitch: (Address) -> Void = { _ in }
 
@@ -36,7 +44,7 @@ final class SentinelClient {
             address,
             role: .sentinel,
             name: name,
-            credentials: RedisConnection.Credentials(password: settings.sentinelPassword),
+            credentials: RedisConnection.Credentials(user: settings.sentinelUser, password: settings.sentinelPassword),
             verifiesRole: false,
             tls: settings.tls,
             connectTimeout: settings.connectTimeout,
@@ -51,6 +59,17 @@ final class SentinelClient {
     }
 
     // MARK: Discovery
+
+    private var masterQuery: RESPCommand {
+        RESPCommand("SENTINEL", "get-master-addr-by-name", RESPArgument(settings.sentinelMaster))
+    }
+
+    private static func address(in reply: RESPValue) -> Address? {
+        guard let parts = reply.elements, parts.count == 2, let host = parts[0].text, let port = parts[1].number,
+            (1...65535).contains(port)
+        else { return nil }
+        return Address(host: host, port: Int(port))
+    }
 
     /// Asks one Sentinel after another until one knows the master.
     func resolve(_ done: @escaping (Result<Address, RedisError>) -> Void) {
@@ -81,16 +100,12 @@ final class SentinelClient {
                     self?.opening.removeAll { $0 === connection }
                     next(error)
                 }
-                let command = RESPCommand("SENTINEL", "get-master-addr-by-name", RESPArgument(settings.sentinelMaster))
-                connection.send(command) { [weak self, unowned connection] reply in
+                connection.send(masterQuery) { [weak self, unowned connection] reply in
                     guard let self else { return }
                     opening.removeAll { $0 === connection }
                     connection.onClosed = nil
                     connection.close(.closed("asked"))
-                    let parts = reply.elements ?? []
-                    guard parts.count == 2, let host = parts[0].text, let port = parts[1].number,
-                        (1...65535).contains(port)
-                    else {
+                    guard let master = SentinelClient.address(in: reply) else {
                         let reason =
                             reply.errorText
                             ?? "\(sentinel.host):\(sentinel.port) does not monitor \(settings.sentinelMaster)"
@@ -99,7 +114,8 @@ final class SentinelClient {
                     isDone = true
                     sentinels.removeAll { $0 == sentinel }
                     sentinels.insert(sentinel, at: 0)
-                    done(.success(Address(host: host, port: Int(port))))
+                    polled = nil
+                    done(.success(master))
                 }
             }
         }
@@ -110,6 +126,7 @@ final class SentinelClient {
     /// Keeps up the subscription to one Sentinel, and checks timeouts.
     func tick(_ now: Instant) {
         for connection in opening { connection.check(now) }
+        pollIfDue(now)
         watch?.check(now)
         guard watch == nil, !isOpening, now >= nextWatch, let sentinel = sentinels.first else { return }
         isOpening = true
@@ -132,6 +149,7 @@ final class SentinelClient {
                 if let index = sentinels.firstIndex(of: sentinel) { sentinels.append(sentinels.remove(at: index)) }
             }
             connection.subscribe(RESPCommand("SUBSCRIBE", "+switch-master"))
+            nextPoll = MonotonicClock.now() + settings.socketTimeout
             guard hasMissed else { return }
             // The master may have changed while there was no subscription.
             hasMissed = false
@@ -141,8 +159,25 @@ final class SentinelClient {
         }
     }
 
-    /// Handles a message of the form `<name> <old ip> <old port> <new ip> <new port>`.
+    private func pollIfDue(_ now: Instant) {
+        guard let watch, now >= nextPoll, watch.pendingCount == 0 else { return }
+        nextPoll = now + .milliseconds(100)
+        watch.send(masterQuery) { [weak self, unowned watch] reply in
+            guard let master = SentinelClient.address(in: reply) else { return watch.close(.closed("no master")) }
+            guard let self, master != polled else { return }
+            polled = master
+            onSwitch(master)
+        }
+    }
+
+    /// Handles the reply to SUBSCRIBE, or a message of the form `<name> <old ip> <old port> <new ip> <new port>`.
     private func onMessage(_ value: RESPValue) {
+        if value.elements?.first?.text == "subscribe" { nextPoll = .distantFuture }
+        if let error = value.errorText {
+            nextPoll = .zero
+            if !hasReportedRefusal { onRefusal("SUBSCRIBE +switch-master: polling the Sentinel instead (\(error))") }
+            hasReportedRefusal = true
+        }
         guard let parts = value.elements, parts.count == 3, parts[0].text == "message",
             let words = parts[2].text?.split(separator: " "), words.count == 5, words[0] == settings.sentinelMaster,
             let port = Int(words[4])

@@ -26,13 +26,16 @@ package final class Backplane {
     private let appender: StreamAppender
     private let fetcher: StreamFetcher
     private let cursors: CursorWriter
+    private let scan: ExpiryScan
+    private let callChannel: [UInt8]
     private var nextSweep = Instant.zero
 
     package init(settings: BackplaneSettings, now: Instant, wall: Timestamp) {
         context = BackplaneContext(settings: settings, now: now, wall: wall)
         linkMonitor = LinkMonitor(context)
         peers = PeerRegistry(context)
-        pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel)
+        callChannel = context.names.calls(to: settings.node, in: settings.deployment)
+        pubSub = PubSubRooms(context, nodeChannels: [linkMonitor.probeChannel, callChannel])
         history = HistoryMonitor(context)
         renewal = EpochRenewal(context, history: history)
         streams = StreamRegistry(context)
@@ -41,6 +44,7 @@ package final class Backplane {
         appender = StreamAppender(context, rooms: streams, retention: retention)
         fetcher = StreamFetcher(context, rooms: streams, renewal: renewal)
         cursors = CursorWriter(context)
+        scan = ExpiryScan(context)
     }
 
     package var outbox: [BackplaneDirective] {
@@ -55,9 +59,10 @@ package final class Backplane {
     package var probeLatency: Interval? { linkMonitor.probeLatency }
     /// Peers that are up, but not registered in this Redis.
     package var foreignPeers: [String] { peers.foreignPeers }
-    /// Why Redis refused the last guaranteed message, or nil if it accepted it. The refusal is forgotten after a
-    /// minute: an unhealthy node may get no more traffic, and would otherwise never become healthy again.
-    package var refusal: String? { appender.refusal }
+    /// Other deployments that use the same server and prefix.
+    package var otherDeployments: [String] { peers.otherDeployments }
+    /// Why Redis cannot store guaranteed messages although it is reachable, or nil if no reason is known.
+    package var refusal: String? { context.health.problem(at: context.now) }
 
     // MARK: Time
 
@@ -72,6 +77,7 @@ package final class Backplane {
             linkMonitor.probeIfDue()
             history.pollIfDue()
             peers.registerIfDue()
+            peers.listChannelsIfDue()
         }
         cursors.flushIfDue()
         readers.tick()
@@ -81,6 +87,7 @@ package final class Backplane {
     private func sweepStreams() {
         nextSweep = context.now + .milliseconds(100)
         retention.trimIfDue()
+        scan.advance()
         streams.sweep { room in
             if room.state == .closed, room.isNeeded { streams.open(room) }
             if context.isUp, room.isBeingRead { retention.refreshExpiry(of: room) }
@@ -102,11 +109,10 @@ package final class Backplane {
     /// All dedicated connections are established, and their handshakes are done.
     ///
     /// - Parameters:
-    ///   - clients: the ids of the readers' connections on the server.
     ///   - server: the server's address.
     ///   - witness: the history that the previous server reports, if the server has changed and the old one responds.
-    package func onConnected(readers clients: [Int64], server: String = "", witness: ServerHistory? = nil) {
-        readers.onConnected(clients: clients)
+    package func onConnected(server: String = "", witness: ServerHistory? = nil) {
+        scan.onConnected()
         linkMonitor.onConnected()
         pubSub.onConnected()
         history.onConnected(to: server, witness: witness)
@@ -154,7 +160,9 @@ package final class Backplane {
                 pubSub.unregister(hub: hub, from: room)
             }
         case .fetch(let hub, let fetch): fetcher.fetch(fetch, for: hub)
-        case .acknowledge(_, let update, let isUrgent): cursors.record(update, isUrgent: isUrgent)
+        case .acknowledge(_, let update, let isUrgent):
+            streams[update.room]?.retention.noteCursor()
+            cursors.record(update, isUrgent: isUrgent)
         // Redis mode has no subscriber counts and no RESP server: Redis clients connect to Redis itself.
         case .subscriberCount, .patterns, .announceCounted, .channelQuery: break
         // Redis mode has neither presence nor a lifecycle room.
@@ -184,10 +192,12 @@ package final class Backplane {
     }
 
     private func onMessage(channel: [UInt8], payload: [UInt8]) {
-        if channel != linkMonitor.probeChannel {
+        if channel == callChannel {
+            context.outbox.append(.call(payload, isScoped: true))
+        } else if channel != linkMonitor.probeChannel {
             pubSub.onMessage(channel: channel, payload: payload)
         } else if payload.first == RedisNames.callMark {
-            context.outbox.append(.call(payload))
+            context.outbox.append(.call(payload, isScoped: false))
         } else {
             linkMonitor.onProbeReceived(payload)
         }
@@ -212,6 +222,7 @@ package final class Backplane {
         case .writer:
             switch context.takeWriterPurpose() {
             case .append(let append): appender.onAppendReply(value, for: append)
+            case .barrier(let append): appender.onBarrierReply(value, for: append)
             case .wait: appender.onWaitReply(value)
             case nil: break
             }
@@ -234,6 +245,9 @@ package final class Backplane {
         case .renewal(_, .fetch(let attempt)): fetcher.onRenewed(attempt, result: values?.last)
         case .oldest(let rooms): retention.onOldestEntries(of: rooms, values)
         case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
+        case .scan(let step): scan.onReply(to: step, values)
+        case .cursors: cursors.onReply(values)
+        case .channelListing: peers.onChannelsListed(values?.first)
         case .registration:
             linkMonitor.checkEvictionPolicyOnce()
             peers.onRegistered(values)
@@ -244,6 +258,7 @@ package final class Backplane {
 
     /// Returns the remaining commands of a transaction, to be sent on the same connection.
     package func onTransaction(_ id: UInt64, _ values: [RESPValue]) -> [RESPCommand] {
+        if case .cursors? = context.poolPurpose(of: id) { return cursors.transaction(values) }
         guard case .renewal(let name, let continuation)? = context.poolPurpose(of: id), values.count == 3 else {
             return [RESPCommand("UNWATCH")]
         }
@@ -261,14 +276,20 @@ package final class Backplane {
     private func onOpened(_ name: RoomName, _ values: [RESPValue]?) {
         guard let room = streams[name], room.state == .opening else { return }
         guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
-            return streams.failOpening(room, replies: values)
+            return failOpening(room, replies: values)
         }
         // The room stays in the `opening` state until the renewal has finished.
         guard !renewal.isNeeded(for: stream, room: room) else { return renewal.start(for: name, then: .open) }
         let isSameEpoch = room.epoch == stream.head.epoch
         room.finishOpening(stream, at: context.now)
+        retention.onOpened(room, stream)
         readers.onOpened(room, head: stream.head, isSameEpoch: isSameEpoch)
         appender.flush(room)
+    }
+
+    private func failOpening(_ room: StreamRoom, replies: [RESPValue]?) {
+        guard let error = streams.failOpening(room, replies: replies), WriteHealth.isLasting(error) else { return }
+        appender.onOpeningRefused(room, reason: error)
     }
 
     private func onRenewed(_ name: RoomName, _ values: [RESPValue]?) {
@@ -277,7 +298,7 @@ package final class Backplane {
         if values?.last == .null { return streams.reopen(room) }
         let results = values?.last?.elements ?? []
         guard results.count >= 2, results.allSatisfy({ $0.errorText == nil }) else {
-            return streams.failOpening(room, replies: values.map { $0 + results })
+            return failOpening(room, replies: values.map { $0 + results })
         }
         onOpened(name, [.null] + results.suffix(2))
     }

@@ -16,6 +16,7 @@ final class BackplaneContext {
     let names: RedisNames
     var outbox: [BackplaneDirective] = []
     var counters = BackplaneCounters()
+    var health = WriteHealth()
     /// Only `LinkMonitor` changes it.
     var link: LinkState
     private(set) var now: Instant
@@ -45,6 +46,10 @@ final class BackplaneContext {
 
     func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
 
+    func lifetime(of room: RoomName) -> StreamLifetime {
+        StreamLifetime(key: names.stream(of: room), retention: policy(for: room).retentionMilliseconds)
+    }
+
     func advance(now: Instant, wall: Timestamp) {
         self.now = max(self.now, now)
         self.wall = wall
@@ -68,7 +73,7 @@ final class BackplaneContext {
     /// Disconnects after a `NOPERM` error. Lists the channels, because Redis before 7.2 does not say which was denied.
     func disconnect(channelDenied error: String) {
         disconnect(
-            "\(error) (the channels are \(settings.prefix), \(settings.prefix):<room> and "
+            "\(error) (the channels are \(settings.prefix), \(settings.prefix):<room>, \(settings.prefix)~calls~* and "
                 + "\(settings.prefix)~probe~\(settings.node): ACL rule &\(settings.prefix)*)"
         )
     }
@@ -104,7 +109,8 @@ final class BackplaneContext {
 
     // MARK: Replies
 
-    var hasPoolRequests: Bool { !poolRequests.isEmpty }
+    /// Ignores the scan, which may take long and changes no messages or cursors.
+    var hasPoolRequests: Bool { poolRequests.values.contains { if case .scan = $0 { false } else { true } } }
 
     func poolPurpose(of id: UInt64) -> PoolPurpose? { poolRequests[id] }
     func takePoolPurpose(of id: UInt64) -> PoolPurpose? { poolRequests.removeValue(forKey: id) }
@@ -117,6 +123,7 @@ final class BackplaneContext {
         var appends: [Append] = []
         for case .append(let append) in publisherReplies { appends.append(append) }
         for case .append(let append) in writerReplies { appends.append(append) }
+        for case .barrier(let append) in writerReplies { appends.append(append) }
         publisherReplies.removeAll()
         writerReplies.removeAll()
         return appends
@@ -137,6 +144,8 @@ enum PublisherPurpose {
 /// Why a command was sent on the writer connection.
 enum WriterPurpose {
     case append(Append)
+    /// A write that makes the next WAIT cover the original of this duplicate.
+    case barrier(Append)
     case wait
 }
 
@@ -150,7 +159,10 @@ enum PoolPurpose {
     case oldest([RoomName])
     /// Reads a page of the oldest messages of the first of these rooms. The others are trimmed afterwards.
     case expired(ArraySlice<RoomName>)
+    case scan(ExpiryScan.Step)
+    case cursors
     case registration
+    case channelListing
     case evictionPolicy
     case ignored
 }
@@ -158,4 +170,9 @@ enum PoolPurpose {
 extension RESPValue {
     /// A script has blocked the server for longer than `busy-reply-threshold`, so the command was not executed.
     var isBusy: Bool { errorText?.hasPrefix("BUSY ") == true }
+}
+
+extension RequestError {
+    /// Clients see the text, so the details, which contain addresses, are left to `/health/redis`.
+    package static let redisUnavailable = RequestError.refusedByRedis("it is unavailable")
 }

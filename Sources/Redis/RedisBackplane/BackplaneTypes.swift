@@ -8,6 +8,8 @@ package struct BackplaneSettings: Sendable {
     /// The name of this node, and the names of the other nodes of the deployment.
     package var node = "n1"
     package var peers: [String] = []
+    /// Tells this deployment from others with the same prefix, because Pub/Sub ignores database numbers.
+    package var deployment = "vencejo/0"
     /// The prefix of channels and keys.
     package var prefix = "chat_system"
     /// The room for broadcasts. Its channel is `prefix` itself.
@@ -72,8 +74,9 @@ package enum BackplaneDirective: Sendable {
     case hub(Int, HubMessage)
     /// Check whether the peer's gateway answers, then call `onPeerProbed`.
     case probePeer(String)
-    /// Answer another node's request about client connections.
-    case call([UInt8])
+    /// Answer another node's request about client connections. Unless `isScoped`, it has arrived on the probe
+    /// channel, and may come from another deployment.
+    case call([UInt8], isScoped: Bool)
     case event(BackplaneEvent)
 }
 
@@ -94,6 +97,8 @@ package enum BackplaneEvent: Equatable, Sendable {
     case roomReset(String)
     /// This peer is up, but not registered in the same Redis.
     case foreignPeer(String)
+    /// This other deployment uses the same server and prefix.
+    case sharedChannels(String)
 }
 
 /// Counters since the start.

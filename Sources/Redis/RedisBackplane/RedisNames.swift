@@ -35,14 +35,28 @@ package struct RedisNames: Sendable {
 
     /// The channel for a node's own probes. The pattern does not match it, so that each probe is received only once.
     package func probe(of node: String) -> [UInt8] { prefix + Array("~probe~\(node)".utf8) }
-    package var probePattern: [UInt8] { RedisNames.glob(beginningWith: probe(of: "")) }
 
-    package func node(ofProbe channel: [UInt8]) -> String {
-        String(decoding: channel.dropFirst(probe(of: "").count), as: UTF8.self)
+    /// The channel on which a node receives the calls of its own deployment.
+    package func calls(to node: String, in deployment: String) -> [UInt8] {
+        prefix + Array("~calls~\(deployment)~\(node)".utf8)
     }
 
-    /// The first byte of another node's request about client connections, which shares the probe channel. A probe is a
-    /// number.
+    /// Matches the probe and call channels of all nodes.
+    package var nodePattern: [UInt8] { RedisNames.glob(beginningWith: prefix + Array("~".utf8)) }
+
+    /// The inverse of `calls(to:in:)` and of `probe(of:)`, which has no deployment.
+    package func listener(on channel: [UInt8]) -> (node: String, deployment: String?)? {
+        func text(_ bytes: ArraySlice<UInt8>) -> String { String(decoding: bytes, as: UTF8.self) }
+        let (probes, calls) = (probe(of: ""), prefix + Array("~calls~".utf8))
+        if channel.starts(with: probes) { return (text(channel[probes.count...]), nil) }
+        guard channel.starts(with: calls), let end = channel[calls.count...].lastIndex(of: UInt8(ascii: "~")) else {
+            return nil
+        }
+        return (text(channel[(end + 1)...]), text(channel[calls.count..<end]))
+    }
+
+    /// The first byte of another node's request about client connections. Version 0.3.0 sends these on the probe
+    /// channel, where a probe is a number.
     package static let callMark = UInt8(ascii: "?")
 
     /// The stream with the answers to a call.
@@ -52,6 +66,17 @@ package struct RedisNames: Sendable {
 
     /// A key that changes with the epoch of a room's stream.
     func renewal(of room: RoomName) -> [UInt8] { start + Array("epoch:".utf8) + room.bytes }
+
+    /// A key that changes with the cursors of a room.
+    func cursorGuard(of room: RoomName) -> [UInt8] { start + Array("cursors:".utf8) + room.bytes }
+
+    /// A stream whose entries interrupt one reader's XREAD.
+    func wakeUp(process: UInt64, reader: Int) -> [UInt8] { start + Array("wake:\(process):\(reader)".utf8) }
+
+    /// A key that is only written so that WAIT has something to wait for.
+    var barrier: [UInt8] { start + Array("barrier".utf8) }
+
+    var revocations: [UInt8] { start + Array("revocations".utf8) }
 
     package func room(ofStream key: [UInt8]) -> RoomName? {
         let head = start + Array("stream:".utf8)

@@ -69,6 +69,19 @@ final class RedisRooms {
         return copied
     }
 
+    func copyRevocations() async throws {
+        var log = RevocationLog(names)
+        var pass = log.startPass(at: WallClock.now())
+        while let command = pass.nextPage {
+            pass.take(try RedisRooms.checked(try await redis.ask([command])[0]).elements ?? [])
+        }
+        _ = log.finish(pass, at: WallClock.now())
+        let active = log.active
+        for start in stride(from: 0, to: active.count, by: 64) {
+            try await node.adopt(revocations: Array(active[start...].prefix(64)))
+        }
+    }
+
     private static func checked(_ reply: RESPValue) throws -> RESPValue {
         if let error = reply.errorText { throw TakeoverRefusal("Redis says: \(error)") }
         return reply

@@ -22,6 +22,8 @@ package protocol TakeoverHost: Sendable {
     func replace(_ expected: Takeover, by wanted: Takeover?) async throws -> Bool
     /// Writes encoded parts of rooms to the cluster's log, and returns their outcomes in the same order.
     func store(_ parts: [(room: RoomName, part: [UInt8])]) async -> [Result<PublishOutcome, RequestError>]
+    /// Stores revocations of tokens in the cluster.
+    func adopt(revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)]) async throws
     func logFailure(_ error: any Error)
 }
 

@@ -55,6 +55,7 @@ package final class TakeoverRun: Sendable {
         guard let redis = await node.source() else { throw TakeoverRefusal("this node has only just started") }
         let rooms = RedisRooms(redis, node) { change in self.progress.withLock { change(&$0) } }
         try await checkNodes(rooms)
+        try await rooms.copyRevocations()
         var took = Interval.zero
         for _ in 0..<TakeoverRun.passesMax {
             let began = MonotonicClock.now()

@@ -3,6 +3,7 @@ import BackupEngine
 import Broker
 import ClusterConfiguration
 import EventLoops
+import Locks
 import Logging
 import NIOCore
 
@@ -57,6 +58,7 @@ extension NodeService {
             MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
         )
         try await sessions.open()
+        let control = NodeControl(members: members, records: node.records, inboxes: inboxes, report: report)
         return NodeBackplane(
             edges: shards.edges,
             events: events,
@@ -67,10 +69,12 @@ extension NodeService {
                 return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
             },
             sessions: sessions,
+            revocations: { node.records.revocations.withLock { $0 } },
+            command: { await control.run($0, $1) },
             identity: storage.identity,
             log: node.writer,
             leadership: shards.leadership,
-            control: NodeControl(members: members, records: node.records, inboxes: inboxes, report: report),
+            control: control,
             backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
             takeover: takeoverRoute(node, report),
             gossip: gossip,

@@ -1,3 +1,4 @@
+import Access
 import Admin
 import BackupEngine
 import LogStorage
@@ -12,6 +13,9 @@ struct NodeBackplane: Sendable {
     /// The answer to `/health/redis`.
     let redisHealth: @Sendable () async -> String
     let sessions: ClusterSessions
+    let revocations: @Sendable () -> Revocations
+    /// Carries out one of the `ControlCommands`.
+    let command: @Sendable (String, _ parameters: [String: String]) async -> CommandOutcome
 
     // Nil in Redis mode.
     var identity: NodeIdentity?

@@ -21,7 +21,11 @@ extension RequestError {
         case .noMemory:
             ClientError(code: 100, message: "the nodes' memory is full; nothing was done", isTemporary: true)
         case .refusedByRedis(let reason):
-            ClientError(code: 100, message: "Redis refuses the message: \(reason); nothing was done", isTemporary: true)
+            ClientError(
+                code: 100,
+                message: "Redis cannot take the request: \(reason); nothing was done",
+                isTemporary: true
+            )
         case .busy: ClientError(code: 111, message: "too many requests in flight; nothing was done", isTemporary: true)
         case .timeout:
             ClientError(
@@ -50,8 +54,8 @@ extension RequestError {
         case .operationsUnsupported:
             ClientError(
                 code: 108,
-                message: "this needs cluster or standalone mode at feature level 3: finish the takeover from Redis if "
-                    + "there is one, upgrade all nodes, and see cluster.highest_feature_level"
+                message: "not available in Redis mode, during a takeover from Redis, or in a cluster below feature "
+                    + "level 3 (see vencejo status)"
             )
         case .tooLong: .badRequest
         }

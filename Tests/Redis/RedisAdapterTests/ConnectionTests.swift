@@ -217,7 +217,6 @@ import Testing
             case "HELLO": "-ERR unknown command 'HELLO', with args beginning with: '3'\r\n"
             case "AUTH": "+OK\r\n"
             case "CLIENT" where command[1] == "SETINFO": "-ERR unknown subcommand\r\n"
-            case "CLIENT" where command[1] == "ID": ":9\r\n"
             default: FakeRedis.handshake(command)
             }
         }

@@ -135,7 +135,11 @@ import Testing
                 server.kill()
                 #expect(try await eventually { try await scene.status.isFallback })
                 try await scene.notify(announce("best:a", "2"), publish("r", 3))
-                #expect(try await eventually { scene.payloads == ["1", "2"] && scene.outcomes.last == "3 noQuorum" })
+                #expect(
+                    try await eventually {
+                        scene.payloads == ["1", "2"] && scene.outcomes.last == "3 \(RequestError.redisUnavailable)"
+                    }
+                )
                 try server.start()
                 try await scene.awaitUp()
                 #expect(try await !scene.status.isFallback)
@@ -192,7 +196,7 @@ import Testing
     func streams(_ kind: Server) async throws {
         try await kind.run { server in
             try await AdapterScene.run(port: server.port) {
-                // Longer than any timeout in the test, so only CLIENT UNBLOCK can restart the read.
+                // Longer than any timeout in the test, so only a wake-up can restart the read.
                 $0.backplane.readBlock = .seconds(120)
             } _: { scene in
                 try await scene.awaitUp()

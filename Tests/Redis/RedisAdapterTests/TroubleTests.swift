@@ -63,7 +63,8 @@ struct TroubleTests {
                 #expect(isTold, "\(node.events)")
                 // Longer than a PING may take.
                 try await Task.sleep(for: .seconds(2))
-                #expect(try await node.status.attempts == 1 && node.outcomes.allSatisfy { !$0.contains("at") })
+                #expect(try await node.status.attempts == 1)
+                #expect(node.outcomes.map { $0.hasPrefix("2 refusedByRedis(\"MISCONF") } == [true])
             }
         }
     }

@@ -11,12 +11,17 @@ import Testing
     func subscribe() {
         let scene = Scene()
         scene.step()
-        scene.core.onConnected(readers: [1])
+        scene.core.onConnected()
         let commands = scene.sent(.subscriber)
-        #expect(commands == ["SUBSCRIBE chat_system~probe~n1 chat_system", "PSUBSCRIBE chat_system:*"])
+        #expect(
+            commands == [
+                "SUBSCRIBE chat_system~probe~n1 chat_system~calls~vencejo/0~n1 chat_system", "PSUBSCRIBE chat_system:*",
+            ]
+        )
         #expect(scene.core.link.phase == .restoring)
         for (kind, name) in [
-            ("subscribe", "chat_system~probe~n1"), ("subscribe", "chat_system"), ("psubscribe", "chat_system:*"),
+            ("subscribe", "chat_system~probe~n1"), ("subscribe", "chat_system~calls~vencejo/0~n1"),
+            ("subscribe", "chat_system"), ("psubscribe", "chat_system:*"),
         ] {
             #expect(scene.core.link.phase == .restoring)
             scene.core.onSubscriber(.array([text(kind), text(name), .integer(1)]))
@@ -59,7 +64,7 @@ import Testing
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("3")))
         #expect(payloads(scene.hubMessages()) == ["2", "3"])
         scene.step(60_000)
-        scene.core.onConnected(readers: [1])
+        scene.core.onConnected()
         scene.replyWithHistory()
         scene.core.receive(.announce(partition, RoomName("best:a"), body: body("4")))
         #expect(payloads(scene.hubMessages()) == ["4"], "not before every subscription is confirmed")
@@ -114,8 +119,8 @@ import Testing
         scene.connect()
         for round in 1...2 {
             scene.step(5000)
-            for (id, commands) in scene.pooled() where commands.count == 2 {
-                #expect(commands[1] == "MGET chat_system:node:n2 chat_system:node:n3")
+            for (id, commands) in scene.pooled() where commands.count == 4 {
+                #expect(commands[3] == "MGET chat_system:node:n2 chat_system:node:n3")
                 scene.core.onPoolReply(id, [.simple("OK"), .array([text("1"), .null])])
             }
             scene.core.onPeerProbed("n3", answers: true)
@@ -138,7 +143,11 @@ import Testing
             return #expect(Bool(false))
         }
         #expect(name == RoomName("r") && head == RoomHead(epoch: 50, first: 3, next: 9))
-        #expect(scene.sent(.reader(0)) == ["XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r 50-7"])
+        #expect(
+            scene.sent(.reader(0)) == [
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:wake:1:0 50-7 $"
+            ]
+        )
         for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
         let commands = scene.sent(.publisher).filter { $0.hasPrefix("XADD") }
         #expect(commands.count == 2, "both at once")
@@ -155,7 +164,11 @@ import Testing
             .map([text("chat_system:stream:r"), .array([scene.entry(50, 9, "1"), scene.entry(50, 10, "2")])])
         )
         #expect(payloads(scene.hubMessages()) == ["1", "2"])
-        #expect(scene.sent(.reader(0)) == ["XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r 50-9"])
+        #expect(
+            scene.sent(.reader(0)) == [
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:wake:1:0 50-9 $"
+            ]
+        )
         // RESP2 uses pairs instead of a map. Null means that the read timed out.
         scene.core.onReply(.reader(0), .null)
         scene.core.onReply(
@@ -237,6 +250,7 @@ import Testing
 
     @Test("a reader is unblocked for a new room, repeatedly until it responds")
     func unblock() {
+        let wakeUp = ["XADD chat_system:wake:1:0 MAXLEN 1 * - -", "PEXPIRE chat_system:wake:1:0 60000"]
         let scene = Scene()
         scene.connect()
         for room in ["r", "s"] {
@@ -244,16 +258,16 @@ import Testing
             scene.open(epoch: 50, next: 1)
         }
         #expect(scene.sent(.reader(0)).count == 1)
-        #expect(scene.pooled().map(\.1) == [["CLIENT UNBLOCK 77"]])
+        #expect(scene.pooled().map(\.1) == [wakeUp])
         scene.step(50)
-        #expect(scene.pooled().allSatisfy { $0.1 != ["CLIENT UNBLOCK 77"] })
+        #expect(scene.pooled().allSatisfy { $0.1 != wakeUp })
         scene.step(60)
-        #expect(scene.pooled().contains { $0.1 == ["CLIENT UNBLOCK 77"] })
+        #expect(scene.pooled().contains { $0.1 == wakeUp })
         scene.core.onReply(.reader(0), .null)
         #expect(
             scene.sent(.reader(0)) == [
-                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:stream:s "
-                    + "49-18446744073709551615 49-18446744073709551615"
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:stream:s chat_system:wake:1:0 "
+                    + "49-18446744073709551615 49-18446744073709551615 $"
             ]
         )
     }
@@ -276,9 +290,9 @@ import Testing
         #expect(failures() == ["1 timeout"], "it was sent")
         scene.step(60_000)
         scene.core.onLinkLost("refused")
-        #expect(failures() == ["2 noQuorum"])
+        #expect(failures() == ["2 \(RequestError.redisUnavailable)"])
         scene.core.receive(publish("r", 3))
-        #expect(failures() == ["3 noQuorum"])
+        #expect(failures() == ["3 \(RequestError.redisUnavailable)"])
     }
 
     @Test("after an outage, reading resumes after the last message, and trimmed ones are reported")
@@ -294,7 +308,7 @@ import Testing
         scene.open(epoch: 50, first: 6, next: 9)
         guard case .resumed(_, 50, let next)? = scene.hubMessages().first else { return #expect(Bool(false)) }
         #expect(next == 6)
-        #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4") == true)
+        #expect(scene.sent(.reader(0)).last?.hasSuffix("50-4 $") == true)
     }
 
     @Test("a recreated stream resets its room")
@@ -497,7 +511,7 @@ import Testing
         scene.core.onLinkLost("reset")
         _ = scene.pooled()
         scene.step(5000)
-        scene.core.onConnected(readers: [78])
+        scene.core.onConnected()
         scene.replyWithHistory()
         scene.confirm()
         scene.open(epoch: 50, next: 1)
@@ -571,10 +585,10 @@ import Testing
         let scene = Scene()
         scene.core.receive(.register(hub: 1, partition, RoomName("best:a"), count: 1))
         scene.step(60_000)
-        scene.core.onConnected(readers: [77])
+        scene.core.onConnected()
         scene.replyWithHistory()
         #expect(scene.sent(.subscriber).count == 2)
-        for name in ["chat_system~probe~n1", "chat_system"] {
+        for name in ["chat_system~probe~n1", "chat_system~calls~vencejo/0~n1", "chat_system"] {
             scene.core.onSubscriber(.push([text("subscribe"), text(name), .integer(1)]))
         }
         let refusal = "NOPERM this user has no permissions to access one of the channels used as arguments"

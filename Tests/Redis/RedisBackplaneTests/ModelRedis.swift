@@ -130,7 +130,7 @@ final class ModelNode {
         lose()
         self.server = server
         pass(60_000)
-        core.onConnected(readers: [1], server: address, witness: witness)
+        core.onConnected(server: address, witness: witness)
         settle()
         pass(1000)
     }
@@ -231,8 +231,9 @@ final class ModelNode {
             // Without BLOCK: `settle` asks again.
             read = RESPCommand(Array(command.arguments.prefix(3)) + command.arguments.dropFirst(5))
         case .send(let connection, let command, _): core.onReply(connection, server.answer(command))
-        case .pool(let id, let commands) where commands.first?.name == "CLIENT":
-            core.onPoolReply(id, [.integer(read == nil ? 0 : 1)])
+        case .pool(let id, let commands) where commands.first?.name == "XADD":
+            // Wakes up the reader.
+            core.onPoolReply(id, commands.map { server.answer($0) })
             guard read != nil else { return }
             read = nil
             core.onReply(.reader(0), .null)

@@ -87,7 +87,7 @@ final class Scene {
     /// Connects and confirms every subscription.
     func connect() {
         step(60_000)
-        core.onConnected(readers: [77])
+        core.onConnected()
         replyWithHistory()
         confirm()
         _ = events()

@@ -104,6 +104,9 @@ final class HistoryMonitor {
         guard let text = value.text else { return }
         let reported = ServerHistory(info: text)
         if reported.isReplica { return disconnect(fromReplica: reported) }
+        if let replicas = reported.replicas {
+            context.health.onReplicas(connected: replicas, needed: context.settings.waitReplicas)
+        }
         // The replication ids that a Vencejo cluster reports say nothing about its history.
         if reported.id != id, id != "vencejo", replies == nil { sendQueries() }
     }

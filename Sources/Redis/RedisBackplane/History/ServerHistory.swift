@@ -18,6 +18,8 @@ package struct ServerHistory: Equatable, Sendable {
     package var source = ""
     /// Every write is on disk before it is answered: `appendonly yes` and `appendfsync always`.
     package var isLogged = false
+    /// The number of connected replicas, if the server reports it.
+    private(set) var replicas: Int?
 
     package init() {}
 
@@ -32,6 +34,7 @@ package struct ServerHistory: Equatable, Sendable {
         id = String(fields["master_replid"] ?? "")
         former = String(fields["master_replid2"] ?? "")
         if former.allSatisfy({ $0 == "0" }) { former = "" }
+        replicas = fields["connected_slaves"].flatMap { Int($0) }
         isReplica = fields["role"] == "slave"
         if let host = fields["master_host"], let port = fields["master_port"] { source = "\(host):\(port)" }
         // A Vencejo cluster never loses acknowledged writes, while its reported ids change with the owner of the keys.

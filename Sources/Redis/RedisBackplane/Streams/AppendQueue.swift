@@ -16,6 +16,8 @@ struct Append {
     var reservedUntil = Instant.zero
     /// The position in the stream, once it is known.
     var position: Position?
+    /// An earlier attempt has stored the message.
+    var isDuplicate = false
 
     func isSame(as other: Append) -> Bool { hub == other.hub && token == other.token }
 }
@@ -75,6 +77,7 @@ struct AppendQueue {
     }
 
     mutating func takeQueued() -> Deque<Append> {
+        endCheck()
         defer { queued = [] }
         return queued
     }

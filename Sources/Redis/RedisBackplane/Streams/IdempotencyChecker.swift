@@ -111,8 +111,8 @@ struct IdempotencyChecker {
     }
 
     /// Replaces the reservation with the position of the stored message.
-    func record(_ position: Position, of append: Append) {
-        let record = KeyRecord(StreamPosition.id(position), of: append.user).argument
+    func record(_ id: StreamID, of append: Append) {
+        let record = KeyRecord(id, of: append.user).argument
         context.sendOnPublisher(RESPCommand("SET", redisKey(of: append), record, "XX", "KEEPTTL"), for: .ignored)
     }
 }

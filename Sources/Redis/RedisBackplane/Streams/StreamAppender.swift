@@ -17,7 +17,6 @@ final class StreamAppender {
     private var awaitingReplicas: [Append] = []
     private var needsWait = false
     private var isWaitInFlight = false
-    private var lastRefusal: (reason: String, at: Instant)?
 
     init(_ context: BackplaneContext, rooms: StreamRegistry, retention: StreamRetention) {
         self.context = context
@@ -28,9 +27,6 @@ final class StreamAppender {
 
     var isIdle: Bool { pendingCount == 0 }
 
-    /// See `Backplane.refusal`.
-    var refusal: String? { lastRefusal.flatMap { context.now - $0.at < .seconds(60) ? $0.reason : nil } }
-
     // MARK: Sending
 
     func append(_ command: ArraySlice<UInt8>, hub: Int, token: RequestToken, deadline: Instant) {
@@ -40,9 +36,9 @@ final class StreamAppender {
         }
         guard let decoded else { return fail(.busy) }
         // Redis mode does not store producers' sequence numbers, so it rejects them rather than silently ignoring them.
-        guard decoded.producer == nil else { return fail(.refused(.limitReached)) }
+        guard decoded.producer == nil else { return fail(.operationsUnsupported) }
         // Without Redis, stored rooms accept no messages, because only stored messages may be acknowledged.
-        guard !context.link.isFallback else { return fail(.noQuorum) }
+        guard !context.link.isFallback else { return fail(.redisUnavailable) }
         guard pendingCount < context.settings.pendingPublishes, let room = rooms.findOrAdd(decoded.room) else {
             return fail(.busy)
         }
@@ -88,6 +84,17 @@ final class StreamAppender {
         }
     }
 
+    /// The first attempt may have timed out because no replica has the message, so a duplicate waits for replicas too.
+    /// WAIT only covers the replication stream up to its own connection's last write, hence the barrier.
+    private func confirm(duplicate: Append, at position: Position) {
+        var append = duplicate
+        (append.position, append.isDuplicate) = (position, true)
+        guard context.settings.waitReplicas > 0 else { return acknowledge(append) }
+        needsWait = true
+        let barrier = RESPCommand("SET", RESPArgument(context.names.barrier), "-", "PX", "60000")
+        context.sendOnWriter(barrier, for: .barrier(append))
+    }
+
     /// Sends one WAIT for all appends since the last one.
     ///
     /// A WAIT blocks the commands after it. Only one is in flight, so that an append reaches the stream within one
@@ -111,6 +118,7 @@ final class StreamAppender {
             var append = append
             append.position = room.position(at: id)
             if id.milliseconds == room.epoch { room.observe(offset: id.sequence &+ 1) }
+            if !append.key.isEmpty { idempotency.record(id, of: append) }
             if context.settings.waitReplicas > 0 { awaitingReplicas.append(append) } else { acknowledge(append) }
         } else if value == .null || value.errorText?.hasPrefix("ERR The ID specified") == true {
             // The stream is gone, or has a newer epoch than this node knows.
@@ -128,10 +136,27 @@ final class StreamAppender {
         flush(room)
     }
 
+    func onBarrierReply(_ value: RESPValue, for append: Append) {
+        if value.errorText == nil { awaitingReplicas.append(append) } else { finish(append, .failure(.timeout)) }
+    }
+
+    /// Fails the appends that wait for a stream which Redis refuses to open.
+    func onOpeningRefused(_ room: StreamRoom, reason: String) {
+        for append in room.appends.takeQueued() { refuse(append, reason: reason) }
+    }
+
     /// Handles the reply to a WAIT. Replies arrive in order, so `awaitingReplicas` holds exactly the appends it covers.
     func onWaitReply(_ value: RESPValue) {
         isWaitInFlight = false
         let isReplicated = (value.number ?? 0) >= Int64(context.settings.waitReplicas)
+        if isReplicated {
+            if !awaitingReplicas.isEmpty { context.health.onStored() }
+        } else {
+            let cause = value.errorText ?? "\(value.number ?? 0) replicas confirmed a message in time"
+            let reason = "redis.wait_replicas is \(context.settings.waitReplicas), but WAIT failed: \(cause)"
+            context.health.onFailure(reason, at: context.now)
+            context.emit(.refused(reason))
+        }
         for append in awaitingReplicas {
             // Without enough replicas, the message is still in the master's stream, so the outcome is unknown.
             if isReplicated { acknowledge(append) } else { finish(append, .failure(.timeout)) }
@@ -153,7 +178,7 @@ final class StreamAppender {
         switch verdict {
         case .wait: return
         case .proceed: break
-        case .duplicate(let append, let position): finish(append, .success(.duplicate(position)))
+        case .duplicate(let append, let position): confirm(duplicate: append, at: position)
         case .refused(let append, let reason): refuse(append, reason: reason)
         case .timedOut(let append): finish(append, .failure(.timeout))
         }
@@ -165,7 +190,7 @@ final class StreamAppender {
     /// Repeats the room's duplicate search if one is due, and fails appends that could not be sent in time.
     func sweep(_ room: StreamRoom) {
         idempotency.searchIfDue(in: room)
-        while let append = room.appends.popExpired(at: context.now) { finish(append, .failure(.noQuorum)) }
+        while let append = room.appends.popExpired(at: context.now) { finish(append, .failure(.redisUnavailable)) }
     }
 
     /// Appends that were sent are now in doubt. The others have had no effect, and wait for the next link unless the
@@ -178,7 +203,7 @@ final class StreamAppender {
         for case let room? in rooms.slots {
             room.appends.onLinkLost()
             guard context.link.isFallback else { continue }
-            for append in room.appends.takeQueued() { finish(append, .failure(.noQuorum)) }
+            for append in room.appends.takeQueued() { finish(append, .failure(.redisUnavailable)) }
         }
     }
 
@@ -186,15 +211,16 @@ final class StreamAppender {
 
     private func acknowledge(_ append: Append) {
         guard let position = append.position else { return }
+        guard !append.isDuplicate else { return finish(append, .success(.duplicate(position))) }
         context.counters.appended += 1
-        lastRefusal = nil
-        if !append.key.isEmpty { idempotency.record(position, of: append) }
+        context.health.onStored()
         finish(append, .success(.appended(position)))
     }
 
     /// Fails an append that Redis has refused, for example because it is out of memory.
     private func refuse(_ append: Append, reason: String) {
-        lastRefusal = (reason, context.now)
+        let reason = context.health.versionProblem ?? reason
+        context.health.onFailure(reason, at: context.now)
         context.emit(.refused(reason))
         finish(append, .failure(.refusedByRedis(reason)))
     }

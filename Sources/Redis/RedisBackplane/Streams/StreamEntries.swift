@@ -84,6 +84,8 @@ package struct StreamHead: Equatable, Sendable {
     package let history: String?
     /// The last generated id, even if no entry has it any more.
     package let last: StreamID
+    /// The last entry. Nil if the stream is empty.
+    let newest: (id: StreamID, time: Timestamp)?
     private var cursorIDs: [(consumer: [UInt8], id: StreamID)] = []
     /// By the name of the group.
     private var attempts: [[UInt8]: StreamID] = [:]
@@ -131,7 +133,10 @@ package struct StreamHead: Equatable, Sendable {
         self.lineage = lineage
         self.history = history
         self.last = last
+        newest = stream.member("last-entry").flatMap(StreamEntry.init).map { ($0.id, $0.publication.timestamp) }
     }
+
+    var hasCursors: Bool { !cursorIDs.isEmpty }
 
     package typealias Cursor = (consumer: [UInt8], offset: UInt64, isOfFormerEpoch: Bool)
 

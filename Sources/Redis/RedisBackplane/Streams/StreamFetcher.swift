@@ -27,7 +27,7 @@ struct StreamFetcher {
 
     func fetch(_ fetch: RoomRequest.Fetch, for hub: Int) {
         let attempt = Attempt(hub: hub, fetch: fetch, number: 1)
-        guard context.isUp else { return fail(attempt, with: .noQuorum) }
+        guard context.isUp else { return fail(attempt, with: .redisUnavailable) }
         // Unless the room is open on this node, the first attempt only discovers its epochs.
         send(attempt, lineage: rooms[fetch.room].flatMap { $0.state == .open ? $0.lineage : nil })
     }
@@ -49,22 +49,28 @@ struct StreamFetcher {
                 )
             )
         }
-        if attempt.number == 1 { commands += rooms.expiryCommands(for: fetch.room) }
+        if attempt.number == 1 { commands += context.lifetime(of: fetch.room).opening }
         context.sendOnPool(commands, for: .fetch(attempt, lineage))
     }
 
     func onReply(to attempt: Attempt, lineage: StreamLineage?, _ values: [RESPValue]?) {
         let fetch = attempt.fetch
         guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
-            return fail(attempt, with: .busy)
+            let error = values?.compactMap(\.errorText).first(where: WriteHealth.isLasting)
+            return fail(attempt, with: error.map(RequestError.refusedByRedis) ?? .busy)
         }
         if renewal.isNeeded(for: stream, room: nil) {
             guard let next = attempt.next else { return fail(attempt, with: .busy) }
             return renewal.start(for: fetch.room, then: .fetch(next))
         }
         if let room = rooms[fetch.room], room.isBeingRead, room.epoch != stream.head.epoch { rooms.reopen(room) }
+        var head = stream.head
+        if let purge = context.lifetime(of: fetch.room).purge(stream, at: context.wall) {
+            context.sendOnPool([purge], for: .ignored)
+            head = RoomHead(epoch: head.epoch, first: head.next, next: head.next)
+        }
         let wantsMessages =
-            fetch.limit > 0 && (1..<stream.head.next).contains(fetch.from)
+            head.first < head.next && fetch.limit > 0 && (1..<stream.head.next).contains(fetch.from)
             && (fetch.epoch == 0 || fetch.epoch == stream.head.epoch)
         if wantsMessages, lineage != stream.lineage {
             guard let next = attempt.next else { return fail(attempt, with: .busy) }
@@ -75,7 +81,7 @@ struct StreamFetcher {
             token: fetch.token,
             room: fetch.room,
             status: .ok,
-            head: stream.head
+            head: head
         )
         // Version 0.2.0 stored consumer names without the user.
         let cursor = stream.cursor(of: fetch.consumer) ?? stream.cursor(of: ConsumerName.withoutUser(fetch.consumer))

@@ -18,17 +18,11 @@ final class StreamReaders {
         var isEmpty: Bool { live.isEmpty && waiting.isEmpty }
     }
 
-    /// A dedicated connection that runs one blocking XREAD at a time.
-    private struct Reader {
-        enum State {
-            case idle, reading
-            /// The XREAD in flight does not cover all rooms, and has to be interrupted.
-            case stale(nextUnblock: Instant)
-        }
-
-        /// The connection's id on the server, for CLIENT UNBLOCK.
-        var client: Int64 = 0
-        var state = State.idle
+    /// The state of a dedicated connection that runs one blocking XREAD at a time.
+    private enum Reader {
+        case idle, reading
+        /// The XREAD in flight does not cover all rooms, and has to be interrupted.
+        case stale(nextUnblock: Instant)
     }
 
     private let context: BackplaneContext
@@ -38,23 +32,19 @@ final class StreamReaders {
     init(_ context: BackplaneContext, rooms: StreamRegistry) {
         self.context = context
         self.rooms = rooms
-        readers = Array(repeating: Reader(), count: rooms.readerCount)
+        readers = Array(repeating: .idle, count: rooms.readerCount)
     }
 
     // MARK: Time and the link
 
     func tick() {
         for index in readers.indices {
-            if case .stale(let nextUnblock) = readers[index].state, context.now >= nextUnblock { unblock(index) }
+            if case .stale(let nextUnblock) = readers[index], context.now >= nextUnblock { unblock(index) }
         }
     }
 
-    func onConnected(clients: [Int64]) {
-        for (index, client) in zip(readers.indices, clients) { readers[index].client = client }
-    }
-
     func onLinkLost() {
-        for index in readers.indices { readers[index] = Reader() }
+        for index in readers.indices { readers[index] = .idle }
     }
 
     // MARK: Subscribers
@@ -123,7 +113,7 @@ final class StreamReaders {
     /// Sends an XREAD for all of a reader's rooms, interrupting the one in flight first if necessary.
     private func read(_ index: Int) {
         guard context.isUp else { return }
-        switch readers[index].state {
+        switch readers[index] {
         case .idle: break
         case .reading: return unblock(index)
         case .stale: return
@@ -136,7 +126,9 @@ final class StreamReaders {
             ids.append(RESPArgument(StreamPosition.id(delivered).description))
         }
         guard !keys.isEmpty else { return }
-        readers[index].state = .reading
+        keys.append(wakeUpKey(index))
+        ids.append("$")
+        readers[index] = .reading
         let (count, block) = (context.settings.readCount, context.settings.readBlock)
         let head: [RESPArgument] = [
             "XREAD", "COUNT", RESPArgument(count), "BLOCK", RESPArgument(block.milliseconds), "STREAMS",
@@ -144,16 +136,23 @@ final class StreamReaders {
         context.outbox.append(.send(.reader(index), RESPCommand(head + keys + ids), extraTimeout: block))
     }
 
-    /// Interrupts an XREAD. This has no effect if the server has not received the XREAD yet, so `tick` repeats it.
+    private func wakeUpKey(_ index: Int) -> RESPArgument {
+        RESPArgument(context.names.wakeUp(process: context.settings.seed, reader: index))
+    }
+
+    /// Interrupts an XREAD by writing to a stream that it includes, because hosted services disable CLIENT UNBLOCK.
+    /// This has no effect if the server has not received the XREAD yet, so `tick` repeats it.
     private func unblock(_ index: Int) {
-        readers[index].state = .stale(nextUnblock: context.now + .milliseconds(100))
-        context.sendOnPool([RESPCommand("CLIENT", "UNBLOCK", RESPArgument(readers[index].client))], for: .ignored)
+        readers[index] = .stale(nextUnblock: context.now + .milliseconds(100))
+        let key = wakeUpKey(index)
+        let commands = [RESPCommand("XADD", key, "MAXLEN", "1", "*", "-", "-"), RESPCommand("PEXPIRE", key, "60000")]
+        context.sendOnPool(commands, for: .ignored)
     }
 
     /// Handles the reply to an XREAD: a map of keys to entries in RESP3, an array of pairs in RESP2, or null if there
     /// were no entries.
     func onReply(reader index: Int, _ value: RESPValue) {
-        readers[index].state = .idle
+        readers[index] = .idle
         switch value {
         case .map(let parts):
             var row = 0

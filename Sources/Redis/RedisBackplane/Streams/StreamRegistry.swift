@@ -50,7 +50,7 @@ final class StreamRegistry {
         for slot in slots.indices {
             guard let room = slots[slot] else { continue }
             body(room)
-            if room.isIdle, context.now - room.lastUsed > .seconds(60) {
+            if room.isIdle, context.now - room.lastUsed > .seconds(60), !awaitsTrimming(room) {
                 index[room.name] = nil
                 slots[slot] = nil
                 freeSlots.append(slot)
@@ -58,12 +58,19 @@ final class StreamRegistry {
         }
     }
 
+    /// A stream with cursors outlives its messages, so the room stays until they are trimmed, if there is ample space.
+    private func awaitsTrimming(_ room: StreamRoom) -> Bool {
+        guard room.retention.hasCursors, index.count < context.settings.rooms / 10 else { return false }
+        let retention = context.policy(for: room.name).retentionMilliseconds
+        return (context.now - room.lastUsed).milliseconds < retention + 120_000
+    }
+
     // MARK: Opening
 
     /// Requests the state of the room's stream. If that is not possible now, a later sweep retries.
     func open(_ room: StreamRoom) {
         guard context.isUp, room.startOpening(at: context.now) else { return }
-        let commands = openCommands(key: room.key, after: room.epoch) + expiryCommands(for: room.name)
+        let commands = openCommands(key: room.key, after: room.epoch) + context.lifetime(of: room.name).opening
         context.sendOnPool(commands, for: .open(room.name))
     }
 
@@ -85,12 +92,14 @@ final class StreamRegistry {
         for case let room? in slots { room.close() }
     }
 
-    func failOpening(_ room: StreamRoom, replies: [RESPValue]?) {
+    /// Returns the server's error, if there is one.
+    func failOpening(_ room: StreamRoom, replies: [RESPValue]?) -> String? {
         room.close(until: context.now + Self.retryDelay)
-        guard let replies else { return }
+        guard let replies else { return nil }
         // BUSYGROUP only means that the group already exists. The first other error is the cause of those that follow.
         let error = replies.lazy.compactMap(\.errorText).first { !$0.hasPrefix("BUSYGROUP") }
         context.emit(.refused(error ?? "a stream is missing its epoch group"))
+        return error
     }
 
     /// Returns the commands that create the stream if it does not exist, and read its epoch, bounds and cursors.
@@ -101,12 +110,5 @@ final class StreamRegistry {
             RESPCommand("XGROUP", "CREATE", name, "vencejo", RESPArgument(created.description), "MKSTREAM"),
             RESPCommand("XINFO", "GROUPS", name), RESPCommand("XINFO", "STREAM", name),
         ]
-    }
-
-    /// Returns the commands that give a new stream a TTL, so that it expires even if it is never written to.
-    func expiryCommands(for room: RoomName) -> [RESPCommand] {
-        let retention = context.policy(for: room).retentionMilliseconds
-        guard retention > 0 else { return [] }
-        return [RESPCommand("PEXPIRE", RESPArgument(context.names.stream(of: room)), RESPArgument(retention), "NX")]
     }
 }

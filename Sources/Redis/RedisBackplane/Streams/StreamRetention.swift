@@ -8,6 +8,10 @@ final class StreamRetention {
     struct Schedule {
         fileprivate var nextExpiryRefresh = Instant.zero
         fileprivate var nextTrim = Instant.zero
+        /// As far as this node knows.
+        private(set) var hasCursors = false
+
+        mutating func noteCursor() { hasCursors = true }
 
         /// Makes the next `refreshExpiry` take effect, because a new server may not have received the last one.
         mutating func invalidateExpiry() { nextExpiryRefresh = .zero }
@@ -24,12 +28,23 @@ final class StreamRetention {
         self.rooms = rooms
     }
 
-    /// Renews the stream's TTL, so that Redis deletes it once it has been unused for the whole retention period.
+    func onOpened(_ room: StreamRoom, _ stream: StreamHead) {
+        if let purge = context.lifetime(of: room.name).purge(stream, at: context.wall) {
+            context.sendOnPublisher(purge, for: .ignored)
+        }
+        guard stream.hasCursors else { return }
+        room.retention.noteCursor()
+        room.retention.invalidateExpiry()
+        refreshExpiry(of: room)
+    }
+
+    /// Renews the stream's TTL, so that Redis deletes it only once its messages and cursors have expired.
     func refreshExpiry(of room: StreamRoom) {
-        let retention = context.policy(for: room.name).retentionMilliseconds
-        guard retention > 0, context.now >= room.retention.nextExpiryRefresh else { return }
-        room.retention.nextExpiryRefresh = context.now + .milliseconds(max(1000, retention / 8))
-        context.sendOnPublisher(RESPCommand("PEXPIRE", RESPArgument(room.key), RESPArgument(retention)), for: .ignored)
+        guard context.now >= room.retention.nextExpiryRefresh, context.policy(for: room.name).retentionMilliseconds > 0
+        else { return }
+        let lifetime = context.lifetime(of: room.name)
+        room.retention.nextExpiryRefresh = context.now + .milliseconds(lifetime.renewalInterval)
+        context.sendOnPublisher(lifetime.renewal(hasCursors: room.retention.hasCursors), for: .ignored)
     }
 
     /// Looks for expired messages in the rooms that are due. However many rooms there are, only one small request is in
@@ -38,19 +53,25 @@ final class StreamRetention {
         guard context.isUp, !isTrimming else { return }
         let now = context.now
         var due: [StreamRoom] = []
+        var renewals: [RESPCommand] = []
         for case let room? in rooms.slots where room.state == .open && now >= room.retention.nextTrim {
             let retention = context.policy(for: room.name).retentionMilliseconds
             // Ten passes a second with 100 rooms each cover one room per millisecond. Waiting at least that long per
             // room keeps the first rooms from starving the last.
-            let pause = max(min(max(1000, retention / 16), 60_000), UInt64(rooms.slots.count))
+            let pause = max(retention == 0 ? 5000 : min(max(1000, retention / 16), 60_000), UInt64(rooms.slots.count))
             room.retention.nextTrim = now + .milliseconds(pause)
-            if retention > 0 { due.append(room) }
-            if due.count == 100 { break }
+            if retention > 0 {
+                due.append(room)
+            } else {
+                // During a rolling restart, nodes that still have a time limit keep setting a TTL.
+                renewals.append(context.lifetime(of: room.name).renewal(hasCursors: false))
+            }
+            if due.count + renewals.count == 100 { break }
         }
-        guard !due.isEmpty else { return }
+        guard !due.isEmpty || !renewals.isEmpty else { return }
         isTrimming = true
         let commands = due.map { RESPCommand("XRANGE", RESPArgument($0.key), "-", "+", "COUNT", "1") }
-        context.sendOnPool(commands, for: .oldest(due.map(\.name)))
+        context.sendOnPool(commands + renewals, for: .oldest(due.map(\.name)))
     }
 
     func onOldestEntries(of names: [RoomName], _ values: [RESPValue]?) {

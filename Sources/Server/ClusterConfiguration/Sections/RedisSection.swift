@@ -39,6 +39,7 @@ extension ClusterConfiguration {
         package var replicas: [String] = []
         package var sentinels: [String] = []
         package var sentinelMaster = "mymaster"
+        package var sentinelUser = ""
         package var sentinelPassword = Secret("")
         package var tlsAuthorities = ""
         package var tlsCertificate = ""
@@ -247,6 +248,13 @@ extension ClusterConfiguration.Redis {
             """
         ),
         .text("sentinel_master", \.sentinelMaster, limit: 255, "Name under which the Sentinels know the master."),
+        .text(
+            "sentinel_user",
+            \.sentinelUser,
+            limit: 255,
+            mayBeEmpty: true,
+            "User for `sentinel_password`. Empty: the default user."
+        ),
         .secret("sentinel_password", \.sentinelPassword, "Password of the Sentinels themselves. Empty: none."),
         .text(
             "tls_ca_file",

@@ -190,6 +190,23 @@ final class NodeRecords: @unchecked Sendable {
         )
     }
 
+    /// Adds revocations from Redis mode, except where the cluster has a later one. Called on any thread.
+    func adopt(
+        revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)],
+        done: @escaping @Sendable (Outcome) -> Void
+    ) {
+        inboxes.post(
+            .call { [self] runtime in
+                let rows = revocations.filter { $0.since > revocation(of: $0.user)?.since ?? 0 }.map { row in
+                    let value = NodeRecords.value(since: row.since, until: row.until)
+                    return ClusterRecords.Change.Row(name: RecordPrefix.revoked + row.user, value: value)
+                }
+                if rows.isEmpty { done(.done) } else { change(rows, revision: nil, by: runtime, done) }
+            },
+            to: 0
+        )
+    }
+
     /// Makes a revocation cover a token that was in use before it, but has a later date. Called on any thread.
     private func extendRevocation(of user: [UInt8], to issued: Timestamp) {
         inboxes.post(

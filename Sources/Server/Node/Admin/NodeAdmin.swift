@@ -15,8 +15,7 @@ struct NodeAdmin: Sendable {
 
     static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain) async throws -> NodeAdmin {
         let routes = routes(setup, backplane, drain)
-        let records = backplane.control?.records
-        let service = try await open(setup, routes) { records?.revocations.withLock { $0 } ?? Revocations() }
+        let service = try await open(setup, routes, revocations: backplane.revocations)
         let admin = NodeAdmin(service: service)
         backplane.relay?.open(AdminDispatcher(routes))
         return admin
@@ -64,7 +63,7 @@ struct NodeAdmin: Sendable {
             drain: { await drain.begin(budget: $0) },
             undrain: { await drain.cancel() }
         )
-        if let control = backplane.control { routes.control = { await control.run($0, $1) } }
+        routes.control = backplane.command
         if let backup = backplane.backup {
             routes.backup = { await backup.answer($0, $1) }
             routes.rooms = { await backup.rooms.answer($0) }

@@ -13,7 +13,7 @@ struct NodeControl: Sendable {
     let report: NodeReport
 
     func run(_ command: String, _ parameters: [String: String]) async -> CommandOutcome {
-        if command == "revoke" { return await revoke(parameters) }
+        if command == "revoke" { return await RevocationRequest.run(parameters, revoke) }
         switch request(command, parameters) {
         case .failure(let refusal): return .invalid(refusal.reason)
         case .success(let request):
@@ -36,15 +36,9 @@ struct NodeControl: Sendable {
         }
     }
 
-    private func revoke(_ parameters: [String: String]) async -> CommandOutcome {
-        guard let user = parameters["user"], !user.isEmpty else { return .invalid("whose tokens? user=ann") }
-        let period = SettingText.duration(parameters["for"] ?? "720h")
-        let isUndone = parameters["undo"] != nil
-        guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
-            return .invalid("for how long? for=720h, the longest time that a token or certificate is valid")
-        }
+    private func revoke(_ request: RevocationRequest) async -> CommandOutcome {
         let outcome = await withCheckedContinuation { continuation in
-            records.revoke(Array(user.utf8), for: isUndone ? nil : period) { continuation.resume(returning: $0) }
+            records.revoke(request.user, for: request.period) { continuation.resume(returning: $0) }
         }
         return switch outcome {
         case .done: .done(#"{"state":"done"}"#)

@@ -34,6 +34,17 @@ struct NodeTakeoverHost: TakeoverHost {
         await node.takeover.store(parts)
     }
 
+    func adopt(revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)]) async throws {
+        let outcome = await withCheckedContinuation { continuation in
+            node.records.adopt(revocations: revocations) { continuation.resume(returning: $0) }
+        }
+        switch outcome {
+        case .done: break
+        case .outdated: throw TakeoverRefusal("another change came first while revocations were copied: try again")
+        case .failed(let reason): throw TakeoverRefusal("revocations cannot be copied: \(reason)")
+        }
+    }
+
     func logFailure(_ error: any Error) {
         node.events.append(kind: "redis", "the takeover was aborted: \(error)")
         node.logger.warning("the takeover was aborted", metadata: ["reason": "\(error)"])

@@ -84,13 +84,15 @@ final class RedisBridge: Sendable {
 
     // MARK: Reports
 
-    /// The answer to `/health/redis`.
-    func health() async -> String {
-        let error: String? = await ask { adapter, continuation in
+    /// What is wrong with Redis, or nil if nothing is.
+    func problem() async -> String? {
+        await ask { adapter, continuation in
             adapter.health { continuation.resume(returning: $0) }
         }
-        return error.map { AdminRoutes.redisUnhealthy($0) } ?? AdminRoutes.redisHealthy
     }
+
+    /// The answer to `/health/redis`.
+    func health() async -> String { await problem().map { AdminRoutes.redisUnhealthy($0) } ?? AdminRoutes.redisHealthy }
 
     private func ping() async -> UInt64? {
         let start = MonotonicClock.now()
@@ -205,6 +207,7 @@ final class RedisBridge: Sendable {
         settings.replicas = addresses(redis.replicas)
         settings.sentinels = addresses(redis.sentinels)
         settings.sentinelMaster = redis.sentinelMaster
+        settings.sentinelUser = redis.sentinelUser
         settings.sentinelPassword = redis.sentinelPassword.text
         settings.isPubSubEnabled = configuration.redisPubSubEnabled
         settings.poolMinimum = redis.poolMinimum
@@ -221,6 +224,7 @@ final class RedisBridge: Sendable {
         var backplane = BackplaneSettings()
         backplane.node = own.id
         backplane.peers = peers.map(\.id)
+        backplane.deployment = "\(configuration.cluster.name)/\(url.database)"
         backplane.prefix = redis.channelPrefix
         backplane.broadcastRoom = configuration.gateway.broadcastRoom
         backplane.namespaces = NamespaceTable(configuration)
@@ -287,7 +291,15 @@ final class RedisBridge: Sendable {
         case .foreignPeer(let peer):
             events.append(kind: "redis", "\(peer) responds but is not registered in this Redis")
             logger.warning("\(foreignPeerWarning(peer))")
+        case .sharedChannels(let deployment):
+            events.append(kind: "redis", sharedChannelsWarning(deployment))
+            logger.warning("\(sharedChannelsWarning(deployment))")
         }
+    }
+
+    static func sharedChannelsWarning(_ deployment: String) -> String {
+        "another deployment (cluster/database \(deployment)) uses the same Redis channels, so best-effort messages "
+            + "reach the clients of both: give each its own redis.channel_prefix"
     }
 
     static func foreignPeerWarning(_ peer: String) -> String {

@@ -1,3 +1,4 @@
+import Admin
 import ClusterConfiguration
 import EventLoops
 import Hubs
@@ -43,9 +44,10 @@ extension NodeService {
                 descriptors: DescriptorWatch(limit: setup.descriptorLimit, logger: logger)
             )
         }
+        let settings = try RedisBridge.settings(configuration, own: setup.own, seed: SecureRandom.number())
         let adapter = RedisAdapter(
             shard: loops[0],
-            settings: try RedisBridge.settings(configuration, own: setup.own, seed: SecureRandom.number()),
+            settings: settings,
             hub: { runtimes[$0].deliver($1) },
             note: { RedisBridge.note($0, events, logger) }
         )
@@ -67,13 +69,29 @@ extension NodeService {
             }.get()
         }
         let watch = try await fence.watch(bridge)
-        parts.add(.fence) { watch.cancel() }
         let names = RedisNames(prefix: configuration.redis.channelPrefix, broadcastRoom: "")
-        let peers = RedisSessionPeers(bridge: bridge, names: names, node: setup.own.id, identity: identity.rawValue)
+        let revocations = RedisRevocations(
+            bridge: bridge,
+            names: names,
+            shards: runtimes.map(\.gateway),
+            logger: logger
+        )
+        let follower = await revocations.follow()
+        parts.add(.fence) {
+            watch.cancel()
+            follower.cancel()
+        }
+        let peers = RedisSessionPeers(
+            bridge: bridge,
+            names: names,
+            node: setup.own.id,
+            deployment: settings.backplane.deployment,
+            identity: identity.rawValue
+        )
         let sessions = ClusterSessions(setup, identity: "\(identity)", runtimes.map(\.gateway), peers)
         try await sessions.open()
         try await loops[0].loop.submit {
-            adapter.onCall = { peers.receive($0, for: sessions) }
+            adapter.onCall = { peers.receive($0, isScoped: $1, sessions, revocations) }
         }.get()
         return NodeBackplane(
             edges: runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway) },
@@ -90,7 +108,12 @@ extension NodeService {
                 setup: setup
             ),
             redisHealth: { await bridge.health() },
-            sessions: sessions
+            sessions: sessions,
+            revocations: { revocations.current },
+            command: { command, parameters in
+                guard command == "revoke" else { return .refused("\(command) is not available in Redis mode") }
+                return await RevocationRequest.run(parameters) { await revocations.revoke($0, peers: peers) }
+            }
         )
     }
 

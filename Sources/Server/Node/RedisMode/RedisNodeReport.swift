@@ -103,9 +103,11 @@ struct RedisNodeReport: NodeReporting {
             partitions: [],
             events: events.latest(200).map { StatusReport.Event(time: $0.time, kind: $0.kind, text: $0.text) },
             warnings: configuration.warnings + redis.foreignPeers.map(RedisBridge.foreignPeerWarning)
-                + setup.expiryWarnings
+                + redis.otherDeployments.map(RedisBridge.sharedChannelsWarning) + setup.expiryWarnings
         )
+        async let problem = bridge.problem()
         report.redis = await bridge.report(connections: connections)
+        report.health = StatusReport.Health(await problem.map { [$0] } ?? [], missingCopies: nil)
         return report
     }
 

@@ -8,23 +8,30 @@ import RedisBackplane
 
 /// Asks the other nodes of Redis mode through Redis, which is all that they share.
 ///
-/// Every node listens to a channel of its own, so the channels say which nodes there are. A call goes to each of these
-/// channels. The answers come back in a stream, because Redis closes a subscriber's connection if megabytes arrive at
-/// once, and rooms would then stall.
+/// Every node listens to a channel of its own, so the channels say which nodes there are. A call goes to those of this
+/// deployment (`CallAudience`). The answers come back in a stream, because Redis closes a subscriber's connection if
+/// megabytes arrive at once, and rooms would then stall.
 final class RedisSessionPeers: SessionPeers {
     /// The TTL of a reply stream, in milliseconds, in case the caller has stopped waiting.
     private static let answerLife: UInt64 = 5000
     private static let answersAtOnce = 1024
+    /// The top 24 bits of each call's number. Version 0.3.0 has random bits there, so a node can tell its calls from
+    /// the duplicates that are only meant for it.
+    private static let numberTag: UInt64 = 0x73_636f
+    /// Asks a node to read the revocations now.
+    private static let revocationsMethod = "revocations"
 
     private let bridge: RedisBridge
     private let names: RedisNames
     private let node: String
+    private let deployment: String
     /// Distinguishes this process from others. Nodes that are configured by environment variables may all have the same
     /// name.
     private let identity: UInt64
     private let answering = RankedLock(.registry, 0)
 
-    init(bridge: RedisBridge, names: RedisNames, node: String, identity: UInt64) {
+    init(bridge: RedisBridge, names: RedisNames, node: String, deployment: String, identity: UInt64) {
+        self.deployment = deployment
         (self.bridge, self.names, self.node, self.identity) = (bridge, names, node, identity)
     }
 
@@ -34,9 +41,25 @@ final class RedisSessionPeers: SessionPeers {
 
     func ask(_ call: SessionCall, within timeout: Interval) async -> [SessionReport] {
         guard bridge.configuration.redisPubSubEnabled else { return [] }
+        guard let outcome = await ask(call.method.rawValue, Array(call.body), within: timeout) else {
+            return [SessionReport(unreached: "Redis")]
+        }
+        return outcome.reports + (outcome.silent + outcome.absent).map(SessionReport.init(unreached:))
+    }
+
+    /// Makes the connected nodes read the revocations. Returns those that have not confirmed it, or nil if Redis fails.
+    func announceRevocation() async -> [String]? {
+        await ask(RedisSessionPeers.revocationsMethod, [], within: .seconds(3))?.silent
+    }
+
+    private func ask(
+        _ method: String,
+        _ body: [UInt8],
+        within timeout: Interval
+    ) async -> (reports: [SessionReport], silent: [String], absent: [String])? {
         let end = MonotonicClock.now() + timeout
-        let number = UInt64.random(in: 0 ... .max)
-        guard var open = try? await send(call, number) else { return [SessionReport(unreached: "Redis")] }
+        let number = RedisSessionPeers.numberTag << 40 | UInt64.random(in: 0..<1 << 40)
+        guard var open = try? await send(method, body, number) else { return nil }
         // A node that is reconnecting to Redis has clients, but no channel.
         let absent = bridge.configuration.nodes.map(\.id).filter { $0 != node && !open.contains($0) }
         var reports: [UInt64: SessionReport] = [:]
@@ -56,34 +79,35 @@ final class RedisSessionPeers: SessionPeers {
                 open.remove(at: row)
             }
         }
-        return reports.values + (open + absent).map(SessionReport.init(unreached:))
+        return (Array(reports.values), open, absent)
+    }
+
+    private func targets() async throws -> [CallAudience.Target]? {
+        let listing = try await bridge.ask([CallAudience.listing(names)]).first
+        guard let audience = CallAudience(names, listing: listing) else { return nil }
+        return audience.targets(in: deployment, replies: try await bridge.ask(audience.queries), at: WallClock.now())
     }
 
     /// Returns the name of each process that has to answer.
-    private func send(_ call: SessionCall, _ number: UInt64) async throws -> [String]? {
-        let listing = RESPCommand("PUBSUB", "CHANNELS", RESPArgument(names.probePattern))
-        guard let channels = try await bridge.ask([listing]).first?.elements?.compactMap(\.bytes) else { return nil }
+    private func send(_ method: String, _ body: [UInt8], _ number: UInt64) async throws -> [String]? {
+        guard let targets = try await targets() else { return nil }
         var question = ByteWriter([RedisNames.callMark])
         question.write(identity)
         question.write(number)
-        question.writeString(call.method.rawValue)
-        question.writeRaw(call.body)
+        question.writeString(method)
+        question.writeRaw(body)
         // The reply to PUBLISH would also count an operator who listens to all channels.
-        let replies = try await bridge.ask(
-            channels.map { RESPCommand("PUBSUB", "NUMSUB", RESPArgument($0)) }
-                + channels.map { RESPCommand("PUBLISH", RESPArgument($0), RESPArgument(question.bytes)) }
+        _ = try await bridge.ask(
+            targets.map { RESPCommand("PUBLISH", RESPArgument($0.channel), RESPArgument(question.bytes)) }
         )
-        var listeners = zip(channels, replies).flatMap { channel, reply in
-            let count = Int(clamping: reply.elements?.last?.number ?? 0)
-            return repeatElement(names.node(ofProbe: channel), count: max(0, min(count, 1000)))
-        }
+        var listeners = targets.flatMap { repeatElement($0.node, count: $0.processes) }
         if let own = listeners.firstIndex(of: node) { listeners.remove(at: own) }
         return listeners
     }
 
     /// Answers a call that has arrived on this node's channel. If too many are open, it gets no answer, and its sender
     /// names this node as unreached.
-    func receive(_ question: [UInt8], for sessions: ClusterSessions) {
+    func receive(_ question: [UInt8], isScoped: Bool, _ sessions: ClusterSessions, _ revocations: RedisRevocations) {
         let isTaken = answering.withLock { count in
             guard count < RedisSessionPeers.answersAtOnce else { return false }
             count += 1
@@ -91,12 +115,17 @@ final class RedisSessionPeers: SessionPeers {
         }
         guard isTaken else { return }
         Task {
-            await answer(question, from: sessions)
+            await answer(question, isScoped: isScoped, sessions, revocations)
             answering.withLock { $0 -= 1 }
         }
     }
 
-    private func answer(_ question: [UInt8], from sessions: ClusterSessions) async {
+    private func answer(
+        _ question: [UInt8],
+        isScoped: Bool,
+        _ sessions: ClusterSessions,
+        _ revocations: RedisRevocations
+    ) async {
         let call = try? question.decoded { (reader) throws(DecodeError) in
             _ = try reader.readByte()
             return (
@@ -105,9 +134,21 @@ final class RedisSessionPeers: SessionPeers {
                 body: [UInt8](try reader.readRaw(count: reader.remaining))
             )
         }
-        guard let call, call.asker != identity,
-            let report = await sessions.answerPeer(String(decoding: call.method, as: UTF8.self), call.body)
-        else { return }
+        guard let call, call.asker != identity else { return }
+        if !isScoped {
+            // A call of version 0.3.0 does not say where it comes from. It counts while this deployment has such nodes.
+            guard call.number >> 40 != RedisSessionPeers.numberTag, let targets = try? await targets(),
+                targets.contains(where: \.isLegacy)
+            else { return }
+        }
+        let method = String(decoding: call.method, as: UTF8.self)
+        let report: [UInt8]?
+        if method == RedisSessionPeers.revocationsMethod {
+            report = (try? await revocations.refresh()).map { SessionReport().encoded() }
+        } else {
+            report = await sessions.answerPeer(method, call.body)
+        }
+        guard let report else { return }
         var answer = ByteWriter()
         answer.write(identity)
         answer.writeString(node)

@@ -3,6 +3,7 @@ import Gateway
 import Hubs
 import NIOCore
 import Primitives
+import RedisBackplane
 import Sessions
 
 /// One shard of a node in Redis mode: a hub whose rooms are in Redis.
@@ -79,6 +80,11 @@ final class RedisShard: @unchecked Sendable {
             for message in messages { hub.receive(message) }
             var directives: [EdgeDirective] = []
             swap(&directives, &hub.directives)
+            for index in directives.indices {
+                // A hub blames the quorum when a room's owner does not answer, but here the owner is Redis.
+                guard case .subscribed(let token, let room, .failure(.noQuorum)) = directives[index] else { continue }
+                directives[index] = .subscribed(token, room, .failure(.redisUnavailable))
+            }
             let requests = hub.requests.map(\.request)
             hub.requests.removeAll(keepingCapacity: true)
             guard !directives.isEmpty || !requests.isEmpty else { return }

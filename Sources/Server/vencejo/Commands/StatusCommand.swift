@@ -13,7 +13,8 @@ struct StatusCommand: AsyncParsableCommand {
         discussion: """
             Needs to reach only one node, which queries the others. Exits with 0 if all members respond and every \
             partition has all its replicas, with none diverging, so that a node can safely be stopped or replaced. \
-            Exits with 1 otherwise, and also while full disks reject writes or every node is drained.
+            Exits with 1 otherwise, and also while full disks reject writes or every node is drained. In Redis mode, \
+            exits with 1 while Redis cannot store messages.
             """
     )
 
@@ -175,6 +176,7 @@ struct ClusterSurvey {
                 return isUpgrade
                     && reports.allSatisfy { $0.nodes.contains { $0.name == answer.node.id && $0.state == "up" } }
             }
+            if report.mode == "redis", report.health?.healthy == false { return false }
             return report.health?.missingCopies.map { $0 == 0 } ?? report.ready
         }
     }

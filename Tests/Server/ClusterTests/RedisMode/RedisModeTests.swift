@@ -518,7 +518,7 @@ extension RealProcesses {
                         "total_commands_processed",
                     ]
                 )
-                #expect(stats["pubsub_patterns"] as? Int == 1 && stats["pubsub_channels"] as? Int == 2)
+                #expect(stats["pubsub_patterns"] as? Int == 1 && stats["pubsub_channels"] as? Int == 3)
                 #expect((stats["used_memory"] as? String)?.hasSuffix("M") == true)
                 #expect(stats["connected_clients"] as? Int ?? 0 >= 4)
                 let metrics = try await cluster.admin(0).get("/metrics").text

@@ -1,0 +1,138 @@
+import Primitives
+import RESP
+
+/// A node's view of the stream in which Redis mode keeps its revoked users.
+///
+/// For each user, the record with the latest time wins, so records can be read in any order and more than once. That
+/// lets every node write back what Redis has lost in a crash or a failover.
+package struct RevocationLog: Sendable {
+    fileprivate struct Record: Equatable, Sendable {
+        let user: [UInt8]
+        /// Tokens that were issued up to this time are revoked, unless `isLifted`.
+        let since: Timestamp
+        /// When the record can be forgotten.
+        let until: Timestamp
+        let isLifted: Bool
+
+        func supersedes(_ other: Record) -> Bool {
+            (since, isLifted ? 0 : 1, until) > (other.since, other.isLifted ? 0 : 1, other.until)
+        }
+    }
+
+    /// Reads the stream page by page, either from its start or from the last entry that the node knows.
+    package struct Pass: Sendable {
+        fileprivate let key: RESPArgument
+        fileprivate var last: StreamID?
+        fileprivate var isFull: Bool
+        fileprivate var entries: [(id: StreamID, record: Record)] = []
+        fileprivate var isDone = false
+
+        /// Nil at the end of the stream.
+        package var nextPage: RESPCommand? {
+            let from = RESPArgument(last?.description ?? "-")
+            return isDone ? nil : RESPCommand("XRANGE", key, from, "+", "COUNT", RESPArgument(pageSize))
+        }
+
+        package mutating func take(_ page: [RESPValue]) {
+            func id(of entry: RESPValue?) -> StreamID? { entry?.elements?.first.flatMap(StreamID.init) }
+            // Pages overlap by one entry. If that is gone, Redis may have lost others too.
+            guard last == nil || id(of: page.first) == last else { return (last, isFull, entries) = (nil, true, []) }
+            for entry in page.dropFirst(last == nil ? 0 : 1) {
+                guard let id = id(of: entry), let fields = entry.elements?.last,
+                    let user = fields.member("user")?.bytes,
+                    let since = fields.member("since")?.number, let until = fields.member("until")?.number
+                else { continue }
+                let record = Record(
+                    user: user,
+                    since: Timestamp(clamping: since),
+                    until: Timestamp(clamping: until),
+                    isLifted: fields.member("lifted")?.number == 1
+                )
+                entries.append((id, record))
+            }
+            last = id(of: page.last)
+            isDone = page.count < pageSize
+        }
+    }
+
+    /// The maximum number of users. It is low enough for a cluster to take them over.
+    package static let limit = 10_000
+    private static let pageSize = 1000
+
+    /// Counts the changes of `times`.
+    package private(set) var revision: UInt64 = 0
+    private let key: RESPArgument
+    private var records: [[UInt8]: Record] = [:]
+    private var last: StreamID?
+    private var nextFullPass: Timestamp = 0
+
+    package init(_ names: RedisNames) { key = RESPArgument(names.revocations) }
+
+    /// For each revoked user, the time up to which tokens are revoked.
+    package var times: [[UInt8]: Timestamp] { records.compactMapValues { $0.isLifted ? nil : $0.since } }
+
+    /// The revocations in force, in no particular order, for a cluster that takes over.
+    package var active: [(user: [UInt8], since: Timestamp, until: Timestamp)] {
+        records.values.filter { !$0.isLifted }.map { ($0.user, $0.since, $0.until) }
+    }
+
+    // MARK: Changes
+
+    /// Returns the command that revokes a user, or lifts the revocation if `period` is nil. Nil if the log is full.
+    package func revoke(_ user: [UInt8], for period: Interval?, at now: Timestamp) -> RESPCommand? {
+        let known = records[user]
+        guard known != nil || records.count < Self.limit else { return nil }
+        let since = max(now, (known?.since ?? 0) + 1)
+        let until = period.map { since + $0.milliseconds } ?? known?.until ?? now
+        return append(Record(user: user, since: since, until: until, isLifted: period == nil))
+    }
+
+    /// Returns the command that makes a revocation cover a token with a later date, if it does not already.
+    package func extend(_ user: [UInt8], to issued: Timestamp) -> RESPCommand? {
+        let issued = min(issued, Timestamp(Int64.max / 2))
+        guard let known = records[user], !known.isLifted, known.since < issued else { return nil }
+        return append(Record(user: user, since: issued, until: known.until + (issued - known.since), isLifted: false))
+    }
+
+    private func append(_ record: Record) -> RESPCommand {
+        RESPCommand([
+            "XADD", key, "*", "user", RESPArgument(record.user), "since", RESPArgument(record.since), "until",
+            RESPArgument(record.until), "lifted", record.isLifted ? "1" : "0",
+        ])
+    }
+
+    // MARK: Reading
+
+    package func startPass(at now: Timestamp) -> Pass {
+        let from = now < nextFullPass ? last : nil
+        return Pass(key: key, last: from, isFull: from == nil)
+    }
+
+    /// Adopts what a pass has read. Returns the commands that restore lost records and delete obsolete ones.
+    package mutating func finish(_ pass: Pass, at now: Timestamp) -> [RESPCommand] {
+        for (_, record) in pass.entries where records[record.user].map(record.supersedes) ?? true {
+            records[record.user] = record
+            revision += 1
+        }
+        last = pass.last
+        guard pass.isFull else { return [] }
+        for (user, record) in records where record.until <= now {
+            records[user] = nil
+            revision += 1
+        }
+        var missing = records
+        var deletions: [RESPCommand] = []
+        for (id, record) in pass.entries {
+            if missing[record.user] == record {
+                missing[record.user] = nil
+            } else {
+                deletions.append(RESPCommand("XDEL", key, RESPArgument(id.description)))
+            }
+        }
+        // Nothing is deleted until its replacement is in the stream.
+        let lost = missing.values.sorted { $0.user.lexicographicallyPrecedes($1.user) }
+        let repairs = lost.isEmpty ? deletions : lost.map(append)
+        nextFullPass = repairs.isEmpty ? now + 600_000 : now
+        return Array(repairs.prefix(Self.pageSize))
+    }
+}

@@ -1,0 +1,23 @@
+import Admin
+import ClusterConfiguration
+import Primitives
+
+/// An operator's `POST /revoke`, in any mode.
+struct RevocationRequest {
+    let user: [UInt8]
+    /// How long the user's tokens may be valid. Nil: they are accepted again.
+    let period: Interval?
+
+    /// Calls `body` if the parameters are valid.
+    static func run(
+        _ parameters: [String: String],
+        _ body: (RevocationRequest) async -> CommandOutcome
+    ) async -> CommandOutcome {
+        guard let user = parameters["user"], !user.isEmpty else { return .invalid("whose tokens? user=ann") }
+        let period = SettingText.duration(parameters["for"] ?? "720h")
+        guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
+            return .invalid("for how long? for=720h, the longest time that a token or certificate is valid")
+        }
+        return await body(RevocationRequest(user: Array(user.utf8), period: parameters["undo"] == nil ? period : nil))
+    }
+}

@@ -1,0 +1,130 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import RESP
+import RedisBackplane
+import Rooms
+import Testing
+
+/// Guarantees that take more than one Redis command to keep.
+@Suite struct RedisGuaranteeTests {
+    private let names = RedisNames(prefix: "p", broadcastRoom: "")
+
+    private func results(_ scene: Scene) -> [Result<PublishOutcome, RequestError>] {
+        scene.hubMessages().compactMap { if case .published(_, let result) = $0 { result } else { nil } }
+    }
+
+    @Test("a duplicate is only acknowledged once enough replicas have the original", arguments: [Int64(0), 1])
+    func duplicateWaits(_ replicas: Int64) {
+        let scene = Scene { $0.waitReplicas = 1 }
+        scene.connect()
+        scene.core.receive(publish("r", 1, key: "k"))
+        scene.open(epoch: 50, next: 2)
+        scene.core.onReply(.publisher, text("50-0"))
+        scene.core.settle()
+        #expect(scene.sent(.writer) == ["SET chat_system:barrier - PX 60000", "WAIT 1 1000"])
+        scene.core.onReply(.writer, .simple("OK"))
+        #expect(results(scene).isEmpty)
+        scene.core.onReply(.writer, .integer(replicas))
+        if replicas == 0 {
+            #expect(results(scene) == [.failure(.timeout)])
+            #expect(scene.core.refusal?.contains("wait_replicas") == true)
+        } else {
+            #expect(results(scene) == [.success(.duplicate(Position(epoch: 50, offset: 1)))])
+        }
+    }
+
+    private func acknowledge(_ offset: UInt64, at node: ModelNode, isUrgent: Bool = true) {
+        let position = Position(epoch: node.head?.epoch ?? 0, offset: offset)
+        let update = CursorUpdate(room: node.room, consumer: Array("c".utf8), position: position)
+        node.notify(.acknowledge(partition, update, isUrgent: isUrgent))
+    }
+
+    @Test("a shared cursor only moves forward, within a batch and when two nodes race")
+    func cursorMovesForward() {
+        let (redis, slow, quick) = (ModelRedis("h"), ModelNode("n1"), ModelNode("n2"))
+        for node in [slow, quick] {
+            node.connect(redis)
+            node.subscribe()
+        }
+        for number in 1...10 { quick.publish("\(number)") }
+        acknowledge(3, at: slow, isUrgent: false)
+        acknowledge(2, at: slow)
+        #expect(quick.history(from: 1, consumer: "c")?.cursor == 3)
+        slow.holdsTransactions = true
+        acknowledge(4, at: slow)
+        acknowledge(10, at: quick)
+        slow.holdsTransactions = false
+        slow.finish()
+        #expect(quick.history(from: 1, consumer: "c")?.cursor == 10)
+        #expect(slow.core.settleStreams())
+    }
+
+    @Test("a publish to a room that Redis cannot create fails immediately, with Redis's reason")
+    func openingRefused() {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(publish("r", 1))
+        for (id, _) in scene.pooled() {
+            scene.core.onPoolReply(id, [.error("OOM full"), .error("ERR no such key"), .error("ERR no such key")])
+        }
+        #expect(results(scene) == [.failure(.refusedByRedis("OOM full"))])
+        #expect(scene.core.refusal == "OOM full")
+    }
+
+    @Test("a full or outdated server is noticed without any publish, and so is its recovery")
+    func idleHealth() {
+        let scene = Scene()
+        scene.connect()
+        func problem(write: RESPValue = .null, expiry: RESPValue = .integer(0)) -> String? {
+            scene.step(5000)
+            for (id, commands) in scene.pooled() where commands[0].hasPrefix("SET chat_system:node:") {
+                scene.core.onPoolReply(id, [write, .integer(1), expiry])
+            }
+            return scene.core.refusal
+        }
+        #expect(problem(write: .error("OOM full")) == "OOM full")
+        #expect(problem(expiry: .error("ERR wrong number of arguments for 'pexpire'"))?.contains("7.0") == true)
+        #expect(problem() == nil)
+    }
+
+    @Test("calls go to this deployment's nodes, including those of version 0.3.0, and to no others")
+    func audience() throws {
+        // Channel, subscribers, and the node's registration here. Only n2 has an old process in this deployment.
+        let rows: [(String, Int64, RESPValue)] = [
+            ("p~calls~shop/0~n1", 1, text("0")), ("p~calls~shop/1~n1", 1, text("0")), ("p~probe~n1", 3, text("0")),
+            ("p~calls~shop/1~n2", 1, text("999000")), ("p~probe~n2", 2, text("999000")), ("p~probe~n3", 1, .null),
+        ]
+        let audience = try #require(CallAudience(names, listing: .array(rows.map { text($0.0) })))
+        let counts = rows.map { RESPValue.array([text($0.0), .integer($0.1)]) }
+        let targets = audience.targets(in: "shop/0", replies: counts + rows.map { .array([$0.2]) }, at: 1_000_000)
+        #expect(targets.map { String(decoding: $0.channel, as: UTF8.self) } == ["p~calls~shop/0~n1", "p~probe~n2"])
+        #expect(targets.map(\.processes) == [1, 1])
+    }
+
+    @Test("revocations are restored after Redis loses them, stay lifted once lifted, and expire")
+    func revocations() throws {
+        var redis = ModelRedis("h1")
+        func refresh(_ log: inout RevocationLog, at now: Timestamp = 1000) {
+            var pass = log.startPass(at: now)
+            while let command = pass.nextPage { pass.take(redis.answer(command).elements ?? []) }
+            for repair in log.finish(pass, at: now) { #expect(redis.answer(repair).errorText == nil) }
+        }
+        let ann = Array("ann".utf8)
+        var (first, second) = (RevocationLog(names), RevocationLog(names))
+        _ = redis.answer(try #require(first.revoke(ann, for: .seconds(60), at: 1000)))
+        refresh(&first)
+        redis = ModelRedis("h2")
+        refresh(&first)
+        refresh(&second)
+        #expect(second.times == [ann: 1000])
+        _ = redis.answer(try #require(second.extend(ann, to: 5000)))
+        refresh(&second)
+        #expect(second.times == [ann: 5000])
+        _ = redis.answer(try #require(second.revoke(ann, for: nil, at: 1000)))
+        refresh(&first)
+        #expect(first.times.isEmpty && redis("XLEN p:revocations") == .integer(1))
+        refresh(&first, at: 1_000_000)
+        #expect(redis("XLEN p:revocations") == .integer(0))
+    }
+}
