@@ -60,6 +60,28 @@ extension RealProcesses {
             return offsets
         }
 
+        @Test("a revocation in Redis mode survives a restart and the takeover", .timeLimit(.minutes(2)))
+        func revocations() async throws {
+            var options = ContractDeployment.Kind.redis.options
+            options.nodes = 1
+            try await ContractDeployment.run(options) { nodes in
+                func isRefused() async throws -> Bool {
+                    try await eventually(within: 20) { (try? await nodes.connect(0)) == nil }
+                }
+                #expect(try await nodes.succeeds("revoke", "ann"))
+                await nodes.cluster.kill(0)
+                try await nodes.cluster.startAndAwaitReady()
+                #expect(try await isRefused())
+                #expect(try await Self.takeover(nodes.cluster, "begin").exit == .code(0))
+                try await Self.restart(0, nodes.cluster)
+                #expect(try await eventually(within: 20) { (try? await nodes.publish(0, "news")) != nil })
+                #expect(try await Self.finish(nodes.cluster).exit == .code(0))
+                #expect(try await isRefused())
+                #expect(try await nodes.succeeds("revoke", "ann", "--undo"))
+                #expect(try await eventually(within: 20) { (try? await nodes.connect(0)) != nil })
+            }
+        }
+
         @Test("a node can return to Redis mode until the takeover is finished, and not later", .timeLimit(.minutes(2)))
         func fence() async throws {
             var options = RunMode.redis.options
