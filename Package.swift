@@ -97,6 +97,8 @@ targets += folder(
         .systemLibrary(name: "CZLib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .target(name: "CPosixShims"),
         .target(name: "CFileBirth"),
+        // Needs the headers of libcurl4-openssl-dev. It loads libcurl at run time; SystemOpenSSL links OpenSSL for it.
+        .target(name: "CCurl"),
         pure("Primitives", ["CPosixShims"]),
         shell("Locks", []),
         pure("TOML"),
@@ -312,7 +314,7 @@ targets += folder(
         shell("Tokens", ["Locks", "Primitives", "ClientProtocol", "Rooms", "Access", "SystemOpenSSL"]),
         shell(
             "HTTPClient",
-            ["Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore, collections]
+            ["CCurl", "Locks", "Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore, collections]
         ),
         shell(
             "Gateway",

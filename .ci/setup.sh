@@ -44,8 +44,9 @@ prepare_build() {
         echo "swift is not on PATH: install Swift 6.2 or newer from https://www.swift.org/install" >&2
         exit 1
     fi
-    if ! install_packages libssl-dev liblz4-dev zlib1g-dev; then
-        echo "cannot install libssl-dev, liblz4-dev and zlib1g-dev: run this as root, or as a user with sudo" >&2
+    local libraries=(libssl-dev liblz4-dev zlib1g-dev libcurl4-openssl-dev)
+    if ! install_packages "${libraries[@]}"; then
+        echo "cannot install ${libraries[*]}: run this as root, or as a user with sudo" >&2
         exit 1
     fi
     try_packages libjemalloc2

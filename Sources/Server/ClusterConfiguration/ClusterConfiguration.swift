@@ -25,6 +25,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var admin = Admin()
     package var drain = Drain()
     package var auth = Auth()
+    package var httpClient = OutgoingHTTP()
     package var tls = TLS()
     package var log = Log()
     package var raft = Raft()

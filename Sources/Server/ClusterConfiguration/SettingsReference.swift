@@ -73,6 +73,7 @@ package enum SettingsReference {
         (docs/operations/restarts.md).
         """,
         "auth": "Who may connect and publish (docs/operations/security.md).",
+        "http_client": "Requests to hooks, webhooks and identity providers (docs/operations/outgoing-http.md).",
         "tls": """
         TLS for WebSocket, HTTP and Redis clients. Plaintext clients use the same ports. For TLS between nodes, \
         see `[mesh]`.

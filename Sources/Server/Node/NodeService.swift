@@ -27,6 +27,7 @@ package enum NodeService {
         guard let own = configuration.node(id: name) else {
             throw NodeError.unknownNode(name, known: configuration.nodes.map(\.id))
         }
+        try configuration.prepareHTTPClients(logger)
         let setup = NodeSetup(
             configuration: configuration,
             own: own,

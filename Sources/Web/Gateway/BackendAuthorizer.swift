@@ -4,7 +4,6 @@ import EventLoops
 import HTTPClient
 import Primitives
 import Sessions
-import SystemOpenSSL
 import Tokens
 import WebSocket
 
@@ -44,14 +43,19 @@ package final class BackendAuthorizer: ClientAuthorizer {
         }
     }
 
-    /// How long clients wait for the backend. SDKs give up after 5 s.
-    private static let timeout = Interval.seconds(3)
-
+    private let timeout: Interval
     private let client: HTTPClient
     private let fields: Fields
 
-    package init(_ url: HTTPURL, _ fields: Fields, on shard: Shard) throws(OpenSSLError) {
-        client = try HTTPClient(url, on: shard)
+    package init(
+        _ url: HTTPURL,
+        _ fields: Fields,
+        timeout: Interval = .seconds(3),
+        options: HTTPClient.Options = HTTPClient.Options(),
+        on shard: Shard
+    ) throws(HTTPClient.Failure) {
+        client = try HTTPClient(url, options, on: shard)
+        self.timeout = timeout
         self.fields = fields
     }
 
@@ -66,7 +70,7 @@ package final class BackendAuthorizer: ClientAuthorizer {
             "POST",
             headers: fields.chosen(of: client) + [(name: "Content-Type", value: "application/json")],
             body: BackendAuthorizer.request(client),
-            timeout: BackendAuthorizer.timeout
+            timeout: timeout
         ) { done(BackendAuthorizer.read($0, since: asked)) }
     }
 

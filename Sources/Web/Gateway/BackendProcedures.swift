@@ -3,7 +3,6 @@ import EventLoops
 import HTTPClient
 import Primitives
 import Sessions
-import SystemOpenSSL
 import Tokens
 import WebSocket
 
@@ -11,15 +10,20 @@ import WebSocket
 /// shard's loop.
 /// Source: https://centrifugal.dev/docs/server/proxy#client-rpc-proxy
 package final class BackendProcedures: RemoteProcedures {
-    /// SDKs give up after 5 s.
-    private static let timeout = Interval.seconds(4)
-
+    private let timeout: Interval
     private let client: HTTPClient
     private let headers: [(name: String, value: String)]
 
     /// - Parameter apiKey: proves to the backend that the user's name comes from a node. May be empty.
-    package init(_ url: HTTPURL, apiKey: String, on shard: Shard) throws(OpenSSLError) {
-        client = try HTTPClient(url, on: shard, repeats: false)
+    package init(
+        _ url: HTTPURL,
+        apiKey: String,
+        timeout: Interval = .seconds(4),
+        options: HTTPClient.Options = HTTPClient.Options(),
+        on shard: Shard
+    ) throws(HTTPClient.Failure) {
+        client = try HTTPClient(url, options, for: .calls, on: shard)
+        self.timeout = timeout
         headers = [("Content-Type", "application/json")] + (apiKey.isEmpty ? [] : [("X-API-Key", apiKey)])
     }
 
@@ -27,7 +31,9 @@ package final class BackendProcedures: RemoteProcedures {
         var request = BackendRequest(client: call.client, call.format, data: call.data)
         request.add("user", call.user[...], evenIfEmpty: true)
         request.add("method", call.method)
-        client.send("POST", headers: headers, body: request.body, timeout: BackendProcedures.timeout) { result in
+        // A user gains nothing by opening more connections.
+        let caller: [UInt8] = call.user.isEmpty ? [0] + call.client : [1] + call.user
+        client.send("POST", headers: headers, body: request.body, timeout: timeout, caller: caller) { result in
             do throws(ConnectRefusal) {
                 done(.success(try BackendAnswer.readCall(try BackendAnswer.body(of: result, at: .rpc))))
             } catch {

@@ -28,10 +28,14 @@ package final class Webhook: EventReceiver {
     private let settings: Settings
     private let client: HTTPClient
 
-    package init(_ url: HTTPURL, _ settings: Settings, on shard: Shard) throws(OpenSSLError) {
+    package init(
+        _ url: HTTPURL,
+        _ settings: Settings,
+        options: HTTPClient.Options = HTTPClient.Options(),
+        on shard: Shard
+    ) throws(HTTPClient.Failure) {
         self.settings = settings
-        // A 302 or 303 turns the POST into a GET, whose success would be mistaken for delivery of the events.
-        client = try HTTPClient(url, on: shard, followsRedirects: false)
+        client = try HTTPClient(url, options, for: .deliveries, on: shard)
     }
 
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {

@@ -1,22 +1,48 @@
-import DequeModule
+import Dispatch
 import EventLoops
 import NIOCore
 import Primitives
-import SystemOpenSSL
 import WebSocket
 
-/// Sends requests to one URL, such as a backend's or an identity provider's, over a pool of keep-alive connections.
+/// Sends requests to one URL, such as a backend's or an identity provider's. It queues them, looks up the name and
+/// follows redirects, and leaves HTTP itself to libcurl.
 ///
 /// Confined to its shard's loop.
 package final class HTTPClient: @unchecked Sendable {
+    package struct Options: Sendable {
+        package var connectTimeout = Interval.seconds(5)
+        /// Zero: connections are not reused.
+        package var idleTimeout = Interval.seconds(30)
+        /// Further concurrent requests wait.
+        package var connections = 64
+        package var bodyMax = 1 << 20
+        package var proxies = ProxyRules()
+        /// CAs to trust besides the system's. May be empty.
+        package var caFile = ""
+
+        package init() {}
+    }
+
+    package enum Purpose: Sendable {
+        /// A request is repeated if a reused connection closes without a response.
+        case queries
+        /// A request is never repeated, because the server may have crashed after doing the work.
+        case calls
+        /// Like `queries`, but only the status counts, so a large body is truncated rather than refused. Redirects are
+        /// not followed: the success of a GET after a 302 or 303 would be mistaken for a delivery.
+        case deliveries
+    }
+
     package struct Response: Sendable {
         package let status: UInt16
         package let body: [UInt8]
-        /// The target of a redirect that was not followed.
-        package var location: String?
-        var fields: HTTPFields?
+        let headers: [String: String]
 
-        package func header(_ name: String) -> String? { fields?.text(name.lowercased()) }
+        /// The last header with this name, in any letter case.
+        package func header(_ name: String) -> String? { headers[name.lowercased()] }
+
+        /// The target of a redirect that was not followed.
+        package var location: String? { [301, 302, 303, 307, 308].contains(status) ? header("location") : nil }
     }
 
     package struct Failure: Error, CustomStringConvertible, Sendable {
@@ -26,173 +52,158 @@ package final class HTTPClient: @unchecked Sendable {
 
     package typealias Done = (Result<Response, Failure>) -> Void
 
-    /// Further concurrent requests wait for a connection, up to `waitingMax`.
-    private static let connectionsMax = 64
+    /// Confined to the client's loop.
+    private final class Request: Equatable, @unchecked Sendable {
+        var message: HTTPMessage
+        var redirects = 0
+        var isWaiting = false
+        /// Set while it waits. Afterwards, libcurl enforces the deadline.
+        var alarm: Scheduled<Void>?
+        let caller: [UInt8]
+        let deadline: Instant
+        let done: Done
+
+        init(_ message: HTTPMessage, of caller: [UInt8], until deadline: Instant, _ done: @escaping Done) {
+            self.message = message
+            self.caller = caller
+            self.deadline = deadline
+            self.done = done
+        }
+
+        static func == (one: Request, other: Request) -> Bool { one === other }
+    }
+
     private static let waitingMax = 10_000
-    static let bodyMax = 1 << 20
     private static let redirectsMax = 5
 
     package let shard: Shard
     private let url: HTTPURL
-    let repeats: Bool
-    private let followsRedirects: Bool
-    /// Nil for `http://`.
-    private let tls: TLSContext?
-    private var waiting: Deque<InFlightRequest> = []
-    private var idle: [HTTPConnection] = []
-    private var connections = 0
-    private var dialling = 0
+    private let options: Options
+    private let purpose: Purpose
+    private let pool: ConnectionPool
+    private var queue: FairQueue<Request>
+    /// Nil if the host is an IP address.
+    private var cache: AddressCache?
     /// For redirects from `http://` to `https://`.
     private var secured: HTTPClient?
 
-    /// Trusts the system's certificate authorities. Throws if they cannot be loaded.
-    ///
-    /// - Parameter repeats: retry a request if a reused connection closes without a response. Usually the server closed
-    ///   it for being idle, but it may also have crashed after doing the work.
+    /// May be called on any thread. Throws if libcurl or the CAs cannot be loaded.
     package init(
         _ url: HTTPURL,
-        on shard: Shard,
-        repeats: Bool = true,
-        followsRedirects: Bool = true
-    ) throws(OpenSSLError) {
-        self.followsRedirects = followsRedirects
-        self.repeats = repeats
+        _ options: Options = Options(),
+        for purpose: Purpose = .queries,
+        on shard: Shard
+    ) throws(Failure) {
+        pool = try ConnectionPool(url, options, for: purpose, on: shard)
+        queue = FairQueue(connections: options.connections, places: HTTPClient.waitingMax)
         self.url = url
+        self.options = options
+        self.purpose = purpose
         self.shard = shard
-        tls = url.isSecure ? try TLSContext() : nil
+        guard IPAddress(pool.peer.host) == nil else { return }
+        cache = AddressCache()
+        // With a slow name server, the first request could not wait for this.
+        shard.loop.execute { [self] in lookUpIfDue() }
     }
 
-    /// Sends a request, and follows redirects on the same host. `done` is called once, on the loop.
+    /// Sends a request, and follows redirects on the same host. `done` is called once, on the loop, after this returns.
     ///
-    /// - Parameter headers: each one replaces an earlier or default header of the same name.
+    /// - Parameters:
+    ///   - headers: each one replaces an earlier or default header of the same name.
+    ///   - caller: whose share of the connections the request counts against. Empty: nobody's.
     package func send(
         _ method: String,
         headers: [(name: String, value: String)] = [],
         body: [UInt8] = [],
         timeout: Interval,
+        caller: [UInt8] = [],
         _ done: @escaping Done
     ) {
-        let message = HTTPMessage(method: method, target: url.target, fields: headers, body: body)
-        let redirects = followsRedirects ? HTTPClient.redirectsMax : 0
-        send(message, until: MonotonicClock.now() + timeout, redirects: redirects, done)
+        let login = url.basicAuthorization.map { [(name: "Authorization", value: $0)] } ?? []
+        let message = HTTPMessage(method: method, target: url.target, fields: login + headers, body: body)
+        enqueue(Request(message, of: caller, until: MonotonicClock.now() + timeout, done))
     }
 
-    private func send(_ message: HTTPMessage, until deadline: Instant, redirects: Int, _ done: @escaping Done) {
-        send(message, until: deadline) { [self] result in
-            guard redirects > 0, case .success(let response) = result, let location = response.location,
-                let (client, target) = follow(location, from: message)
-            else { return done(result) }
-            let next = message.redirected(to: target, by: response.status)
-            client.send(next, until: deadline, redirects: redirects - 1, done)
+    private func enqueue(_ request: Request) {
+        guard queue.add(request, of: request.caller) else {
+            return fail(request, Failure("\(pool.name): too many requests are waiting"))
+        }
+        request.isWaiting = true
+        startWaiting()
+        guard request.isWaiting else { return }
+        request.alarm = shard.loop.scheduleTask(deadline: .uptimeNanoseconds(request.deadline.nanoseconds)) { [self] in
+            guard queue.withdraw(request, of: request.caller) else { return }
+            let cause = addresses == nil ? "the DNS lookup is still running" : "the request found no free connection"
+            request.done(.failure(Failure("\(pool.name) has not answered in time: \(cause)")))
         }
     }
 
-    /// Returns nil if the redirect downgrades from TLS, or leads to another server, which must not see the request's
-    /// headers.
-    private func follow(_ location: String, from message: HTTPMessage) -> (client: HTTPClient, target: String)? {
-        guard let next = url.at(message.target)?.following(location), next.host.lowercased() == url.host.lowercased()
-        else { return nil }
-        if next.isSecure == url.isSecure, next.port == url.port { return (self, next.target) }
+    private func startWaiting() {
+        guard queue.hasWaiting else { return }
+        lookUpIfDue()
+        guard let addresses else { return }
+        while let request = queue.next() {
+            request.isWaiting = false
+            request.alarm?.cancel()
+            request.alarm = nil
+            do throws(Failure) {
+                if cache != nil, addresses.isEmpty { throw Failure("\(pool.name): \(pool.peer.host): unknown host") }
+                try pool.start(request.message, addresses: addresses, until: request.deadline) { [self] result in
+                    queue.finish(of: request.caller)
+                    startWaiting()
+                    if case .success(let response) = result, redirect(request, by: response) { return }
+                    request.done(result)
+                }
+            } catch {
+                queue.finish(of: request.caller)
+                fail(request, error)
+            }
+        }
+    }
+
+    private func fail(_ request: Request, _ failure: Failure) {
+        shard.loop.execute { request.done(.failure(failure)) }
+    }
+
+    /// Returns false if there is no redirect to follow. It must not downgrade from TLS, or lead to another server,
+    /// which would see the request's headers.
+    private func redirect(_ request: Request, by response: Response) -> Bool {
+        guard purpose != .deliveries, request.redirects < HTTPClient.redirectsMax, let location = response.location,
+            let next = url.at(request.message.target)?.following(location), let client = client(for: next)
+        else { return false }
+        request.redirects += 1
+        request.message = request.message.redirected(to: next.target, by: response.status)
+        client.enqueue(request)
+        return true
+    }
+
+    private func client(for next: HTTPURL) -> HTTPClient? {
+        guard next.host.lowercased() == url.host.lowercased() else { return nil }
+        if next.isSecure == url.isSecure, next.port == url.port { return self }
         guard next.isSecure, !url.isSecure else { return nil }
-        if secured?.url.port != next.port { secured = try? HTTPClient(next, on: shard, repeats: repeats) }
-        return secured.map { ($0, next.target) }
+        if secured?.url.port != next.port { secured = try? HTTPClient(next, options, for: purpose, on: shard) }
+        return secured
     }
 
-    private func send(_ message: HTTPMessage, until deadline: Instant, _ done: @escaping Done) {
-        guard waiting.count < HTTPClient.waitingMax else {
-            return done(.failure(Failure("\(url.authority): too many requests are waiting")))
-        }
-        let request = InFlightRequest(message.encoded(host: url.authority), done)
-        let left = deadline - MonotonicClock.now()
-        request.alarm = shard.loop.scheduleTask(in: .nanoseconds(Int64(clamping: left.nanoseconds))) {
-            [weak request, url] in
-            guard let request else { return }
-            request.end(.failure(Failure("\(url.authority) has not answered in time")))
-            // The response may never arrive, and waiting for it would tie up the connection.
-            request.connection?.abandon()
-        }
-        waiting.append(request)
-        advance()
+    // MARK: Lookups
+
+    /// Nil while requests have to wait for a lookup.
+    private var addresses: [String]? {
+        guard let cache else { return [] }
+        return cache.addresses(at: MonotonicClock.now())
     }
 
-    private func advance() {
-        waiting.removeAll { $0.isOver }
-        while !waiting.isEmpty, let connection = idle.popLast() {
-            if let request = waiting.popFirst() { connection.send(request) }
-        }
-        while waiting.count > dialling, connections < HTTPClient.connectionsMax { dial() }
-    }
-
-    private func dial() {
-        connections += 1
-        dialling += 1
-        Dialer.connect(from: shard, host: url.host, port: url.port) { [self] stream in
-            dialling -= 1
-            let session = tls.flatMap { try? TLSSession(connecting: $0, to: url.host) }
-            guard tls == nil || session != nil else {
-                failed("there is no memory for a TLS session")
-                return nil
-            }
-            let connection = HTTPConnection(self, stream, session)
-            // The stream belongs to the connection only after this call.
+    private func lookUpIfDue() {
+        guard cache?.startLookup(at: MonotonicClock.now()) == true else { return }
+        let graceEnd = MonotonicClock.now() + AddressCache.grace
+        shard.loop.scheduleTask(deadline: .uptimeNanoseconds(graceEnd.nanoseconds)) { [self] in startWaiting() }
+        // A serial queue gets its own thread, so slow lookups do not hold up the tasks in the global pool.
+        DispatchQueue(label: "lookup").async { [self, peer = pool.peer] in
+            let found = SocketAddress.resolve(peer.host, port: peer.port).compactMap(\.ipAddress)
             shard.loop.execute { [self] in
-                guard stream.isOpen else { return }
-                connection.begin()
-                rest(connection)
+                cache?.finishLookup(found, at: MonotonicClock.now())
+                startWaiting()
             }
-            return connection
-        } failed: { [self] reason in
-            dialling -= 1
-            failed(reason)
         }
-    }
-
-    /// If no connection is open, all waiting requests would fail for the same reason, each after the same delay.
-    private func failed(_ reason: String) {
-        connections -= 1
-        guard connections == 0 else { return }
-        let failed = waiting
-        waiting = []
-        for request in failed { request.end(.failure(Failure("\(url.authority): \(reason)"))) }
-    }
-
-    // MARK: Connections
-
-    func rest(_ connection: HTTPConnection) {
-        idle.append(connection)
-        advance()
-    }
-
-    /// If the server has just closed a reused connection, its request is retried on another one.
-    func ended(_ connection: HTTPConnection, unanswered request: InFlightRequest?) {
-        idle.removeAll { $0 === connection }
-        connections -= 1
-        if let request { waiting.prepend(request) }
-        advance()
-    }
-
-    var name: String { url.authority }
-}
-
-/// A request that is waiting for its response.
-final class InFlightRequest: @unchecked Sendable {
-    let bytes: [UInt8]
-    var alarm: Scheduled<Void>?
-    /// The connection on which it was sent.
-    weak var connection: HTTPConnection?
-    private var done: HTTPClient.Done?
-
-    init(_ bytes: [UInt8], _ done: @escaping HTTPClient.Done) {
-        self.bytes = bytes
-        self.done = done
-    }
-
-    var isOver: Bool { done == nil }
-
-    func end(_ result: Result<HTTPClient.Response, HTTPClient.Failure>) {
-        alarm?.cancel()
-        let done = done
-        self.done = nil
-        done?(result)
     }
 }

@@ -7,11 +7,11 @@ struct HTTPMessage {
         "trailer", "transfer-encoding", "upgrade",
     ]
 
-    private var method: String
+    private(set) var method: String
     private(set) var target: String
     /// Names are unique, because servers may refuse a request with a duplicate header such as `User-Agent`.
     private let fields: [(name: String, value: String)]
-    private var body: [UInt8]
+    private(set) var body: [UInt8]
 
     init(method: String, target: String, fields: [(name: String, value: String)], body: [UInt8]) {
         self.method = method
@@ -21,7 +21,8 @@ struct HTTPMessage {
         for field in fields {
             let name = field.name.lowercased()
             chosen.removeAll { $0.name.lowercased() == name }
-            if !HTTPMessage.own.contains(name) { chosen.append(field) }
+            let isOneLine = !(name + field.value).utf8.contains { $0 == 0 || $0 == 0x0A || $0 == 0x0D }
+            if isOneLine, !HTTPMessage.own.contains(name) { chosen.append(field) }
         }
         self.fields = chosen
     }
@@ -35,10 +36,13 @@ struct HTTPMessage {
         return next
     }
 
-    func encoded(host: String) -> [UInt8] {
-        var head = "\(method) \(target) HTTP/1.1\r\nHost: \(host)\r\n"
-        for field in fields { head += "\(field.name): \(field.value)\r\n" }
-        if method != "GET" { head += "Content-Length: \(body.count)\r\n" }
-        return Array((head + "\r\n").utf8) + body
+    /// The headers in libcurl's notation: `Name:` suppresses a default header, and `Name;` has an empty value.
+    ///
+    /// - Parameter closing: the connection will not be reused.
+    func headerLines(closing: Bool) -> String {
+        var lines = fields.map { $0.value.allSatisfy(\.isWhitespace) ? "\($0.name);" : "\($0.name): \($0.value)" }
+        lines += ["Content-Type:", "Expect:", "Proxy-Connection:"]
+        if closing { lines.append("Connection: close") }
+        return lines.joined(separator: "\n")
     }
 }

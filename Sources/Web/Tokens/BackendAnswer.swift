@@ -11,19 +11,19 @@ package enum BackendAnswer {
         case rpc = "gateway.rpc_url"
     }
 
-    private static func result(in body: [UInt8], at hook: Hook) throws(ConnectRefusal) -> JSONMembers {
+    /// Nil if the response has no result, error or disconnect.
+    private static func result(in body: [UInt8], at hook: Hook) throws(ConnectRefusal) -> JSONMembers? {
         guard let members = try? JSONMembers(body) else { throw unusable(hook, "has sent no JSON object") }
         if let refusal = members.object("disconnect") { throw disconnect(refusal) }
         if let refusal = members.object("error") { throw error(refusal) }
-        guard let result = members.object("result") else {
-            throw unusable(hook, "has sent neither result, nor error, nor disconnect")
-        }
-        return result
+        if let result = members.object("result") { return result }
+        guard let name = ["disconnect", "error", "result"].first(where: members.has) else { return nil }
+        throw unusable(hook, "has sent something other than an object as \(name)")
     }
 
     /// Reads the body of the response to a client's call, and returns the data for the client.
     package static func readCall(_ body: [UInt8]) throws(ConnectRefusal) -> [UInt8] {
-        let result = try result(in: body, at: .rpc)
+        guard let result = try result(in: body, at: .rpc) else { return [] }
         guard let text = result.text("b64data"), !text.isEmpty else { return result.valueText("data") ?? [] }
         guard let bytes = Base64.standard.decode(text[...]) else {
             throw unusable(.rpc, "has sent b64data that is not base64")
@@ -33,7 +33,9 @@ package enum BackendAnswer {
 
     /// Parses the response to a connect request. Throws if the client is refused.
     package static func read(_ body: [UInt8]) throws(ConnectRefusal) -> TokenClaims {
-        let result = try result(in: body, at: .connect)
+        guard let result = try result(in: body, at: .connect) else {
+            throw unusable(.connect, "has sent neither result, nor error, nor disconnect")
+        }
         do throws(TokenRefusal) {
             var claims = try TokenClaims(result, rolesIn: "roles", userIn: "user")
             try claims.readData(result)

@@ -14,6 +14,7 @@ struct Layer {
         Layer(0, "COpenSSL", pure: false),
         Layer(0, "CLZ4", pure: false),
         Layer(0, "CZLib", pure: false),
+        Layer(0, "CCurl", pure: false),
 
         Layer(1, "Primitives", pure: true),
         Layer(1, "Locks", pure: false, "Glibc"),
@@ -46,7 +47,7 @@ struct Layer {
         Layer(6, "Broker", pure: true),
         Layer(6, "Sessions", pure: true),
         Layer(6, "Tokens", pure: false),
-        Layer(6, "HTTPClient", pure: false, "DequeModule", "NIOCore"),
+        Layer(6, "HTTPClient", pure: false, "DequeModule", "Dispatch", "NIOCore"),
         Layer(6, "ChannelTLS", pure: false, "NIOCore"),
         Layer(6, "RedisBackplane", pure: true),
         Layer(6, "ClusterConfiguration", pure: false, "Glibc"),

@@ -18,7 +18,7 @@ import Testing
         }
     }
 
-    @Test("OpenSSL and LZ4 are the only system packages besides zlib")
+    @Test("OpenSSL, LZ4 and zlib are the only system libraries that are linked, and libcurl is only loaded")
     func systemPackages() throws {
         let manifest = try Checkout.text("Package.swift")
         let libraries = try Manifest.targets().filter { target in
@@ -31,6 +31,7 @@ import Testing
             let names = part.prefix { $0 != "]" }.split(separator: ",").map { $0.filter { !"\" ".contains($0) } }
             for name in names { #expect(["libssl-dev", "liblz4-dev", "zlib1g-dev"].contains(name), "\(name)") }
         }
+        #expect(try Checkout.text("Sources/Foundations/CCurl/curl_pool.c").contains("dlopen(\"libcurl.so.4\""))
         // The unsafe flags only affect code generation and link the Swift runtime statically. They are omitted when
         // this package is a dependency.
         #expect(manifest.components(separatedBy: "unsafeFlags").count == 3)

@@ -30,6 +30,7 @@ import Testing
         for setting in [
             "auth.origins = ['https://example.org']\nauth.connect_url = '\(url)'", "auth.token_keys = '\(url)'",
             "gateway.rpc_url = '\(url)'", "gateway.rpc_routes = ['a=\(url)']", "gateway.rpc_routes = '\(url)'",
+            "http_client.proxy = '\(url)'",
             "webhook = [{ name = 'a', room = 'r', url = '\(url)' }]",
         ] {
             let isShown = shown(setting).contains("s3cret")

@@ -7,6 +7,14 @@ import Tokens
 @Suite struct BackendAnswerTests {
     private func read(_ text: String) throws -> TokenClaims { try BackendAnswer.read(Array(text.utf8)) }
 
+    @Test("a call without a result succeeds, but one with a malformed error does not")
+    func emptyCall() throws {
+        for text in ["{}", #"{"result":null,"error":null}"#] {
+            #expect(try BackendAnswer.readCall(Array(text.utf8)).isEmpty)
+        }
+        #expect(throws: ConnectRefusal.self) { try BackendAnswer.readCall(Array(#"{"error":"no"}"#.utf8)) }
+    }
+
     @Test func `the backend names the user and its roles`() throws {
         let ann = Identity(try read(#"{"result":{"user":"ann","roles":["editor"],"info":{"name":"Ann"}}}"#))
         #expect(ann.isAuthenticated && ann.user == Array("ann".utf8) && ann.roles == ["editor"])

@@ -29,10 +29,19 @@ struct HTTPURLTests {
         #expect(url.following(location) == expected.flatMap { HTTPURL($0) })
     }
 
+    @Test("a user and password become a header, and stay out of everything that is shown")
+    func credentials() throws {
+        let url = try #require(HTTPURL("http://ann:open%40sesame@[::1]/in?to=a@b"))
+        #expect(url.basicAuthorization == "Basic YW5uOm9wZW5Ac2VzYW1l")
+        #expect(url.origin == "http://[::1]:80" && url.authority == "[::1]" && url.target == "/in?to=a@b")
+        #expect(HTTPURL("http://a%@b")?.basicAuthorization == "Basic YSU6")
+        #expect(HTTPURL("ws://u:p@a", scheme: "ws") == nil)
+    }
+
     @Test(
         "invalid URLs are refused",
         arguments: [
-            "", "example.org", "ftp://a", "http://", "http://a:0", "http://a:b", "http://a:99999", "http://u:p@a",
+            "", "example.org", "ftp://a", "http://", "http://a:0", "http://a:b", "http://a:99999", "http://u:p@",
             "http://[::1",
             "http://a b", "http://ä",
         ]

@@ -23,6 +23,7 @@ extension ClusterConfiguration {
         validateTimers(&problems)
         validateMesh(&problems)
         validateKeyPaths(&problems)
+        httpClient.validate(&problems)
         validateTLS(&problems)
         validateGossip(&problems)
         validateRedis(&problems)

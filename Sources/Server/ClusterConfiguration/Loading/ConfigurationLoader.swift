@@ -64,6 +64,7 @@ extension ClusterConfiguration {
         configuration.decode(root, &problems)
         // Apply REDIS_URL and the like first, because a VENCEJO_REDIS_… variable for the same setting is more specific.
         Redis.apply(environment, to: &configuration, &problems)
+        configuration.httpClient.readProxyVariables(environment)
         configuration.override(environment, &problems)
         if configuration.redisEnabled { configuration.redis.readParameters(&problems) }
         // Decode the namespaces after the overrides, because they inherit the log's retention.

@@ -49,6 +49,7 @@ struct SectionBinding: Sendable {
         SectionBinding("admin", \.admin, ClusterConfiguration.Admin.settings),
         SectionBinding("drain", \.drain, ClusterConfiguration.Drain.settings),
         SectionBinding("auth", \.auth, ClusterConfiguration.Auth.settings),
+        SectionBinding("http_client", \.httpClient, ClusterConfiguration.OutgoingHTTP.settings),
         SectionBinding("tls", \.tls, ClusterConfiguration.TLS.settings),
         SectionBinding("log", \.log, ClusterConfiguration.Log.settings),
         SectionBinding("raft", \.raft, ClusterConfiguration.Raft.settings),

@@ -24,7 +24,7 @@ package enum URLSecrets {
 
     /// What to tell somebody whose URL was refused.
     static func requirement(for url: String) -> String {
-        "must begin with https:// or http://" + (url.contains("@") ? ", and have no user or password" : "")
+        "must begin with https:// or http://" + (url.contains("@") ? ", with any password percent-encoded" : "")
     }
 }
 
@@ -36,6 +36,7 @@ extension ClusterConfiguration {
         shown.auth.tokenKeys = URLSecrets.hidden(inAny: auth.tokenKeys)
         shown.gateway.rpcURL = URLSecrets.hidden(in: gateway.rpcURL)
         shown.gateway.rpcRoutes = gateway.rpcRoutes.map(URLSecrets.hidden(in:))
+        shown.httpClient.proxy = URLSecrets.hidden(in: httpClient.proxy)
         shown.admin.clientKey = URLSecrets.hidden(inAny: admin.clientKey)
         shown.mesh.tlsKey = URLSecrets.hidden(inAny: mesh.tlsKey)
         shown.redis.tlsKey = URLSecrets.hidden(inAny: redis.tlsKey)

@@ -67,7 +67,7 @@ final class ClientTokens: Sendable {
     private static let (refresh, retry) = (60, 5)
 
     private func follow(_ url: HTTPURL, _ live: LiveSettings, _ shard: Shard, _ logger: Logger) async throws {
-        let client = try HTTPClient(url, on: shard)
+        let client = try HTTPClient(url, live.current.httpClientOptions, on: shard)
         var hasFailed = fetched.withLock { $0 == nil }
         while true {
             for second in 1...ClientTokens.refresh {
@@ -81,17 +81,17 @@ final class ClientTokens: Sendable {
     /// Valid signing keys have been fetched.
     var hasFetched: Bool { fetched.withLock { $0 != nil } }
 
-    /// Fetches the signing keys, if they are at a URL, before clients are accepted. Waits at most 5 seconds.
+    /// Fetches the signing keys, if they are at a URL, before clients are accepted.
     func fetchFirst(_ live: LiveSettings, _ shard: Shard?, _ logger: Logger) async throws {
         guard let url = HTTPURL(live.current.auth.tokenKeys), let shard else {
             if let rules = try? live.current.auth.readTokenRules() { ClientTokens.warn(of: rules, logger) }
             return
         }
-        _ = await fetch(try HTTPClient(url, on: shard), live, logger)
+        _ = await fetch(try HTTPClient(url, live.current.httpClientOptions, on: shard), live, logger)
     }
 
     private func fetch(_ client: HTTPClient, _ live: LiveSettings, _ logger: Logger) async -> Bool {
-        switch await ClientTokens.fetch(client) {
+        switch await ClientTokens.fetch(client, timeout: live.current.httpClient.keysTimeout) {
         case .success(let text):
             guard text != fetched.withLock({ $0 }) else { return true }
             use(logger) { () throws(NodeError) in
@@ -107,10 +107,10 @@ final class ClientTokens: Sendable {
         }
     }
 
-    private static func fetch(_ client: HTTPClient) async -> Result<String, any Error> {
+    private static func fetch(_ client: HTTPClient, timeout: Interval) async -> Result<String, any Error> {
         await withCheckedContinuation { continuation in
             client.shard.loop.execute {
-                client.send("GET", headers: [("Accept", "application/json")], timeout: .seconds(5)) { result in
+                client.send("GET", headers: [("Accept", "application/json")], timeout: timeout) { result in
                     continuation.resume(returning: Result { try result.get().text() })
                 }
             }

@@ -149,6 +149,8 @@ package enum NodeError: Error, CustomStringConvertible {
     case tokens(String)
     /// The certificates for clients cannot be used.
     case certificates(String)
+    /// libcurl or `http_client.ca_file` cannot be loaded.
+    case httpClient(String)
 
     /// The exit status of a node that does not belong to its cluster any more. Starting it again would not help.
     package static let leftStatus: Int32 = 3
@@ -197,7 +199,7 @@ package enum NodeError: Error, CustomStringConvertible {
         case .meshTLS(let key, let path, let reason): "mesh.\(key) = \"\(path)\": \(reason)"
         case .meshTLSMode:
             "mesh.tls_certificate: to turn mesh TLS on or off, stop all nodes and then start them again"
-        case .tokens(let reason), .certificates(let reason), .audit(let reason): reason
+        case .tokens(let reason), .certificates(let reason), .audit(let reason), .httpClient(let reason): reason
         case .takenOver(let evidence, let key):
             "it is configured for Redis mode, but \(evidence) says that a cluster has taken over the rooms, and would "
                 + "never get this node's messages. Set cluster.backplane = \"cluster\", and remove REDIS_ENABLED and "

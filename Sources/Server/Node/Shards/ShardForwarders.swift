@@ -64,7 +64,7 @@ final class ShardForwarders {
             requests.headers = hook.headers.map { ($0.name, $0.value.text) }
             requests.permanentStatuses = hook.giveUpOn
             do {
-                let receiver = try Webhook(url, requests, on: gateway.loop)
+                let receiver = try Webhook(url, requests, options: configuration.httpClientOptions, on: gateway.loop)
                 var settings = RoomForwarder.Settings(
                     name: hook.name,
                     room: room,

@@ -1,3 +1,5 @@
+import Primitives
+
 /// The URL of an HTTP server, such as `https://example.org:8443/hooks/connect?x=1`.
 package struct HTTPURL: Equatable, Sendable {
     package let isSecure: Bool
@@ -6,8 +8,10 @@ package struct HTTPURL: Equatable, Sendable {
     package let port: Int
     /// The path and the query, as they are sent.
     package let target: String
+    /// `user:password`, still percent-encoded. It must not be logged.
+    package let userInfo: String?
 
-    /// Returns nil for an invalid or unsupported URL, such as one with a password.
+    /// Returns nil for an invalid or unsupported URL. Only HTTP URLs may have a user and password.
     ///
     /// - Parameters:
     ///   - scheme: the scheme without TLS. With TLS, an `s` is appended.
@@ -20,9 +24,12 @@ package struct HTTPURL: Equatable, Sendable {
         default: return nil
         }
         let rest = text[mark.upperBound...].prefix { $0 != "#" }
-        let authority = rest.prefix { $0 != "/" && $0 != "?" }
+        var authority = rest.prefix { $0 != "/" && $0 != "?" }
         let path = rest[authority.endIndex...]
         target = path.hasPrefix("/") ? String(path) : "/" + path
+        let at = scheme == "http" ? authority.lastIndex(of: "@") : nil
+        userInfo = at.map { String(rest[..<$0]) }
+        if let at { authority = authority[at...].dropFirst() }
         var name = authority
         var digits: Substring?
         if authority.hasPrefix("[") {
@@ -68,9 +75,28 @@ package struct HTTPURL: Equatable, Sendable {
         return HTTPURL("\(scheme)//\(authority)\(start)\(location)")
     }
 
-    /// The value of the `Host` header.
-    package var authority: String {
-        let name = host.contains(":") ? "[\(host)]" : host
-        return port == (isSecure ? 443 : 80) ? name : "\(name):\(port)"
+    /// The scheme, the host and the port, even if that is the default one.
+    package var origin: String { "\(isSecure ? "https" : "http")://\(bracketedHost):\(port)" }
+
+    /// The value of the `Authorization` header for the user and password, if there are any.
+    package var basicAuthorization: String? {
+        guard let userInfo else { return nil }
+        var rest = (userInfo.contains(":") ? userInfo : userInfo + ":")[...]
+        var bytes: [UInt8] = []
+        while let character = rest.popFirst() {
+            let digits = rest.prefix(2).compactMap(\.hexDigitValue)
+            if character == "%", digits.count == 2 {
+                bytes.append(UInt8(digits[0] * 16 + digits[1]))
+                rest = rest.dropFirst(2)
+            } else {
+                bytes += character.utf8
+            }
+        }
+        return "Basic " + String(decoding: Base64.standard.encode(bytes), as: UTF8.self)
     }
+
+    /// The value of the `Host` header.
+    package var authority: String { port == (isSecure ? 443 : 80) ? bracketedHost : "\(bracketedHost):\(port)" }
+
+    private var bracketedHost: String { host.contains(":") ? "[\(host)]" : host }
 }

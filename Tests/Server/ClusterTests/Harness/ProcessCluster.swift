@@ -448,9 +448,11 @@ enum Executable {
         throw ClusterFailure("no vencejo next to the tests; build it or set VENCEJO_BIN")
     }
 
-    /// This process's environment without the variables that a node would read as settings, plus `more`.
+    /// This process's environment without the variables that a node would read as settings or a proxy, plus `more`.
     static func environment(_ more: [String: String] = [:]) -> [String: String] {
-        ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }.merging(more) { $1 }
+        ProcessInfo.processInfo.environment
+            .filter { !$0.key.hasPrefix("VENCEJO_") && !$0.key.lowercased().hasSuffix("_proxy") }
+            .merging(more) { $1 }
     }
 
     /// Runs a program to completion, and returns its output and exit status.

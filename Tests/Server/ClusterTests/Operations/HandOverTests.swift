@@ -20,6 +20,7 @@ import Testing
         "NodeMesh": ["mesh", "cluster.name", "cluster.id", "cluster.secret"],
         "NodeGossip": ["gossip"],
         "RedisBridge": ["redis"],
+        "HTTPClientSettings, ClientListeners, ClientTokens": ["http_client"],
         "NodeMetrics": ["slo"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "ClientListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],

@@ -88,6 +88,8 @@ extension RealProcesses {
                         "run", "-debug-info-format", "none", "--package-path", directory + "/greeter", "greeter",
                         cluster.nodes[0].url,
                     ],
+                    // SwiftPM may need the machine's proxy to fetch dependencies.
+                    environment: ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") },
                     within: 900
                 )
                 #expect(greeted.exit == .code(0) && greeted.lines.contains(#"1 {"hello":"world"}"#), "\(greeted.lines)")

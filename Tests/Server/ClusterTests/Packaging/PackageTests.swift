@@ -48,7 +48,7 @@ extension RealProcesses {
                 let installedUnit = root + "/usr/lib/systemd/system/vencejo@.service"
                 #expect(try String(contentsOfFile: installedUnit, encoding: .utf8).contains("=/usr/bin/vencejo serve "))
                 let depends = try await Executable.run(dpkg, ["--field", package, "Depends"]).lines.joined()
-                for library in ["libc6 (>= ", "liblz4-1", "libssl3"] {
+                for library in ["libc6 (>= ", "libcurl4", "liblz4-1", "libssl3"] {
                     #expect(depends.contains(library), "\(depends)")
                 }
                 try await Self.checkConfigurationSurvives(installing: package, in: packages)

@@ -1,0 +1,91 @@
+import Primitives
+import Testing
+import WebSocket
+
+@testable import HTTPClient
+
+@Suite struct HTTPClientTests {
+    private func started(_ queue: inout FairQueue<Int>) -> [Int] {
+        var requests: [Int] = []
+        while let request = queue.next() { requests.append(request) }
+        return requests
+    }
+
+    @Test("one caller gets half of the connections and of the queue, and leaves the rest to others")
+    func fairShare() {
+        var queue = FairQueue<Int>(connections: 8, places: 20)
+        let accepted = (0..<20).filter { queue.add($0, of: [1]) }
+        #expect(accepted == Array(0..<10))
+        #expect(started(&queue) == [0, 1, 2, 3])
+        _ = queue.add(100, of: [2])
+        #expect(started(&queue) == [100])
+        let withdrawn = [3, 4, 4].map { queue.withdraw($0, of: [1]) }
+        #expect(withdrawn == [false, true, false])
+        queue.finish(of: [2])
+        #expect(started(&queue) == [])
+        queue.finish(of: [1])
+        #expect(started(&queue) == [5])
+    }
+
+    @Test("callers take turns, and requests without a caller may use every connection")
+    func turns() {
+        var queue = FairQueue<Int>(connections: 4, places: 20)
+        for request in 0..<6 { _ = queue.add(request, of: []) }
+        #expect(started(&queue) == [0, 1, 2, 3])
+        _ = queue.add(100, of: [1])
+        for _ in 0..<3 { queue.finish(of: []) }
+        #expect(started(&queue) == [4, 100, 5])
+        #expect(!queue.hasWaiting)
+    }
+
+    @Test("a slow or failing name server leaves the previous addresses in use, and a new answer replaces them")
+    func lookups() {
+        func at(_ second: UInt64) -> Instant { Instant.zero + Interval.seconds(second) }
+        var cache = AddressCache()
+        func starts(_ second: UInt64) -> Bool { cache.startLookup(at: at(second)) }
+        #expect(starts(0) && !starts(9))
+        #expect(cache.addresses(at: at(9)) == nil)
+        cache.finishLookup(["a"], at: at(10))
+        #expect(!starts(14) && starts(15))
+        #expect(cache.addresses(at: at(15)) == nil)
+        #expect(cache.addresses(at: at(16)) == ["a"])
+        let steps: [(UInt64, [String], [String])] = [(20, [], ["a"]), (30, ["b"], ["b"]), (700, [], [])]
+        for (second, found, used) in steps {
+            cache.finishLookup(found, at: at(second))
+            #expect(cache.addresses(at: at(second)) == used)
+            #expect(starts(second + 5))
+        }
+    }
+
+    @Test("the proxy variables apply to all hosts except loopback and those that are listed")
+    func proxies() throws {
+        let variables = [
+            "https_proxy": "ann:x@proxy.test", "HTTPS_PROXY": "other.test", "ALL_PROXY": "socks5://proxy.test",
+            "NO_PROXY": ".shop.test, 10.0.0.0/8,[fd00::1],port.test:8443",
+        ]
+        let rules = ProxyRules(environment: variables, except: ["*.own.test"])
+        func route(_ text: String) throws -> ProxyRules.Route { rules.route(to: try #require(HTTPURL(text))) }
+        for host in [
+            "localhost", "127.0.1.1", "[::1]", "shop.test", "A.Shop.test.", "10.1.2.3", "[fd00::1]", "port.test:8443",
+            "a.own.test",
+        ] {
+            #expect(try route("https://\(host)") == .direct, "\(host)")
+        }
+        let proxy = try #require(HTTPURL("http://ann:x@proxy.test:1080"))
+        for host in ["workshop.test", "192.0.2.1", "port.test", "localhost.test"] {
+            #expect(try route("https://\(host)") == .proxy(proxy, source: "https_proxy"), "\(host)")
+        }
+        #expect(try route("http://a.test") == .unusable(source: "ALL_PROXY"))
+    }
+
+    @Test("only the final response's headers count, and the body is bounded")
+    func responses() {
+        var buffer = ResponseBuffer(bodyMax: 4)
+        for line in ["HTTP/1.1 103\r\n", "Link: a\r\n", "\r\n", "HTTP/1.1 429\n", "Retry-After:  7 \r\n", "X:\n"] {
+            _ = Array(line.utf8).withUnsafeBytes { buffer.add(line: $0) }
+        }
+        #expect(buffer.headers == ["retry-after": "7", "x": ""])
+        let fits = ["abcd", "e"].map { Array($0.utf8).withUnsafeBytes { buffer.add(part: $0) } }
+        #expect(fits == [true, false] && buffer.body.count == 4)
+    }
+}
