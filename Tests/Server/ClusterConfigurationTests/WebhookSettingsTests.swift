@@ -55,6 +55,7 @@ import Testing
             "batch_size = 0", "give_up_on = [200]", "give_up_on = 410", "previous_secret = 's3cret'",
             "headers = ['A: s3cret']", "headers = { 'A: s3cret' = 'x' }", #"headers = { A = "s3cret\r\nB: 1" }"#,
             "headers = { Webhook-Id = 's3cret' }", "headers = { A = '1', a = 's3cret' }",
+            "headers = { Accept-Encoding = 'gzip' }",
         ] {
             let message = #expect(throws: ConfigurationError.self) { try load(settings) }?.description ?? ""
             let key = "webhook[0]." + settings.prefix { $0 != " " }

@@ -258,8 +258,9 @@ extension ClusterConfiguration.Webhook {
     ]
 
     private static let reservedHeaders: Set<String> = [
-        "connection", "content-encoding", "content-length", "content-type", "expect", "host", "transfer-encoding",
-        "upgrade", "webhook-id", "webhook-signature", "webhook-timestamp",
+        "accept-encoding", "connection", "content-encoding", "content-length", "content-type", "expect", "host",
+        "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade", "webhook-id",
+        "webhook-signature", "webhook-timestamp",
     ]
 
     private static let headersSetting = Setting<Self>(
