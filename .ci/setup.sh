@@ -11,6 +11,12 @@ apt_get() {
     "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >/dev/null
 }
 
+update_package_lists() {
+    [[ -z ${has_package_lists:-} ]] || return 0
+    apt_get update || echo "apt-get update failed; using the existing package lists" >&2
+    has_package_lists=1
+}
+
 # Installs whichever of the named packages are missing.
 install_packages() {
     local package missing=()
@@ -19,10 +25,7 @@ install_packages() {
     done
     ((${#missing[@]} > 0)) || return 0
     echo "installing ${missing[*]}"
-    if [[ -z ${has_package_lists:-} ]]; then
-        apt_get update || echo "apt-get update failed; using the existing package lists" >&2
-        has_package_lists=1
-    fi
+    update_package_lists
     apt_get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
 }
 

@@ -1,6 +1,6 @@
 """Runs a node's hooks and webhooks against HTTP servers on loopback. Names in .test are only ever sent to a proxy.
 
-Usage: http_backends.py VENCEJO (server NAME CALLS | hooks | receivers)
+Usage: http_backends.py VENCEJO (server NAME CALLS NGINX | hooks | receivers)
 """
 
 import base64
@@ -63,7 +63,7 @@ SERVERS = {
     "wsgiref": ("app.py", WSGI, [sys.executable, "app.py"]),
     "php": ("app.php", PHP, ["php", "-S", "127.0.0.1:PORT", "app.php"]),
     "node": ("app.cjs", NODE, ["node", "app.cjs"]),
-    "nginx": ("nginx.conf", NGINX, ["/usr/sbin/nginx", "-p", ".", "-e", "stderr", "-c", "nginx.conf"]),
+    "nginx": ("nginx.conf", NGINX, ["NGINX", "-p", ".", "-e", "stderr", "-c", "nginx.conf"]),
 }
 
 
@@ -98,14 +98,14 @@ def running(command, port, log, environment=None, stop=subprocess.Popen.terminat
 
 
 @contextmanager
-def backend(name):
+def backend(name, nginx):
     """Yields the ports of a server, and of a forward proxy that passes every request to it."""
     port, proxy = free_ports(2)
     file, source, command = SERVERS[name]
     Path(file).write_text(source.replace("ANSWER", ANSWER).replace("PORT", str(port)))
     Path("proxy.conf").write_text(f"Listen 127.0.0.1\nPort {proxy}\nMaxClients 100\nUpstream http 127.0.0.1:{port}\n")
     with (
-        running([word.replace("PORT", str(port)) for word in command], port, "server.log"),
+        running([word.replace("PORT", str(port)).replace("NGINX", nginx) for word in command], port, "server.log"),
         running(["tinyproxy", "-d", "-c", "proxy.conf"], proxy, "proxy.log", stop=subprocess.Popen.kill),
     ):
         yield port, proxy
@@ -208,7 +208,7 @@ def read_head(reader):
     return b"\n".join(iter(lambda: reader.readline().strip(), b""))
 
 
-def server(name, calls):
+def server(name, calls, nginx):
     calls, bodies = int(calls), Path("bodies")
 
     def visit(port, number):
@@ -219,7 +219,7 @@ def server(name, calls):
     def events():
         return sorted(map(int, re.findall(r'"event(\d+)"', bodies.read_text())))
 
-    with backend(name) as (direct, proxy):
+    with backend(name, nginx) as (direct, proxy):
         for url in f"http://localhost:{direct}/in", "http://backend.test/in":
             bodies.write_text("")
             with node(url, [url], environment={"HTTP_PROXY": f"127.0.0.1:{proxy}"}) as port:

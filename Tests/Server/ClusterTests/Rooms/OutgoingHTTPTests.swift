@@ -1,5 +1,5 @@
+import Checkout
 import Effort
-import Foundation
 import Testing
 
 @testable import vencejo
@@ -7,9 +7,10 @@ import Testing
 extension RealProcesses {
     @Suite struct OutgoingHTTPTests {
         private static let hasPython = Python.has("websockets")
+        private static let nginx = ["/usr/sbin/nginx", Checkout.root + "/.build/nginx/usr/sbin/nginx"]
+            .first { succeeds($0, ["-v"]) }
         private static let hasServers =
-            ["gunicorn", "php", "node", "tinyproxy"].allSatisfy { installed($0) != nil }
-            && FileManager.default.isExecutableFile(atPath: "/usr/sbin/nginx")
+            ["gunicorn", "php", "node", "tinyproxy"].allSatisfy { installed($0) != nil } && nginx != nil
 
         private func run(_ arguments: String...) async throws {
             let result = try await Python.run("http_backends.py", [try Executable.vencejo()] + arguments, within: 900)
@@ -22,7 +23,7 @@ extension RealProcesses {
             arguments: ["gunicorn", "wsgiref", "php", "node", "nginx"]
         )
         func servers(_ name: String) async throws {
-            try await run("server", name, "\(Effort.of(12, thorough: 1000))")
+            try await run("server", name, "\(Effort.of(12, thorough: 1000))", try #require(Self.nginx))
         }
 
         @Test(
