@@ -386,6 +386,7 @@ package final class RedisAdapter: @unchecked Sendable {
         status.switches = switches
         status.foreignPeers = core.foreignPeers
         status.otherDeployments = core.otherDeployments
+        status.isCallChannelDenied = core.isCallChannelDenied
         status.counters = core.counters
         return status
     }

@@ -106,6 +106,7 @@ package struct RedisAdapterStatus: Sendable {
     package var switches: UInt64 = 0
     package var foreignPeers: [String] = []
     package var otherDeployments: [String] = []
+    package var isCallChannelDenied = false
     package var counters = BackplaneCounters()
 
     package init() {}

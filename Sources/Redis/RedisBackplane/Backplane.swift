@@ -27,15 +27,15 @@ package final class Backplane {
     private let fetcher: StreamFetcher
     private let cursors: CursorWriter
     private let scan: ExpiryScan
-    private let callChannel: [UInt8]
+    private let calls: CallChannel
     private var nextSweep = Instant.zero
 
     package init(settings: BackplaneSettings, now: Instant, wall: Timestamp) {
         context = BackplaneContext(settings: settings, now: now, wall: wall)
         linkMonitor = LinkMonitor(context)
-        peers = PeerRegistry(context)
-        callChannel = context.names.calls(to: settings.node, in: settings.deployment)
-        pubSub = PubSubRooms(context, nodeChannels: [linkMonitor.probeChannel, callChannel])
+        calls = CallChannel(context)
+        peers = PeerRegistry(context, calls: calls)
+        pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel)
         history = HistoryMonitor(context)
         renewal = EpochRenewal(context, history: history)
         streams = StreamRegistry(context)
@@ -61,6 +61,8 @@ package final class Backplane {
     package var foreignPeers: [String] { peers.foreignPeers }
     /// Other deployments that use the same server and prefix.
     package var otherDeployments: [String] { peers.otherDeployments }
+    /// The ACL denies this node its call channel, so calls use the probe channels.
+    package var isCallChannelDenied: Bool { calls.isDenied }
     /// Why Redis cannot store guaranteed messages although it is reachable, or nil if no reason is known.
     package var refusal: String? { context.health.problem(at: context.now) }
 
@@ -114,6 +116,7 @@ package final class Backplane {
     package func onConnected(server: String = "", witness: ServerHistory? = nil) {
         scan.onConnected()
         linkMonitor.onConnected()
+        calls.subscribe()
         pubSub.onConnected()
         history.onConnected(to: server, witness: witness)
     }
@@ -178,7 +181,8 @@ package final class Backplane {
     /// is the same in RESP2 and RESP3.
     package func onSubscriber(_ value: RESPValue) {
         guard let parts = value.elements, let kind = parts.first?.text else {
-            if let error = value.errorText, pubSub.onSubscriberError(error) { finishRestoringIfReady() }
+            guard let error = value.errorText, !calls.takeDenial(error) else { return }
+            if pubSub.onSubscriberError(error) { finishRestoringIfReady() }
             return
         }
         switch kind {
@@ -186,13 +190,14 @@ package final class Backplane {
         case "pmessage" where parts.count == 4: onMessage(channel: parts[2].bytes ?? [], payload: parts[3].bytes ?? [])
         case "subscribe", "psubscribe":
             guard parts.count == 3, let name = parts[1].bytes else { return }
+            if name == calls.name { return calls.onSubscribed() }
             if pubSub.onSubscribed(kind == "subscribe" ? .channel : .pattern, name) { finishRestoringIfReady() }
         default: break
         }
     }
 
     private func onMessage(channel: [UInt8], payload: [UInt8]) {
-        if channel == callChannel {
+        if channel == calls.name {
             context.outbox.append(.call(payload, isScoped: true))
         } else if channel != linkMonitor.probeChannel {
             pubSub.onMessage(channel: channel, payload: payload)

@@ -73,7 +73,7 @@ final class BackplaneContext {
     /// Disconnects after a `NOPERM` error. Lists the channels, because Redis before 7.2 does not say which was denied.
     func disconnect(channelDenied error: String) {
         disconnect(
-            "\(error) (the channels are \(settings.prefix), \(settings.prefix):<room>, \(settings.prefix)~calls~* and "
+            "\(error) (the channels are \(settings.prefix), \(settings.prefix):<room> and "
                 + "\(settings.prefix)~probe~\(settings.node): ACL rule &\(settings.prefix)*)"
         )
     }

@@ -8,8 +8,8 @@ package struct BackplaneSettings: Sendable {
     /// The name of this node, and the names of the other nodes of the deployment.
     package var node = "n1"
     package var peers: [String] = []
-    /// Tells this deployment from others with the same prefix, because Pub/Sub ignores database numbers.
-    package var deployment = "vencejo/0"
+    /// The database number, which Pub/Sub ignores. It tells this deployment from others with the same prefix.
+    package var deployment = "0"
     /// The prefix of channels and keys.
     package var prefix = "chat_system"
     /// The room for broadcasts. Its channel is `prefix` itself.

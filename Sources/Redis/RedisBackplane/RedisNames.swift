@@ -70,11 +70,12 @@ package struct RedisNames: Sendable {
     /// A key that changes with the cursors of a room.
     func cursorGuard(of room: RoomName) -> [UInt8] { start + Array("cursors:".utf8) + room.bytes }
 
-    /// A stream whose entries interrupt one reader's XREAD.
-    func wakeUp(process: UInt64, reader: Int) -> [UInt8] { start + Array("wake:\(process):\(reader)".utf8) }
+    /// A stream whose entries interrupt one reader's XREAD. Like `barrier`, it is among the nodes' keys, which even
+    /// an ACL that lists each kind of key of version 0.3.0 allows.
+    func wakeUp(process: UInt64, reader: Int) -> [UInt8] { node("~wake:\(process):\(reader)") }
 
     /// A key that is only written so that WAIT has something to wait for.
-    var barrier: [UInt8] { start + Array("barrier".utf8) }
+    var barrier: [UInt8] { node("~barrier") }
 
     var revocations: [UInt8] { start + Array("revocations".utf8) }
 

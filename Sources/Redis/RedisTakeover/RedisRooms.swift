@@ -73,7 +73,10 @@ final class RedisRooms {
         var log = RevocationLog(names)
         var pass = log.startPass(at: WallClock.now())
         while let command = pass.nextPage {
-            pass.take(try RedisRooms.checked(try await redis.ask([command])[0]).elements ?? [])
+            let page = try await redis.ask([command])[0]
+            // Nodes that may not read this key have never enforced a revocation.
+            if page.errorText?.hasPrefix("NOPERM") == true { return }
+            pass.take(try RedisRooms.checked(page).elements ?? [])
         }
         _ = log.finish(pass, at: WallClock.now())
         let active = log.active

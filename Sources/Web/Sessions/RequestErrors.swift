@@ -57,6 +57,8 @@ extension RequestError {
                 message: "not available in Redis mode, during a takeover from Redis, or in a cluster below feature "
                     + "level 3 (see vencejo status)"
             )
+        case .producersUnsupported:
+            ClientError(code: 107, message: "producers are not available in Redis mode: use an idempotency key")
         case .tooLong: .badRequest
         }
     }

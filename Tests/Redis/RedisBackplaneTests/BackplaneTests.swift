@@ -15,12 +15,13 @@ import Testing
         let commands = scene.sent(.subscriber)
         #expect(
             commands == [
-                "SUBSCRIBE chat_system~probe~n1 chat_system~calls~vencejo/0~n1 chat_system", "PSUBSCRIBE chat_system:*",
+                "SUBSCRIBE chat_system~calls~0~n1", "SUBSCRIBE chat_system~probe~n1 chat_system",
+                "PSUBSCRIBE chat_system:*",
             ]
         )
         #expect(scene.core.link.phase == .restoring)
         for (kind, name) in [
-            ("subscribe", "chat_system~probe~n1"), ("subscribe", "chat_system~calls~vencejo/0~n1"),
+            ("subscribe", "chat_system~probe~n1"), ("subscribe", "chat_system~calls~0~n1"),
             ("subscribe", "chat_system"), ("psubscribe", "chat_system:*"),
         ] {
             #expect(scene.core.link.phase == .restoring)
@@ -145,7 +146,7 @@ import Testing
         #expect(name == RoomName("r") && head == RoomHead(epoch: 50, first: 3, next: 9))
         #expect(
             scene.sent(.reader(0)) == [
-                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:wake:1:0 50-7 $"
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:node:~wake:1:0 50-7 $"
             ]
         )
         for number: UInt64 in 1...2 { scene.core.receive(publish("r", number)) }
@@ -166,7 +167,7 @@ import Testing
         #expect(payloads(scene.hubMessages()) == ["1", "2"])
         #expect(
             scene.sent(.reader(0)) == [
-                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:wake:1:0 50-9 $"
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:node:~wake:1:0 50-9 $"
             ]
         )
         // RESP2 uses pairs instead of a map. Null means that the read timed out.
@@ -250,7 +251,7 @@ import Testing
 
     @Test("a reader is unblocked for a new room, repeatedly until it responds")
     func unblock() {
-        let wakeUp = ["XADD chat_system:wake:1:0 MAXLEN 1 * - -", "PEXPIRE chat_system:wake:1:0 60000"]
+        let wakeUp = ["XADD chat_system:node:~wake:1:0 MAXLEN 1 * - -", "PEXPIRE chat_system:node:~wake:1:0 60000"]
         let scene = Scene()
         scene.connect()
         for room in ["r", "s"] {
@@ -266,8 +267,8 @@ import Testing
         scene.core.onReply(.reader(0), .null)
         #expect(
             scene.sent(.reader(0)) == [
-                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:stream:s chat_system:wake:1:0 "
-                    + "49-18446744073709551615 49-18446744073709551615 $"
+                "XREAD COUNT 256 BLOCK 5000 STREAMS chat_system:stream:r chat_system:stream:s "
+                    + "chat_system:node:~wake:1:0 49-18446744073709551615 49-18446744073709551615 $"
             ]
         )
     }
@@ -587,8 +588,8 @@ import Testing
         scene.step(60_000)
         scene.core.onConnected()
         scene.replyWithHistory()
-        #expect(scene.sent(.subscriber).count == 2)
-        for name in ["chat_system~probe~n1", "chat_system~calls~vencejo/0~n1", "chat_system"] {
+        #expect(scene.sent(.subscriber).count == 3)
+        for name in ["chat_system~probe~n1", "chat_system~calls~0~n1", "chat_system"] {
             scene.core.onSubscriber(.push([text("subscribe"), text(name), .integer(1)]))
         }
         let refusal = "NOPERM this user has no permissions to access one of the channels used as arguments"

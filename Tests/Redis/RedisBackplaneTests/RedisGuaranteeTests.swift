@@ -22,7 +22,7 @@ import Testing
         scene.open(epoch: 50, next: 2)
         scene.core.onReply(.publisher, text("50-0"))
         scene.core.settle()
-        #expect(scene.sent(.writer) == ["SET chat_system:barrier - PX 60000", "WAIT 1 1000"])
+        #expect(scene.sent(.writer) == ["SET chat_system:node:~barrier - PX 60000", "WAIT 1 1000"])
         scene.core.onReply(.writer, .simple("OK"))
         #expect(results(scene).isEmpty)
         scene.core.onReply(.writer, .integer(replicas))
@@ -92,14 +92,33 @@ import Testing
     func audience() throws {
         // Channel, subscribers, and the node's registration here. Only n2 has an old process in this deployment.
         let rows: [(String, Int64, RESPValue)] = [
-            ("p~calls~shop/0~n1", 1, text("0")), ("p~calls~shop/1~n1", 1, text("0")), ("p~probe~n1", 3, text("0")),
-            ("p~calls~shop/1~n2", 1, text("999000")), ("p~probe~n2", 2, text("999000")), ("p~probe~n3", 1, .null),
+            ("p~calls~0~n1", 1, text("0")), ("p~calls~1~n1", 1, text("0")), ("p~probe~n1", 3, text("0")),
+            ("p~calls~1~n2", 1, text("999000")), ("p~probe~n2", 2, text("999000")), ("p~probe~n3", 1, .null),
         ]
         let audience = try #require(CallAudience(names, listing: .array(rows.map { text($0.0) })))
         let counts = rows.map { RESPValue.array([text($0.0), .integer($0.1)]) }
-        let targets = audience.targets(in: "shop/0", replies: counts + rows.map { .array([$0.2]) }, at: 1_000_000)
-        #expect(targets.map { String(decoding: $0.channel, as: UTF8.self) } == ["p~calls~shop/0~n1", "p~probe~n2"])
+        let targets = audience.targets(in: "0", replies: counts + rows.map { .array([$0.2]) }, at: 1_000_000)
+        #expect(targets.map { String(decoding: $0.channel, as: UTF8.self) } == ["p~calls~0~n1", "p~probe~n2"])
         #expect(targets.map(\.processes) == [1, 1])
+        let unreadable = counts + rows.map { _ in RESPValue.error("NOPERM mget") }
+        #expect(audience.targets(in: "0", replies: unreadable, at: 1_000_000).map(\.node) == ["n1", "n1", "n2", "n3"])
+        #expect(audience.targets(in: nil, replies: unreadable, at: 1_000_000).map(\.processes) == [3, 2, 1])
+    }
+
+    @Test("a node that may not use its call channel connects anyway, and registers as version 0.3.0 does")
+    func deniedCallChannel() {
+        let scene = Scene()
+        scene.step(60_000)
+        scene.core.onConnected()
+        scene.replyWithHistory()
+        scene.core.onSubscriber(.error("NOPERM channel"))
+        for (kind, suffix) in [("subscribe", "~probe~n1"), ("subscribe", ""), ("psubscribe", ":*")] {
+            scene.core.onSubscriber(.push([text(kind), text("chat_system" + suffix), .integer(1)]))
+        }
+        #expect(scene.core.link.phase == .up && scene.disconnects().isEmpty)
+        #expect(scene.core.isCallChannelDenied)
+        scene.step()
+        #expect(scene.pooled().contains { $0.1.first == "SET chat_system:node:n1 1000 PX 20000" })
     }
 
     @Test("revocations are restored after Redis loses them, stay lifted once lifted, and expire")

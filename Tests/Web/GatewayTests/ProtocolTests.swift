@@ -120,7 +120,7 @@ struct ProtocolTests {
             (.noQuorum, 100, true), (.busy, 111, true), (.timeout, 100, true), (.alreadySubscribed, 105, false),
             (.notSubscribed, 103, false), (.badPosition, 112, false), (.tooManySubscriptions, 106, false),
             (.refused(.fenced(currentGeneration: 9)), 107, false), (.refused(.unknownProducer), 107, false),
-            (.refused(.limitReached), 107, false), (.notStored, 108, false),
+            (.refused(.limitReached), 107, false), (.notStored, 108, false), (.producersUnsupported, 107, false),
         ]
         for (index, (error, code, isTemporary)) in cases.enumerated() {
             await node.onLoop { broker, _ in broker.nextError = error }

@@ -1,4 +1,5 @@
-/// Collects the positions of consumers, to send or store them together. Only the latest one of each consumer is kept.
+/// Collects the positions of consumers, to send or store them together. One is kept for each consumer. Like a stored
+/// cursor, it only moves forward within an epoch.
 package struct CursorBatch {
     private struct Owner: Hashable {
         var room: RoomName
@@ -23,6 +24,7 @@ package struct CursorBatch {
             let former = updates[index]
             updates[index] = update
             guard former.position.epoch == update.position.epoch else { return }
+            if former.position.offset > update.position.offset { updates[index].position = former.position }
             updates[index].details.failures = max(former.details.failures, update.details.failures)
         } else if updates.count < CursorBatch.limit {
             indices[owner] = updates.count

@@ -12,7 +12,7 @@ package struct CallAudience: Sendable {
         package let channel: [UInt8]
         /// Nodes that are configured by environment variables may all have the same name.
         package let processes: Int
-        /// The processes run version 0.3.0.
+        /// The channel is a probe channel: the processes run version 0.3.0, or an ACL denies the call channels.
         package let isLegacy: Bool
     }
 
@@ -41,19 +41,27 @@ package struct CallAudience: Sendable {
             + rows.map { RESPCommand("MGET", RESPArgument(names.node($0.node))) }
     }
 
-    package func targets(in deployment: String, replies: [RESPValue], at now: Timestamp) -> [Target] {
+    /// - Parameter deployment: nil for a node that may not use call channels. It addresses every probe channel.
+    package func targets(in deployment: String?, replies: [RESPValue], at now: Timestamp) -> [Target] {
         precondition(replies.count == 2 * rows.count, "one reply for each query")
         let counts = replies.prefix(rows.count).map { Int(max(0, min($0.elements?.last?.number ?? 0, 1000))) }
         var upgraded: [String: Int] = [:]
-        for (row, count) in zip(rows, counts) where row.deployment != nil { upgraded[row.node, default: 0] += count }
+        for (row, count) in zip(rows, counts) where deployment != nil && row.deployment != nil {
+            upgraded[row.node, default: 0] += count
+        }
         return rows.enumerated().compactMap { index, row in
             let isLegacy = row.deployment == nil
-            let registered = replies[rows.count + index].elements?.first?.number ?? 0
             let isOurs =
-                isLegacy ? registered > Int64(clamping: now) - Self.registrationAge : row.deployment == deployment
+                row.deployment == deployment || (isLegacy && Self.isRecent(replies[rows.count + index], at: now))
             let processes = counts[index] - (isLegacy ? upgraded[row.node] ?? 0 : 0)
             guard isOurs, processes > 0 else { return nil }
             return Target(node: row.node, channel: row.channel, processes: processes, isLegacy: isLegacy)
         }
+    }
+
+    /// A registration that cannot be read counts as recent, so that no node of this deployment is left out.
+    private static func isRecent(_ registration: RESPValue, at now: Timestamp) -> Bool {
+        guard let value = registration.elements?.first else { return true }
+        return (value.number ?? 0) > Int64(clamping: now) - registrationAge
     }
 }

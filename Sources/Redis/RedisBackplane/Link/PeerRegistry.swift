@@ -1,5 +1,6 @@
 import Primitives
 import RESP
+import Rooms
 
 /// Detects split brain. Every node registers in Redis with an expiring key, so a peer that is up but has no such key
 /// must be using a different Redis. Also detects the opposite: another deployment on the same channels.
@@ -9,12 +10,13 @@ final class PeerRegistry {
     private(set) var otherDeployments: [String] = []
 
     private let context: BackplaneContext
+    private let calls: CallChannel
     /// Peers that were found unregistered at least once. Once is not proof, because they may have only just started.
     private var suspects: [String] = []
     private var nextRegistration = Instant.zero
     private var nextListing = Instant.zero
 
-    init(_ context: BackplaneContext) { self.context = context }
+    init(_ context: BackplaneContext, calls: CallChannel) { (self.context, self.calls) = (context, calls) }
 
     func onRestored() { (nextRegistration, nextListing) = (context.now, context.now) }
 
@@ -37,17 +39,21 @@ final class PeerRegistry {
         nextRegistration = context.now + .seconds(5)
         let key = RESPArgument(context.names.node(context.settings.node))
         let peerKeys = context.settings.peers.map { RESPArgument(context.names.node($0)) }
-        // An existing value is left alone, because it may identify an older node of the same name (`CallAudience`).
-        var commands = [
-            RESPCommand("SET", key, "0", "NX", "PX", "20000"), RESPCommand("PEXPIRE", key, "20000"),
-            RESPCommand("PEXPIRE", key, "20000", "NX"),
-        ]
+        // The time marks a node without a call channel (`CallAudience`). Others of the same name leave it alone.
+        let write =
+            calls.isDenied
+            ? RESPCommand("SET", key, RESPArgument(context.wall), "PX", "20000")
+            : RESPCommand("SET", key, "0", "NX", "PX", "20000")
+        var commands = [write, RESPCommand("PEXPIRE", key, "20000"), RESPCommand("PEXPIRE", key, "20000", "NX")]
         if !peerKeys.isEmpty { commands.append(RESPCommand(["MGET"] + peerKeys)) }
         context.sendOnPool(commands, for: .registration)
     }
 
     func onRegistered(_ values: [RESPValue]?) {
-        if let values, values.count >= 3 { context.health.onCheck(write: values[0], conditionalExpiry: values[2]) }
+        let storesMessages = context.settings.namespaces.policies.contains { $0.deliveryClass.isLogged }
+        if storesMessages, let values, values.count >= 3 {
+            context.health.onCheck(write: values[0], conditionalExpiry: values[2])
+        }
         guard let rows = values?.last?.elements, rows.count == context.settings.peers.count else { return }
         for (peer, row) in zip(context.settings.peers, rows) {
             if row == .null { context.outbox.append(.probePeer(peer)) } else { clear(peer) }

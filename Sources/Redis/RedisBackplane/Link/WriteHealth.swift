@@ -31,7 +31,8 @@ struct WriteHealth {
 
     /// Takes the replies to a SET, and to a PEXPIRE with one of the options that Redis 7.0 introduced.
     mutating func onCheck(write: RESPValue, conditionalExpiry: RESPValue) {
-        writeError = write.errorText.flatMap { Self.isLasting($0) ? $0 : nil }
+        // A user who may not write this key may still write to streams.
+        writeError = write.errorText.flatMap { Self.isLasting($0) && !$0.hasPrefix("NOPERM") ? $0 : nil }
         isTooOld = conditionalExpiry.errorText?.hasPrefix("ERR wrong number of arguments") == true
     }
 

@@ -17,12 +17,12 @@ final class PubSubRooms {
     /// Nothing is published before this time, because the server was busy.
     private var pausedUntil = Instant.zero
 
-    init(_ context: BackplaneContext, nodeChannels: [[UInt8]]) {
+    init(_ context: BackplaneContext, probeChannel: [UInt8]) {
         self.context = context
         let settings = context.settings
         queue = PublishQueue(limit: settings.queueCount, byteLimit: settings.queueBytes, window: settings.window)
         usesPattern = settings.usesPattern
-        for channel in nodeChannels { _ = subscriptions.want(.channel, channel) }
+        _ = subscriptions.want(.channel, probeChannel)
         if usesPattern {
             _ = subscriptions.want(.channel, context.names.prefix)
             _ = subscriptions.want(.pattern, context.names.pattern)

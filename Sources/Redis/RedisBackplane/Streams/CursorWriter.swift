@@ -27,12 +27,8 @@ final class CursorWriter {
     }
 
     private func merge(_ update: CursorUpdate) {
-        var update = update
-        if let known = pending.update(of: update.consumer, in: update.room)?.position {
-            guard known.epoch <= update.position.epoch else { return }
-            if known.epoch == update.position.epoch, known.offset > update.position.offset { update.position = known }
-        }
-        pending.note(update)
+        let knownEpoch = pending.update(of: update.consumer, in: update.room)?.position.epoch ?? 0
+        if knownEpoch <= update.position.epoch { pending.note(update) }
     }
 
     /// Writes the pending updates as soon as the link is up and the previous batch is done.

@@ -36,7 +36,7 @@ final class StreamAppender {
         }
         guard let decoded else { return fail(.busy) }
         // Redis mode does not store producers' sequence numbers, so it rejects them rather than silently ignoring them.
-        guard decoded.producer == nil else { return fail(.operationsUnsupported) }
+        guard decoded.producer == nil else { return fail(.producersUnsupported) }
         // Without Redis, stored rooms accept no messages, because only stored messages may be acknowledged.
         guard !context.link.isFallback else { return fail(.redisUnavailable) }
         guard pendingCount < context.settings.pendingPublishes, let room = rooms.findOrAdd(decoded.room) else {

@@ -224,7 +224,7 @@ final class RedisBridge: Sendable {
         var backplane = BackplaneSettings()
         backplane.node = own.id
         backplane.peers = peers.map(\.id)
-        backplane.deployment = "\(configuration.cluster.name)/\(url.database)"
+        backplane.deployment = "\(url.database)"
         backplane.prefix = redis.channelPrefix
         backplane.broadcastRoom = configuration.gateway.broadcastRoom
         backplane.namespaces = NamespaceTable(configuration)
@@ -298,7 +298,7 @@ final class RedisBridge: Sendable {
     }
 
     static func sharedChannelsWarning(_ deployment: String) -> String {
-        "another deployment (cluster/database \(deployment)) uses the same Redis channels, so best-effort messages "
+        "another deployment (database \(deployment)) uses the same Redis channels, so best-effort messages "
             + "reach the clients of both: give each its own redis.channel_prefix"
     }
 

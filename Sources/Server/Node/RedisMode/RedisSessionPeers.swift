@@ -4,6 +4,7 @@ import EventLoops
 import Locks
 import Primitives
 import RESP
+import RedisAdapter
 import RedisBackplane
 
 /// Asks the other nodes of Redis mode through Redis, which is all that they share.
@@ -58,8 +59,10 @@ final class RedisSessionPeers: SessionPeers {
         within timeout: Interval
     ) async -> (reports: [SessionReport], silent: [String], absent: [String])? {
         let end = MonotonicClock.now() + timeout
-        let number = RedisSessionPeers.numberTag << 40 | UInt64.random(in: 0..<1 << 40)
-        guard var open = try? await send(method, body, number) else { return nil }
+        let scope = await scope()
+        let tag = scope == nil ? 0 : RedisSessionPeers.numberTag
+        let number = tag << 40 | UInt64.random(in: 0..<1 << 40)
+        guard var open = try? await send(method, body, number, in: scope) else { return nil }
         // A node that is reconnecting to Redis has clients, but no channel.
         let absent = bridge.configuration.nodes.map(\.id).filter { $0 != node && !open.contains($0) }
         var reports: [UInt64: SessionReport] = [:]
@@ -82,15 +85,19 @@ final class RedisSessionPeers: SessionPeers {
         return (Array(reports.values), open, absent)
     }
 
-    private func targets() async throws -> [CallAudience.Target]? {
+    /// Nil if this node may not use call channels. It then behaves like version 0.3.0.
+    private func scope() async -> String? { await bridge.status().isCallChannelDenied ? nil : deployment }
+
+    private func targets(in scope: String?) async throws -> [CallAudience.Target]? {
         let listing = try await bridge.ask([CallAudience.listing(names)]).first
         guard let audience = CallAudience(names, listing: listing) else { return nil }
-        return audience.targets(in: deployment, replies: try await bridge.ask(audience.queries), at: WallClock.now())
+        return audience.targets(in: scope, replies: try await bridge.ask(audience.queries), at: WallClock.now())
     }
 
     /// Returns the name of each process that has to answer.
-    private func send(_ method: String, _ body: [UInt8], _ number: UInt64) async throws -> [String]? {
-        guard let targets = try await targets() else { return nil }
+    private func send(_ method: String, _ body: [UInt8], _ number: UInt64, in scope: String?) async throws -> [String]?
+    {
+        guard let targets = try await targets(in: scope) else { return nil }
         var question = ByteWriter([RedisNames.callMark])
         question.write(identity)
         question.write(number)
@@ -135,9 +142,9 @@ final class RedisSessionPeers: SessionPeers {
             )
         }
         guard let call, call.asker != identity else { return }
-        if !isScoped {
+        if !isScoped, let scope = await scope() {
             // A call of version 0.3.0 does not say where it comes from. It counts while this deployment has such nodes.
-            guard call.number >> 40 != RedisSessionPeers.numberTag, let targets = try? await targets(),
+            guard call.number >> 40 != RedisSessionPeers.numberTag, let targets = try? await targets(in: scope),
                 targets.contains(where: \.isLegacy)
             else { return }
         }

@@ -118,6 +118,25 @@ extension RealProcesses {
         }
 
         @Test(
+            "messages, cursors and calls work with an ACL that lists only the keys and channels of version 0.3.0",
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server")
+        )
+        func narrowACL() async throws {
+            var options = ContractDeployment.Kind.redis.options
+            let keys = ["stream", "epoch", "message", "claim", "node", "answers"].map { "~chat_system:\($0):*" }
+            let channels = ["resetchannels", "&chat_system", "&chat_system:*", "&chat_system~probe~*"]
+            options.redisArguments = ["--user", "default", "on", "nopass", "+@all", "-scan"] + keys + channels
+            try await ContractDeployment.run(options) { nodes in
+                try await orderAndReplay(nodes)
+                try await acknowledgeOutOfOrder(nodes)
+                let client = try await nodes.connect(1)
+                let response = try await nodes.call(0, "disconnect", #""user":"ann""#)
+                #expect(!response.contains("unreached"))
+                #expect(try await eventually(within: 20) { client.socket.isEnded })
+            }
+        }
+
+        @Test(
             "calls stay within their deployment when another one uses a different database of the same Redis",
             .enabled(if: RedisProcess.isInstalled, "needs redis-server")
         )

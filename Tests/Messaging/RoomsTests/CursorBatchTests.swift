@@ -1,0 +1,29 @@
+import Primitives
+import Rooms
+import Testing
+
+@Suite struct CursorBatchTests {
+    private func update(_ offset: UInt64, epoch: UInt64 = 1, failures: Int = 0) -> CursorUpdate {
+        var update = CursorUpdate(room: RoomName("r"), consumer: [1], position: Position(epoch: epoch, offset: offset))
+        if failures > 0 { update.details.failures = FailedAttempts(failures, at: offset + 1) }
+        return update
+    }
+
+    private func merged(_ updates: CursorUpdate...) -> [CursorUpdate] {
+        var batch = CursorBatch()
+        for update in updates { batch.note(update) }
+        return batch.take()
+    }
+
+    @Test("a late acknowledgement neither moves a cursor back nor passes its failures on", arguments: [0, 1])
+    func forwardOnly(_ failures: Int) throws {
+        let result = try #require(merged(update(10, failures: failures), update(2, failures: 3)).first)
+        #expect(result.position.offset == 10)
+        #expect(result.details.failures.count(at: 11) == failures)
+    }
+
+    @Test("a new epoch replaces the position and the failures")
+    func newEpoch() {
+        #expect(merged(update(10, failures: 3), update(2, epoch: 2)) == [update(2, epoch: 2)])
+    }
+}
