@@ -11,6 +11,12 @@ apt_get() {
     "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >/dev/null
 }
 
+update_package_lists() {
+    [[ -z ${has_package_lists:-} ]] || return 0
+    apt_get update || echo "apt-get update failed; using the existing package lists" >&2
+    has_package_lists=1
+}
+
 # Installs whichever of the named packages are missing.
 install_packages() {
     local package missing=()
@@ -19,10 +25,7 @@ install_packages() {
     done
     ((${#missing[@]} > 0)) || return 0
     echo "installing ${missing[*]}"
-    if [[ -z ${has_package_lists:-} ]]; then
-        apt_get update || echo "apt-get update failed; using the existing package lists" >&2
-        has_package_lists=1
-    fi
+    update_package_lists
     apt_get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
 }
 
@@ -44,8 +47,9 @@ prepare_build() {
         echo "swift is not on PATH: install Swift 6.2 or newer from https://www.swift.org/install" >&2
         exit 1
     fi
-    if ! install_packages libssl-dev liblz4-dev zlib1g-dev; then
-        echo "cannot install libssl-dev, liblz4-dev and zlib1g-dev: run this as root, or as a user with sudo" >&2
+    local libraries=(libssl-dev liblz4-dev zlib1g-dev libcurl4-openssl-dev)
+    if ! install_packages "${libraries[@]}"; then
+        echo "cannot install ${libraries[*]}: run this as root, or as a user with sudo" >&2
         exit 1
     fi
     try_packages libjemalloc2
