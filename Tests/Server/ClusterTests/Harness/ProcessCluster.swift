@@ -358,6 +358,18 @@ final class ProcessCluster: Sendable {
         if !isReady { throw ClusterFailure("not ready within \(seconds) s: \(reasons)") }
     }
 
+    /// Waits until ownership has stopped moving. The first elections may be won by others than the preferred owners.
+    func awaitPreferredOwners() async throws {
+        let isSettled = try await eventually(within: 60) {
+            for index in nodes.indices {
+                let partitions = try await status(index).partitions
+                if partitions.contains(where: { $0.owner != $0.replicas.first }) { return false }
+            }
+            return true
+        }
+        if !isSettled { throw ClusterFailure("some partitions did not reach their preferred owners") }
+    }
+
     func partition(of room: String) -> Int {
         Int(HashSlot.slot(of: Array(room.utf8))) * options.partitions / Int(HashSlot.count)
     }

@@ -79,10 +79,7 @@ extension RealProcesses {
                 let requests = 2000
                 if isCluster {
                     // redis-benchmark fails if slots move to a node that had none when it started.
-                    let isBalanced = try await eventually(within: 60) {
-                        try await cluster.status(1).partitions.allSatisfy { $0.owner == $0.replicas.first }
-                    }
-                    #expect(isBalanced)
+                    try await cluster.awaitPreferredOwners()
                     // It queries each node's slots only once.
                     for node in cluster.nodes {
                         let clusterClient = try await RedisSocket.connect(node.respCluster)

@@ -91,6 +91,7 @@ extension RealProcesses {
         func redisCluster(_ version: Int) async throws {
             try await ProcessCluster.run(redisClients(keyPartitions: 4)) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let ports = cluster.nodes.map { String($0.respCluster) }
                 let result = try await Python.run("redis_cluster.py", ports + [String(version)])
                 #expect(result.exit == .code(0) && result.lines.last == "good", "\(result.lines)")
