@@ -55,10 +55,11 @@ prepare_build() {
     try_packages libjemalloc2
 }
 
-# Debug information would take a third of the time. With jemalloc and huge pages, the compiler spends less of it on
-# allocations and page faults.
+# Debug information would take a third of the time, and only editors need an index. With jemalloc and huge pages, the
+# compiler spends less time on allocations and page faults.
 compile() {
     local allocator=()
     ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
-    env "${allocator[@]}" swift build -debug-info-format none "$@"
+    env "${allocator[@]}" swift build -debug-info-format none --disable-index-store \
+        -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify "$@"
 }
