@@ -109,4 +109,8 @@ package enum FeatureLevel {
     @inlinable package static var durableStreams: UInt16 { 4 }
     /// Idle Raft groups stop sending heartbeats.
     @inlinable package static var quiescence: UInt16 { 4 }
+    /// Requests between nodes carry their priority, and owners shed the lowest first.
+    @inlinable package static var priorityShedding: UInt16 { 4 }
+    /// A cluster can follow another one as its standby, and be promoted.
+    @inlinable package static var standby: UInt16 { 4 }
 }
