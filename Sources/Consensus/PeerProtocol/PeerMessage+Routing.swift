@@ -98,11 +98,12 @@ extension PeerMessage {
         }
     }
 
-    /// Whether every shard of the receiver needs the message, because it is about the whole node.
-    package var isForAllShards: Bool {
+    /// Whether a shard of the receiver needs a message that is not about a single partition.
+    package func concerns(shard: Int, of count: Int) -> Bool {
         switch self {
-        case .owners, .copies, .keepalive, .standing, .pulse: true
-        default: false
+        case .owners(let list): list.contains { Int($0.partition.rawValue) % count == shard }
+        case .copies, .standing, .pulse: true
+        default: shard == 0
         }
     }
 }

@@ -162,6 +162,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
     }
 
     private func begin(_ socket: Int32, on shard: Shard) {
+        shard.wake()
         ByteStream(shard: shard, settings: settings).begin(socket) { accept(shard, $0) }
     }
 

@@ -145,7 +145,15 @@ package final class Shard: @unchecked Sendable {
     /// Called during a tick: lets the loop sleep for `interval` instead of one period.
     package func postponeTick(for interval: Interval) { ticker?.postpone(for: interval) }
 
-    package var isTickPostponed: Bool { ticker?.isPostponed ?? false }
+    /// What the last tick passed to `postponeTick`. Zero if the shard ticks at its normal rate.
+    package var tickPause: Interval { ticker?.postponement ?? .zero }
+
+    /// Brings the clocks of an idle shard up to date, before it gets a new connection.
+    func wake() {
+        guard tickPause > .zero else { return }
+        tick(now: MonotonicClock.now())
+        ticker?.restart()
+    }
 
     /// Cancels `postponeTick`: the next tick comes immediately.
     package func resumeTicking() { ticker?.resume() }
@@ -172,7 +180,7 @@ final class Ticker: @unchecked Sendable {
     private var due = Instant.zero
     private var isStopped = false
     /// Replaces the period for the coming tick.
-    private var postponement: Interval?
+    private(set) var postponement: Interval?
     /// Counts the timers. Only the latest one ticks.
     private var generation = 0
 
@@ -195,9 +203,13 @@ final class Ticker: @unchecked Sendable {
         }
     }
 
-    var isPostponed: Bool { postponement != nil }
+    func postpone(for interval: Interval) { postponement = interval > period ? interval : nil }
 
-    func postpone(for interval: Interval) { postponement = max(interval, period) }
+    func restart() {
+        postponement = nil
+        due = MonotonicClock.now() + period
+        schedule()
+    }
 
     func resume() {
         let now = MonotonicClock.now()

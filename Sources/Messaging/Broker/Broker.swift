@@ -55,6 +55,7 @@ package final class Broker {
     private let peerMonitor: PeerMonitor
     private let reporter: StatusReporter
     private let router: MessageRouter
+    private let pacer: TickPacer
 
     private var nextRebalance: Instant
     private var nextControl: Instant
@@ -113,6 +114,7 @@ package final class Broker {
             leaderships: leaderships,
             doubt: doubt
         )
+        pacer = TickPacer(context, quiescence: driver.quiescence)
         peerMonitor = PeerMonitor(
             context,
             timekeeper: timekeeper,
@@ -176,7 +178,6 @@ package final class Broker {
             reporter.updateReadiness()
             for replica in comparison.tick() { replica.markDamaged() }
         }
-        peerMonitor.sendKeepaliveIfDue()
         timekeeper.tick()
         ownerships.announceIfDue()
         if nextRebalance <= now {
@@ -188,16 +189,17 @@ package final class Broker {
         digests.tick()
         for relay in context.relays.all { relay.tick() }
         hub.tick()
+        let pause = pacer.pause
+        peerMonitor.sendKeepaliveIfDue(beforePausing: pause)
+        timekeeper.expectPause(pause)
+        pacer.noteTick()
     }
 
-    /// True if nobody would notice if the next ticks came only every `BrokerSettings.idleTick`.
-    package var isIdle: Bool {
-        guard hub.sessionCount == 0, driver.quiescence.arePeersSteady else { return false }
-        let soon = context.wall + 2 * settings.idleTick.milliseconds
-        return context.replicas.all.allSatisfy { replica in
-            driver.quiescence.isQuiet(replica) && !(replica.isServing && replica.owner?.hasDeadline(by: soon) == true)
-        }
-    }
+    /// How long the next tick may be postponed. Zero unless the shard is idle. Any input can shorten it.
+    package var idlePause: Interval { pacer.pause }
+
+    /// False while `idlePause` lasts.
+    package var isTickDue: Bool { pacer.isTickDue }
 
     /// Does the work that the inputs since the last call made possible, except for what waits for `resumeApplying`, and
     /// fills the outbox. The caller must empty the outbox before the next call.
@@ -256,11 +258,15 @@ package final class Broker {
     package func onPeerDown(_ node: NodeID) { peerMonitor.linkWentDown(to: node) }
 
     package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
+        pacer.note(message)
         if peerMonitor.admitMessage(from: node) { router.receive(message, from: node) }
     }
 
     /// Takes a message from another shard of this node.
-    package func onShardMessage(_ message: ShardMessage) { context.agenda.post(message) }
+    package func onShardMessage(_ message: ShardMessage) {
+        pacer.noteInput()
+        context.agenda.post(message)
+    }
 
     /// Takes the nodes that gossip sees alive, and which of them ask to join. Members may have changed their addresses.
     /// A node that has left appears in neither list.
@@ -344,7 +350,10 @@ package final class Broker {
 
     /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by
     /// itself.
-    package func resign() { leaderships.resign() }
+    package func resign() {
+        pacer.noteInput()
+        leaderships.resign()
+    }
 
     /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
     package func standAgain() { leaderships.standAgain() }

@@ -67,6 +67,7 @@ final class MiniCluster {
     var holdsSlowCommands = false
     private var slowCommands: [() -> Void] = []
     private(set) var garbageFreed = 0
+    var skipsIdleTicks = false
     /// Links that are cut, by (from, to).
     var cut: Set<[NodeID]> = []
     /// Messages that do not arrive, though their links are whole.
@@ -120,7 +121,11 @@ final class MiniCluster {
             now = now + .milliseconds(10)
             wall += 10
             gossip()
-            for id in ids { brokers[id]?.advance(now: now, wall: wall(of: id)); brokers[id]?.tick() }
+            for id in ids {
+                guard let broker = brokers[id] else { continue }
+                broker.advance(now: now, wall: wall(of: id))
+                if broker.isTickDue || !skipsIdleTicks { broker.tick() }
+            }
             settle()
         }
     }

@@ -13,6 +13,7 @@ final class Timekeeper {
     private var ownWall: Timestamp
     private var hasReportedSkew = false
     private var nextPulse: Instant
+    private var expectedPause = Interval.zero
 
     private let context: ShardContext
 
@@ -29,12 +30,19 @@ final class Timekeeper {
 
     func advance(to instant: Instant, wall reading: Timestamp) {
         let elapsed = instant - context.now
-        // If this process was paused, the silence of its peers during that time says nothing about them.
-        if elapsed > context.settings.keepalive { context.peers.discountSilence(elapsed) }
         let time = max(context.now, instant)
+        if context.peers.areVouchedFor {
+            context.peers.assumeHeard(at: time)
+        } else if elapsed > context.settings.keepalive + Interval(nanoseconds: expectedPause.nanoseconds / 2) {
+            // If this process was paused, the silence of its peers during that time says nothing about them.
+            context.peers.discountSilence(elapsed)
+        }
         ownWall = reading
         context.advance(now: time, wall: clock.time(at: time) ?? reading)
     }
+
+    /// The shard is idle and postpones its next tick, which must not be mistaken for a paused process.
+    func expectPause(_ pause: Interval) { expectedPause = pause }
 
     /// An owner serves once the cluster's time is known, or 2 s after its start. Below the feature level that has
     /// pulses, owners use their own clocks. A new cluster is at that level only for a moment, so an owner whose log has

@@ -20,11 +20,18 @@ struct Peer {
 
     /// True if the node can take over a leadership.
     var mayTakeOver: Bool { isUp && !isSuspected && mayLead }
+
+    /// True once the peer is halfway to being suspected.
+    func isOverdue(at now: Instant, _ settings: borrowing BrokerSettings) -> Bool {
+        (now - lastHeard) * 2 > settings.suspectAfter
+    }
 }
 
 /// The other nodes, sorted by id.
 struct PeerList: Sequence {
     private var peers: [Peer]
+    /// Shard 0 has told this shard that all connected peers are alive (see `PeerLiveness`).
+    private(set) var areVouchedFor = false
 
     init(_ nodes: [NodeID]) { peers = nodes.map { Peer(id: $0) } }
 
@@ -74,6 +81,20 @@ struct PeerList: Sequence {
 
     mutating func setMayLead(_ mayLead: Bool, of node: NodeID) {
         if let index = index(of: node) { peers[index].mayLead = mayLead }
+    }
+
+    mutating func beginVouching() { areVouchedFor = true }
+
+    mutating func assumeHeard(at now: Instant) {
+        for index in peers.indices where peers[index].isUp { peers[index].lastHeard = now }
+    }
+
+    /// Replaces the assumed times with those that shard 0 has observed.
+    mutating func endVouching(lastHeard: [(node: NodeID, at: Instant)]) {
+        areVouchedFor = false
+        for (node, time) in lastHeard {
+            if let index = index(of: node) { peers[index].lastHeard = Swift.max(time, peers[index].upSince) }
+        }
     }
 
     /// Keeps an interval in which this process was paused from counting as silence of the peers.

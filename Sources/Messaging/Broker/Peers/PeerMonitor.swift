@@ -8,6 +8,8 @@ import Raft
 /// the keepalives by which peers monitor this node.
 final class PeerMonitor {
     private var nextKeepalive: Instant
+    /// On shard 0: the other shards were last told that the peers are steady.
+    private var isVouching = false
 
     private let context: ShardContext
     private let timekeeper: Timekeeper
@@ -81,15 +83,43 @@ final class PeerMonitor {
         if mayLead { leaderships.expect(node) }
     }
 
-    /// A keepalive reaches every shard of the peer, so only shard 0 sends them.
-    func sendKeepaliveIfDue() {
-        guard context.settings.shard == 0, nextKeepalive <= context.now else { return }
+    /// Only shard 0 sends and receives keepalives.
+    func sendKeepaliveIfDue(beforePausing pause: Interval) {
+        let early = Interval(nanoseconds: pause.nanoseconds / 2)
+        guard context.settings.shard == 0, nextKeepalive <= context.now + early else { return }
         // Keeps the rhythm although ticks are late.
-        nextKeepalive = max(nextKeepalive + context.settings.keepalive, context.now + context.settings.idleTick)
+        let interval = context.settings.keepalive
+        nextKeepalive = max(nextKeepalive + interval, context.now + Interval(nanoseconds: interval.nanoseconds / 2))
         context.broadcast(.keepalive)
     }
 
+    func receiveKeepalive(from node: NodeID) { if !isVouching { tellShards(.keepalive(from: node)) } }
+
+    func receive(_ liveness: PeerLiveness) {
+        switch liveness {
+        case .steady:
+            context.peers.beginVouching()
+            for peer in context.peers where peer.isUp { _ = admitMessage(from: peer.id) }
+        case .overdue(let lastHeard): context.peers.endVouching(lastHeard: lastHeard)
+        // The news of a broken link may have overtaken it.
+        case .keepalive(let node): if context.peers[node]?.isUp == true { _ = admitMessage(from: node) }
+        }
+    }
+
+    private func vouchForPeers() {
+        let areSteady = context.peers.allSatisfy { !$0.isUp || !$0.isOverdue(at: context.now, context.settings) }
+        guard areSteady != isVouching else { return }
+        isVouching = areSteady
+        tellShards(areSteady ? .steady : .overdue(lastHeard: context.peers.map { ($0.id, $0.lastHeard) }))
+    }
+
+    private func tellShards(_ liveness: PeerLiveness) {
+        assert(context.settings.shard == 0, "keepalives arrive at shard 0")
+        for shard in 1..<context.settings.shards { context.post(.liveness(liveness), to: shard) }
+    }
+
     func checkLiveness() {
+        if context.settings.shard == 0 { vouchForPeers() }
         for peer in context.peers where peer.isUp && !peer.isSuspected {
             let silent = context.now - peer.lastHeard
             if silent > context.settings.suspectAfter { suspect(peer, silent: silent) }

@@ -17,6 +17,7 @@ final class LoadMonitor {
     private var shardLoads: [ShardLoads]
     private var hotPartitions = HotPartitions()
     private var measuredAt: Instant
+    private var wasUnused = true
 
     private let context: ShardContext
 
@@ -39,7 +40,10 @@ final class LoadMonitor {
             if load.weight > 0 { loads.append(load) }
         }
         context.busyNames.turn(after: interval)
-        context.post(.loads(shard: context.settings.shard, loads, context.busyNames.busiest), to: 0)
+        let names = context.busyNames.busiest
+        let isUnused = loads.isEmpty && names.isEmpty
+        if !isUnused || !wasUnused { context.post(.loads(shard: context.settings.shard, loads, names), to: 0) }
+        wasUnused = isUnused
         if context.settings.shard == 0 { report() }
     }
 

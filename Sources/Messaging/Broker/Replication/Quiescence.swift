@@ -31,7 +31,7 @@ final class Quiescence {
     var arePeersSteady: Bool {
         context.peers.allSatisfy { peer in
             peer.isUp && context.now - peer.upSince >= context.settings.quiesceAfter
-                && (context.now - peer.lastHeard) * 2 <= context.settings.suspectAfter
+                && !peer.isOverdue(at: context.now, context.settings)
         }
     }
 

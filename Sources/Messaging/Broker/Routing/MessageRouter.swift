@@ -148,7 +148,8 @@ final class MessageRouter {
         case .presence(let partition, let message): receive(message, about: partition, from: node)
 
         // Between nodes. The node itself handles operators' requests and quotas.
-        case .keepalive, .adminRequest, .adminReply, .quotaUsage, .emulation: break
+        case .keepalive: peerMonitor.receiveKeepalive(from: node)
+        case .adminRequest, .adminReply, .quotaUsage, .emulation: break
         case .standing(let mayLead): peerMonitor.noteEligibility(of: node, mayLead: mayLead)
         case .pulse(let pulse): timekeeper.receivePulse(pulse, from: node)
         case .loads(let loads): controlAgent.controlLeader?.receive(loads, from: node)
@@ -193,6 +194,7 @@ final class MessageRouter {
         case .keysChanged(let changes): context.mirrors.note(changes)
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)
+        case .liveness(let liveness): peerMonitor.receive(liveness)
         case .emptied(let shard): controlAgent.noteEmpty(shard: shard)
         case .presence(let partition, let message): receive(message, about: partition, from: context.settings.node)
         }

@@ -238,6 +238,7 @@ package enum ShardMessage: Sendable {
     case keysChanged(KeyChanges)
     /// From the control group's shard to the others.
     case control([UInt8])
+    case liveness(PeerLiveness)
     /// To the control group's shard, once a second: the loads of the sender.
     case loads(shard: Int, [PartitionLoad], [NameLoad])
     /// To the control group's shard: the sender has no replicas left.

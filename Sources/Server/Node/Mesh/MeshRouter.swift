@@ -58,10 +58,10 @@ final class MeshRouter: Sendable {
             runtimes[0].deliver(.peer(node, message))
         } else if let partition = message.partition {
             runtimes[Int(partition.rawValue) % runtimes.count].deliver(.peer(node, message))
-        } else if message.isForAllShards {
-            for runtime in runtimes { runtime.deliver(.peer(node, message)) }
         } else {
-            runtimes[0].deliver(.peer(node, message))
+            for runtime in runtimes where message.concerns(shard: runtime.shard.index, of: runtimes.count) {
+                runtime.deliver(.peer(node, message))
+            }
         }
     }
 

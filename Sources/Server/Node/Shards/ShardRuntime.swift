@@ -107,6 +107,7 @@ final class ShardRuntime: @unchecked Sendable {
         resp.start()
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
+            if shard.tickPause > .zero { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
             for message in messages { receive(message) }
             shard.setNeeds(.step)
         }
@@ -130,12 +131,17 @@ final class ShardRuntime: @unchecked Sendable {
             checkDisk(now)
             descriptors.check(gateway, resp)
             observeKeys(now)
-            if broker.isIdle, shard.index > 0 || !node.takeover.isActive {
-                shard.postponeTick(for: broker.settings.idleTick)
-            }
+            shard.postponeTick(for: idlePause)
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
+    }
+
+    private var idlePause: Interval {
+        let pause = broker.idlePause
+        guard pause > .zero, shard.index > 0 || !node.takeover.isActive else { return .zero }
+        // HTTP connections have timers, but no sessions.
+        return gateway.edge.metrics.activeConnections == 0 ? pause : min(pause, broker.settings.idleTick)
     }
 
     private func observeKeys(_ now: Instant) {
@@ -238,7 +244,7 @@ final class ShardRuntime: @unchecked Sendable {
         if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
-        if shard.isTickPostponed, !broker.isIdle { shard.resumeTicking() }
+        if shard.tickPause > .zero, idlePause < shard.tickPause { shard.resumeTicking() }
     }
 
     /// A best-effort publish has already been answered, so only backpressure from the backlog keeps its client from

@@ -9,6 +9,7 @@ import Testing
 struct QuiescenceTests {
     private func idleCluster(level: UInt16 = FeatureLevel.quiescence) throws -> MiniCluster {
         let cluster = try MiniCluster(partitions: 2)
+        cluster.skipsIdleTicks = true
         cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 5000)
         return cluster
@@ -34,7 +35,7 @@ struct QuiescenceTests {
     func quiet(level: UInt16) throws {
         let cluster = try idleCluster(level: level)
         #expect((raftMessages(in: cluster, milliseconds: 6000) == 0) == (level == 4))
-        #expect((1...3).allSatisfy { cluster.broker($0).isIdle == (level == 4) })
+        #expect((1...3).allSatisfy { (cluster.broker($0).idlePause > .zero) == (level == 4) })
     }
 
     @Test("a quiet group commits without waiting for a tick, and goes quiet again")
@@ -45,7 +46,7 @@ struct QuiescenceTests {
         let command = client.publish("a", "1")
         cluster.settle()
         MiniClient.deliver(cluster, [client])
-        #expect(try client.published[command]?.get() != nil && !cluster.broker(owner).isIdle)
+        #expect(try client.published[command]?.get() != nil && cluster.broker(owner).idlePause == .zero)
         cluster.run(milliseconds: 1500)
         #expect(raftMessages(in: cluster, milliseconds: 1000) == 0 && cluster.owner(of: "a") == owner)
     }

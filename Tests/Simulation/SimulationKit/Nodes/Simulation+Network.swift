@@ -56,8 +56,11 @@ extension Simulation {
         trace.note(5, now.nanoseconds, UInt64(CRC32C.checksum(first.bytes)) << 16 | UInt64(from << 8 | node.index))
         trace.line(now) { "\(node.id) <- \(from + 1) \(Simulation.summary(message))" }
         let id = nodes[from].id
-        let shard = message.partition.map { Int($0.rawValue) % node.brokers.count } ?? 0
-        for broker in message.isForAllShards ? node.brokers : [node.brokers[shard]] {
+        let shards = node.brokers.count
+        if let partition = message.partition {
+            return node.brokers[Int(partition.rawValue) % shards].onPeerMessage(from: id, message)
+        }
+        for (shard, broker) in node.brokers.enumerated() where message.concerns(shard: shard, of: shards) {
             broker.onPeerMessage(from: id, message)
         }
     }

@@ -270,7 +270,7 @@ extension Simulation {
                 joining: nodesSeen.map(\.id),
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
-            for broker in node.brokers { broker.tick() }
+            for broker in node.brokers where broker.isTickDue { broker.tick() }
             exchangeWatermarks(node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: wall(node))

@@ -1,0 +1,73 @@
+import Broker
+import Hubs
+import PeerProtocol
+import Primitives
+import Testing
+
+@Suite struct SleepingShardTests {
+    /// A node with two shards and one peer. As in a real node, a shard's clock only moves when the shard runs.
+    private final class Scene {
+        let shards: [Broker]
+        private(set) var milliseconds = 0
+        var ticks = [0, 0]
+        private(set) var suspectedAt: [Int?] = [nil, nil]
+        private var lastTick = [0, 0]
+        private let peer = NodeID(2)
+
+        init() throws {
+            let ids = [NodeID(1), NodeID(2)]
+            shards = try (0..<2).map { shard in
+                var hub = HubSettings(map: PartitionMap(partitions: 2, shards: 2), namespaces: MiniCluster.namespaces)
+                hub.shard = shard
+                let settings = BrokerSettings(
+                    node: ids[0],
+                    nodes: ids.map { ClusterNode(id: $0, name: "n\($0)") },
+                    controlVoters: ids,
+                    hub: hub,
+                    replicationFactor: 2,
+                    seed: 1
+                )
+                return try Broker(settings: settings, restored: [], now: .zero, wall: 0)
+            }
+            for shard in shards { shard.onPeerUp(peer) }
+        }
+
+        func run(for duration: Int, isPeerAlive: Bool) {
+            for _ in 0..<duration / 10 {
+                milliseconds += 10
+                if isPeerAlive, milliseconds % 100 == 0 { turn(0) { $0.onPeerMessage(from: peer, .keepalive) } }
+                for index in 0..<2 where milliseconds - lastTick[index] >= Int(shards[index].idlePause.milliseconds) {
+                    lastTick[index] = milliseconds
+                    ticks[index] += 1
+                    turn(index) { $0.tick() }
+                }
+            }
+        }
+
+        private func turn(_ index: Int, _ input: (Broker) -> Void) {
+            let shard = shards[index]
+            shard.advance(now: .zero + .milliseconds(UInt64(milliseconds)), wall: UInt64(milliseconds))
+            input(shard)
+            shard.settle()
+            let outbox = shard.outbox
+            shard.outbox = Outbox()
+            for case .peerSuspected in outbox.events { suspectedAt[index] = milliseconds }
+            for case .peerRecovered in outbox.events { suspectedAt[index] = nil }
+            for (target, message) in outbox.shards { turn(target) { $0.onShardMessage(message) } }
+        }
+    }
+
+    @Test("a sleeping shard ticks twice a second, and suspects a silent peer at the same time as shard 0")
+    func suspects() throws {
+        let scene = try Scene()
+        for _ in 0..<2 {
+            scene.run(for: 6000, isPeerAlive: true)
+            scene.ticks = [0, 0]
+            scene.run(for: 2000, isPeerAlive: true)
+            #expect(scene.ticks[1] == 4 && scene.suspectedAt == [nil, nil])
+            let expected = scene.milliseconds + 410
+            scene.run(for: 1000, isPeerAlive: false)
+            #expect(scene.suspectedAt == [expected, expected])
+        }
+    }
+}
