@@ -17,7 +17,7 @@ struct Bench: ParsableCommand {
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Idle.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
             BackupBenchmark.self,
-            Presence.self, Table.self, Schedule.self, Capacity.self, List.self,
+            Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
         ]
     )
 }

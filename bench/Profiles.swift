@@ -11,8 +11,8 @@ struct Profile {
     static let all: [Profile] = [
         Profile(
             name: "connect surge",
-            answers: "connections/s from handshake to subscribed",
-            commands: [["idle", "--connections", "10000"]]
+            answers: "success rate and latency of 10,000 handshakes in a second",
+            commands: [["capacity", "hold", "--connect-rate", "10000"]]
         ),
         Profile(
             name: "sustained",
@@ -129,6 +129,10 @@ struct List: ParsableCommand {
                 ["capacity hold", "a surge, steady load or a soak, kill -9", "objectives, drift, time to resume"],
                 ["capacity heartbeats", "packet loss and jitter", "false closes, time to detect dead clients"],
                 ["capacity size", "none: it reads a report", "nodes, memory, bandwidth and cost at other sizes"],
+                [
+                    "peers", "connections, fan-out, publishes, commands, idling",
+                    "beside uWebSockets, JetStream and Redis",
+                ],
                 ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],

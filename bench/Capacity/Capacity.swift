@@ -142,7 +142,11 @@ struct Hold: ParsableCommand {
         for window in 1...windows {
             try run.publish(rate: load.publishRate, seconds: length, label: "to \(format(length * Double(window))) s")
         }
-        if !noKill, load.nodeCount >= 3 { try run.killNode(rate: load.publishRate) }
+        if !noKill, load.nodeCount >= 3 {
+            try run.killNode(rate: load.publishRate)
+            let label = "\(load.nodeCount - 1) nodes"
+            try run.publish(rate: load.publishRate, seconds: min(length, 5), label: label, as: .recovery)
+        }
         var report = run.report("hold", load)
         var missed = run.phases.flatMap { phase in
             run.objectives.missed(by: phase).map { "\(phase.kind.rawValue), \(phase.label): \($0)" }

@@ -4,6 +4,7 @@ struct CapacityPhase {
         case handshakes
         case messages
         case storm = "reconnect storm"
+        case recovery = "after the storm"
     }
 
     let kind: Kind
@@ -16,6 +17,15 @@ struct CapacityPhase {
     var absent = 0
     var undelivered: UInt64 = 0
 
+    /// What went wrong, whatever the objectives are.
+    var shortfalls: [String] {
+        var found: [String] = []
+        if absent > 0 { found.append("\(absent) clients are not subscribed") }
+        if undelivered > 0 { found.append("\(undelivered) deliveries are outstanding") }
+        if !tally.delivery.isClean { found.append("messages were lost or duplicated") }
+        return found
+    }
+
     var bottleneck: String {
         let (commit, delivery) = (tally.acknowledgements.summary.p95, tally.messages.summary.p95)
         return use.bottleneck(commitsAreSlow: commit > max(delivery / 2, 4 * tally.pings.summary.p95))
@@ -24,7 +34,7 @@ struct CapacityPhase {
     /// Rates and costs are per delivery in a phase of messages, and otherwise per subscribed connection.
     var measurement: Measurement {
         var line = Measurement(scenario: kind.rawValue, target: label)
-        let hasMessages = kind == .messages
+        let hasMessages = kind == .messages || kind == .recovery
         let (attempted, succeeded) =
             hasMessages ? (tally.published, tally.acknowledgements.count) : (tally.dialled, tally.joined)
         let operations = Double(hasMessages ? tally.delivery.delivered : tally.joined)

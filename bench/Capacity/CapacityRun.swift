@@ -51,7 +51,7 @@ final class CapacityRun {
         try finish(.handshakes, "\(connections)", meter)
     }
 
-    func publish(rate: Double, seconds: Double, label: String) throws {
+    func publish(rate: Double, seconds: Double, label: String, as kind: CapacityPhase.Kind = .messages) throws {
         plan.publishRate = rate
         let meter = startMeter()
         try exchange()
@@ -59,7 +59,7 @@ final class CapacityRun {
             progress.show(label, meter.seconds / seconds)
             Clock.sleep(milliseconds: 50)
         }
-        try finish(.messages, label, meter)
+        try finish(kind, label, meter)
     }
 
     /// Kills a node under load, and waits until its clients have resumed at the others.

@@ -37,19 +37,16 @@ struct Objectives {
             switch phase.kind {
             case .handshakes: ["handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures]
             case .storm: ["client_recovery": phase.seconds]
-            case .messages:
+            case .messages, .recovery:
                 [
                     "message_p95": p95(tally.messages), "ping_p95": p95(tally.pings), "errors": failures,
                     "churn": churn,
                 ]
             }
-        var missed: [String] = figures.compactMap { name, value in
+        let missed: [String] = figures.compactMap { name, value in
             guard let value else { return "\(name) was not measured" }
             return value > self[name] ? "\(name) \(format(value)) > \(self[name])" : nil
         }
-        if phase.absent > 0 { missed.append("\(phase.absent) clients are not subscribed") }
-        if phase.undelivered > 0 { missed.append("\(phase.undelivered) deliveries are outstanding") }
-        if !tally.delivery.isClean { missed.append("messages were lost or duplicated") }
-        return missed
+        return missed + phase.shortfalls
     }
 }

@@ -6,6 +6,8 @@ struct Utilization {
     var nodes: [Double] = []
     var generators: [Double] = []
     var busiestThread = 0.0
+    /// For each node, by name. Threads of the same name are added up.
+    var threads: [[String: Double]] = []
     /// The part of `nodes` that was spent in the kernel.
     var kernel = 0.0
     var machine = 0.0
@@ -17,6 +19,15 @@ struct Utilization {
     private static let saturation = 0.85
 
     var nodeCores: Double { nodes.reduce(0, +) }
+
+    /// The busiest shard's CPU divided by the mean of its node's shards, on the node where that is highest.
+    var shardImbalance: Double? {
+        threads.compactMap { node -> Double? in
+            let shards = node.filter { $0.key.hasPrefix("shard ") }.values
+            guard let most = shards.max(), most > 0 else { return nil }
+            return most * Double(shards.count) / shards.reduce(0, +)
+        }.max()
+    }
 
     /// Names the resource that explains a missed objective.
     func bottleneck(commitsAreSlow: Bool) -> String {
@@ -46,7 +57,7 @@ struct UtilizationMeter {
     private let nodeTimes: [UInt64]
     private let generatorTimes: [UInt64]
     private let kernelTimes: [UInt64]
-    private let threadTimes: [String: UInt64]
+    private let threadTimes: [[String: (name: String, microseconds: UInt64)]]
 
     init(nodes: [ServerProcess], generators: [ServerProcess]) {
         self.nodes = nodes
@@ -54,7 +65,7 @@ struct UtilizationMeter {
         nodeTimes = nodes.map { $0.processorMicroseconds() }
         generatorTimes = generators.map { $0.processorMicroseconds() }
         kernelTimes = nodes.map { $0.processorTime().kernel }
-        threadTimes = nodes.reduce(into: [:]) { $0.merge($1.threadMicroseconds(), uniquingKeysWith: +) }
+        threadTimes = nodes.map { $0.threads() }
     }
 
     var seconds: Double { Double(Clock.now() - start) / 1e9 }
@@ -68,7 +79,11 @@ struct UtilizationMeter {
         use.nodes = zip(nodeTimes, end.nodeTimes).map(cores)
         use.generators = zip(generatorTimes, end.generatorTimes).map(cores)
         use.kernel = zip(kernelTimes, end.kernelTimes).map(cores).reduce(0, +)
-        use.busiestThread = end.threadTimes.map { cores(threadTimes[$0] ?? 0, $1) }.max() ?? 0
+        for (before, after) in zip(threadTimes, end.threadTimes) {
+            let threads = after.map { ($1.name, cores(before[$0]?.microseconds ?? 0, $1.microseconds)) }
+            use.busiestThread = threads.reduce(use.busiestThread) { max($0, $1.1) }
+            use.threads.append(Dictionary(threads, uniquingKeysWith: +))
+        }
         use.machine = cores(machineTime, end.machineTime)
         use.descriptors = Double(nodes.map { $0.descriptorCount() }.max() ?? 0) / Double(Self.descriptorLimit)
         use.residentBytes = nodes.reduce(0) { $0 + $1.residentBytes() }

@@ -16,12 +16,12 @@ enum OtherServers {
         }
     }
 
-    static func nats(_ workspace: Workspace) throws -> Deployment {
+    static func nats(_ workspace: Workspace, program: String = "nats-server") throws -> Deployment {
         let port = try freePorts(count: 1)[0]
         let directory = try workspace.subdirectory("nats")
         let server = try ServerProcess(
             name: "nats",
-            arguments: [findExecutable("nats-server") ?? "", "--addr", "127.0.0.1", "--port", "\(port)"],
+            arguments: [findExecutable(program) ?? "", "--addr", "127.0.0.1", "--port", "\(port)"],
             logPath: "\(directory)/nats.log"
         )
         try server.awaitAnswer(port: port)

@@ -18,6 +18,8 @@ final class FanoutRound {
         var descriptors: Int
         /// Bytes on the wire, including frame headers.
         var bytesPerDelivery: Double
+        /// The kernel's part of `cpuMicroseconds`, from 0 to 1.
+        var kernelShare: Double?
 
         /// The latencies of all ports together.
         var latency: Histogram<UInt64> {
@@ -89,7 +91,7 @@ final class FanoutRound {
         let warmUp = max(20, 2 * inFlight)
         try drive(loop, publisher, roomBytes, until: { self.published >= warmUp }, what: "warm-up")
         let messagesBefore = published
-        let cpuBefore = backend.processorMicroseconds()
+        let meter = ProcessorMeter(backend.servers)
         let ownBefore = ownProcessorMicroseconds()
         let bytesBefore = loop.bytesReceived
         let begin = Clock.now()
@@ -101,26 +103,27 @@ final class FanoutRound {
             try drive(loop, publisher, roomBytes, until: { Clock.now() >= deadline })
         }
         let elapsed = Double(Clock.now() - begin) / 1e9
-        let cpu = backend.processorMicroseconds() - cpuBefore
+        let (cpu, kernelShare) = (meter.microseconds, meter.kernelShare)
         let own = ownProcessorMicroseconds() - ownBefore
         var delivery = DeliveryCounts()
         for counter in counters { delivery += counter.total(through: published) }
         let deliveries = max(1, Double(published - messagesBefore) * Double(subscribers))
         return Result(
             rate: deliveries / elapsed,
-            cpuMicroseconds: Double(cpu) / deliveries,
+            cpuMicroseconds: cpu / deliveries,
             generatorCPU: Double(own) / deliveries,
             latencies: latencies,
             delivery: delivery,
             refused: refused,
             residentBytes: backend.residentBytes(),
             descriptors: backend.descriptorCount(),
-            bytesPerDelivery: Double(loop.bytesReceived - bytesBefore) / deliveries
+            bytesPerDelivery: Double(loop.bytesReceived - bytesBefore) / deliveries,
+            kernelShare: kernelShare
         )
     }
 
     /// Connects the publisher and all subscribers.
-    private func connect(_ loop: LoadLoop) throws -> Connection {
+    func connect(_ loop: LoadLoop) throws -> Connection {
         var closed = 0
         loop.onClose = { _ in closed += 1 }
         switch backend.wire {

@@ -102,11 +102,14 @@ enum ReplicatedLoad: String, CaseIterable {
     private var depth: Int { self == .pipelined ? 16 : 1 }
 
     private func rate(_ command: BenchmarkCommand, port: UInt16, count: Int) throws -> Double {
-        let options = "-h \(loopbackHost) -p \(port) -c 50 -P \(depth) -n \(count) -r \(command.range) --csv"
-        let output = try SystemTool.run(
-            ["timeout", "300", "redis-benchmark"] + options.components(separatedBy: " ")
-                + command.words { "__rand_int__" }
-        )
+        let options = "-P \(depth) -n \(count) -r \(command.range)"
+        return try Self.redisBenchmark(port: port, options, command.words { "__rand_int__" })
+    }
+
+    /// Runs redis-benchmark with 50 connections, and returns the commands per second.
+    static func redisBenchmark(port: UInt16, _ options: String, _ words: [String]) throws -> Double {
+        let command = "timeout 300 redis-benchmark -h \(loopbackHost) -p \(port) -c 50 --csv \(options)"
+        let output = try SystemTool.run(command.components(separatedBy: " ") + words)
         guard let rate = Self.rate(inCSV: output) else {
             throw BenchError("redis-benchmark reported no rate: \(output)")
         }

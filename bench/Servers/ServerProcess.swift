@@ -111,24 +111,26 @@ final class ServerProcess {
 
     /// Returns the user and system time of all threads so far, in microseconds.
     func processorMicroseconds() -> UInt64 {
-        let time = processorTime()
-        return time.user + time.kernel
+        var (clock, time) = (clockid_t(), timespec())
+        guard pid > 0, clock_getcpuclockid(pid, &clock) == 0, clock_gettime(clock, &time) == 0 else { return 0 }
+        return UInt64(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)
     }
 
-    /// The same in its two parts (fields 14 and 15 of /proc/PID/stat).
-    func processorTime() -> (user: UInt64, kernel: UInt64) { processorTime(in: "stat") }
-
-    /// Returns the user and system time of each thread, by its id.
-    func threadMicroseconds() -> [String: UInt64] {
-        let threads = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/task")) ?? []
-        return threads.reduce(into: [:]) { times, thread in
-            let time = processorTime(in: "task/\(thread)/stat")
-            times[thread] = time.user + time.kernel
+    /// Returns the name and the CPU time of each thread, by its id.
+    func threads() -> [String: (name: String, microseconds: UInt64)] {
+        let tasks = "/proc/\(pid)/task"
+        return ((try? FileManager.default.contentsOfDirectory(atPath: tasks)) ?? []).reduce(into: [:]) { threads, id in
+            guard let name = try? String(contentsOfFile: "\(tasks)/\(id)/comm", encoding: .utf8),
+                let times = try? String(contentsOfFile: "\(tasks)/\(id)/schedstat", encoding: .utf8),
+                let nanoseconds = UInt64(times.prefix { $0 != " " })
+            else { return }
+            threads[id] = (String(name.dropLast()), nanoseconds / 1000)
         }
     }
 
-    private func processorTime(in file: String) -> (user: UInt64, kernel: UInt64) {
-        guard pid > 0, let text = try? String(contentsOfFile: "/proc/\(pid)/\(file)", encoding: .utf8),
+    /// Returns the two parts of the CPU time in microseconds, at a resolution of 10 ms.
+    func processorTime() -> (user: UInt64, kernel: UInt64) {
+        guard pid > 0, let text = try? String(contentsOfFile: "/proc/\(pid)/stat", encoding: .utf8),
             let end = text.lastIndex(of: ")")
         else { return (0, 0) }
         // The command name may contain spaces, so fields are counted from its closing parenthesis. The first one after

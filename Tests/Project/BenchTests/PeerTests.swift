@@ -1,0 +1,43 @@
+import Testing
+
+@testable import bench
+
+@Suite struct PeerTests {
+    /// Returns the cells from the peer to the verdict.
+    private func judged(_ goal: PeerFigure.Goal, _ rounds: [String: [Double]]) -> String {
+        var table = PeerTable()
+        for (server, values) in rounds {
+            for value in values { table.add(PeerFigure("work", "us", goal), value, of: server) }
+        }
+        let (detail, breaches) = table.judge()
+        #expect(breaches.isEmpty == (detail.rows[0][7] != "not met"))
+        return detail.rows[0][3...7].joined(separator: "|")
+    }
+
+    @Test("a ratio is judged against the best peer, whether more or less is better")
+    func bestPeer() {
+        let rounds: [String: [Double]] = ["vencejo": [4], "low": [2], "high": [8]]
+        #expect(judged(.ratio(.atMost(3)), rounds) == "low|2.00|2.00|<= 3.00 x|met")
+        #expect(judged(.ratio(.atLeast(1)), rounds) == "high|8.00|0.500|>= 1.00 x|not met")
+        #expect(judged(.absolute(.atMost(3)), rounds) == "low|2.00|2.00|<= 3.00 us|not met")
+    }
+
+    @Test("ratios are taken within a round, and need a peer")
+    func ratios() {
+        #expect(judged(.ratio(.atMost(1)), ["vencejo": [1, 4, 9], "p": [2, 8, 3]]) == "p|3.00|0.500|<= 1.00 x|met")
+        #expect(judged(.ratio(.atMost(1)), ["vencejo": [1]]).hasSuffix("not measured"))
+    }
+
+    @Test("the imbalance is that of the worst node, and counts only shards")
+    func imbalance() {
+        let use = Utilization(threads: [["shard 0": 5, "shard 1": 5], ["shard 0": 3, "shard 1": 1, "log": 9]])
+        #expect(use.shardImbalance == 1.5)
+        #expect(Utilization(threads: [["log": 1]]).shardImbalance == nil)
+    }
+
+    @Test("an error from JetStream is no acknowledgement, although it has a sequence number")
+    func acknowledgements() {
+        let replies = [#"{"stream":"rooms","seq":1}"#, #"{"error":{"code":503},"seq":0}"#, "-ERR"]
+        #expect(replies.map { Array($0.utf8).withUnsafeBytes(JetStream.isSuccess) } == [true, false, false])
+    }
+}

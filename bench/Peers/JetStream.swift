@@ -1,0 +1,49 @@
+/// Three nats-servers that replicate one file stream. They acknowledge without syncing, as they do by default.
+enum JetStream {
+    static let subjectPrefix = "rooms."
+    static let inbox = "_INBOX.bench"
+
+    static func start(_ program: String, in directory: String) throws -> Deployment {
+        let ports = try freePorts(count: 6)
+        let routes = ports[3...].map { "nats://\(loopbackHost):\($0)" }
+        let servers = try (0..<3).map { index in
+            let name = "nats\(index)"
+            let arguments = [
+                program, "--addr", loopbackHost, "--port", "\(ports[index])", "--name", name, "--jetstream",
+                "--store_dir", "\(directory)/\(name)", "--cluster_name", "bench", "--cluster", routes[index],
+                "--routes", routes.joined(separator: ","),
+            ]
+            return try ServerProcess(name: name, arguments: arguments, logPath: "\(directory)/\(name).log")
+        }
+        for (server, port) in zip(servers, ports) { try server.awaitAnswer(port: port) }
+        let stream = #"{"name":"rooms","subjects":["\#(subjectPrefix)>"],"storage":"file","num_replicas":3}"#
+        try request("$JS.API.STREAM.CREATE.rooms", stream, port: ports[0])
+        for port in ports[..<3] { try request(subjectPrefix + "0", "ready?", port: port) }
+        return Deployment(ports: Array(ports[..<3]), wire: .nats, servers: servers)
+    }
+
+    /// Opens a connection that receives what is sent to `inbox`.
+    static func connect(_ loop: LoadLoop, port: UInt16) throws -> Connection {
+        let connection = try loop.openNATS(port: port, tag: 0)
+        connection.output += "SUB \(inbox) 1\r\n".utf8
+        return connection
+    }
+
+    static func isSuccess(_ reply: UnsafeRawBufferPointer) -> Bool {
+        reply.first == UInt8(ascii: "{") && !Scan.contains("\"error\"", in: reply)
+    }
+
+    /// Repeats a request until it succeeds. There is no answer before the servers have elected their leaders.
+    private static func request(_ subject: String, _ body: String, port: UInt16) throws {
+        let loop = try LoadLoop()
+        let connection = try connect(loop, port: port)
+        var (hasSucceeded, answer) = (false, "no answer")
+        loop.onMessage = { (hasSucceeded, answer) = (isSuccess($1), String(decoding: $1, as: UTF8.self)) }
+        for _ in 0..<60 {
+            connection.output += "PUB \(subject) \(inbox) \(body.utf8.count)\r\n\(body)\r\n".utf8
+            loop.markDirty(connection)
+            if loop.turn(seconds: 0.5, until: { hasSucceeded }) { return }
+        }
+        throw BenchError("JetStream, \(subject): \(answer)")
+    }
+}
