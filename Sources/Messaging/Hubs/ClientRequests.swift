@@ -69,6 +69,14 @@ package enum RequestError: Error, Equatable, Sendable {
     case keyed
     /// A batch of Redis commands is longer than `KeyBatch.byteLimit`. Nothing was done.
     case tooLong
+    /// This cluster is not the primary. The address is empty if it is not known yet. Nothing was done.
+    case standby(primary: String)
 
     package var isDefinite: Bool { self != .timeout }
+
+    /// The message for `standby`, which is the same in all protocols.
+    package static func standbyText(primary: String) -> String {
+        "this cluster is a read-only standby, nothing was done; write to the primary"
+            + (primary.isEmpty ? "" : " at \(primary)")
+    }
 }

@@ -25,6 +25,9 @@ package final class Hub {
     package var supportsOperations = false
     package var supportsEpochConditions = false
     package var supportsStreams = false
+    /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
+    /// the relays refuse all other writes.
+    package var writeRefusal: RequestError?
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
@@ -263,6 +266,9 @@ package final class Hub {
 
     /// Answered by `.subscribed`.
     package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        if !options.consumer.isEmpty, let writeRefusal {
+            return context.emit(.subscribed(token, room, .failure(writeRefusal)))
+        }
         if options.watchesStream { delivery.watchStream(of: room, for: token.session) }
         subscribes.subscribe(token, to: room, options: options)
     }
@@ -346,6 +352,7 @@ package final class Hub {
 
     /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
+        if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
         guard !backlog.isOutOfMemory else { return context.emit(.published(token, .failure(.busy))) }
         let partition = context.partition(of: room)
         router.send(.announce(partition, room, body: body), to: partition)
@@ -356,6 +363,7 @@ package final class Hub {
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
+        if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
         guard stores(room) else {
             let partition = context.partition(of: room)
             let body = stamped(body, policy(for: room))

@@ -98,6 +98,7 @@ package struct RestoreCalls: Sendable {
             refuse(503, "the cluster is below feature level 3, or its rooms are still in Redis")
         case .noQuorum: refuse(503, "a partition has no majority: see vencejo status")
         case .diskFull: refuse(503, "the disks are full")
+        case .standby(let primary): refuse(409, RequestError.standbyText(primary: primary))
         default: refuse(503, "the cluster is too busy (\(error))")
         }
     }

@@ -60,6 +60,8 @@ extension RequestError {
         case .producersUnsupported:
             ClientError(code: 107, message: "producers are not available in Redis mode: use an idempotency key")
         case .tooLong: .badRequest
+        case .standby(let primary):
+            ClientError(code: 100, message: RequestError.standbyText(primary: primary), isTemporary: true)
         }
     }
 }

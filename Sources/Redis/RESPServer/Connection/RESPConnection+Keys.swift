@@ -189,6 +189,7 @@ extension RESPConnection {
             return "ERR too long: a command or transaction is limited to \(KeyBatch.byteLimit) bytes; nothing was done"
         }
         if error == .diskFull { return RESPConnection.diskFull }
+        if case .standby(let primary) = error { return "READONLY " + RequestError.standbyText(primary: primary) }
         if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
         // Clients retry after these errors.
         let why =

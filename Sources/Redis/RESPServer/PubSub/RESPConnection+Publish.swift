@@ -125,6 +125,7 @@ extension RESPConnection {
         case .noQuorum: "LOADING no quorum for this channel, nothing was done"
         case .keyed: "ERR the channel is a keyed room, which does not accept PUBLISH"
         case .diskFull: RESPConnection.diskFull
+        case .standby(let primary): "READONLY " + RequestError.standbyText(primary: primary)
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
             "ERR the channel is new and its partition has limits.rooms_per_partition rooms in use, nothing was done"
