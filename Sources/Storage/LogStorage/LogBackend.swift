@@ -22,6 +22,7 @@ protocol LogBackend: AnyObject, Sendable {
     func perform(_ sync: LogSync) -> DiskError?
     @discardableResult func endSync(_ sync: LogSync, _ error: DiskError?) throws(StorageError) -> UInt64
     var isNearlyFull: Bool { get }
+    var isOverMemoryTarget: Bool { get }
     func beginFile() throws(StorageError)
     func noteDurable() throws(StorageError)
     func clean() throws(StorageError)

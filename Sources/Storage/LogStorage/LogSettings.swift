@@ -20,6 +20,8 @@ package struct LogSettings: Sendable {
     package var walPlainFactor = 2
     /// An absolute limit for the uncompressed bytes of a write-ahead file, for nodes with little memory.
     package var walPlainBytes = Int.max
+    /// A file is sealed early once its entries take about this much memory, if the disk has time for it (`SealPacer`).
+    package var walMemoryTarget: Int?
     /// Sealed write-ahead files that may wait for the flush. Above that, appends wait.
     package var sealedFileLimit = 4
     /// Write-ahead files that are kept for reuse, so that syncs need not allocate space.

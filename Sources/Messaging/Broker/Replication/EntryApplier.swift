@@ -104,7 +104,7 @@ final class EntryApplier {
             case .control: try controlFollower.apply(entry)
             case .rooms(let owner):
                 let before = owner.effects.count + owner.withState { $0.roomVisits }
-                try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
+                try owner.apply(entry)
                 let steps = owner.effects.count + owner.withState { $0.roomVisits } - before
                 context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
             case .keys(let owner):

@@ -22,6 +22,7 @@ final class RoomOwner: Owner {
     private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
+    private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
     private var deletions = RoomDeletions()
     private var sweep = SweepSchedule()
@@ -55,6 +56,13 @@ final class RoomOwner: Owner {
 
     override var newestTime: Timestamp { state.now }
 
+    /// Applies a committed entry, and adds its results to `effects`.
+    func apply(_ entry: Entry) throws(DecodeError) {
+        try state.apply(index: entry.index, data: entry.data, into: &effects) { room in
+            isServing && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
+        }
+    }
+
     // MARK: Serving
 
     override var isBegun: Bool {
@@ -80,7 +88,10 @@ final class RoomOwner: Owner {
         gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
     }
 
-    override func began() { deletions.interestWasLost(at: now) }
+    override func began() {
+        deletions.interestWasLost(at: now)
+        if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
+    }
 
     override func ended() {
         presence = nil
@@ -88,6 +99,7 @@ final class RoomOwner: Owner {
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
         failures = RecentFailures()
+        expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
         sweep.finish(isWhole: false)
         adopting = 0
@@ -98,6 +110,7 @@ final class RoomOwner: Owner {
     /// The node is down, so its subscribers are removed.
     func remove(_ node: NodeID) {
         deletions.interestWasLost(at: now)
+        if !audience.roomNames.isEmpty { expectedReaders.addAll(at: now) }
         audience.remove(node)
         presence?.linkWasLost(to: node)
     }
@@ -273,7 +286,9 @@ final class RoomOwner: Owner {
     }
 
     func remove(_ node: NodeID, from room: RoomName) {
-        if audience.remove(node, from: room) { state.delayVacancy(of: room, until: time) }
+        guard audience.remove(node, from: room) else { return }
+        state.delayVacancy(of: room, until: time)
+        expectedReaders.add(room, at: now)
     }
 
     func receive(_ counts: [SubscriberCount], token: UInt64, from node: NodeID) {
@@ -425,6 +440,7 @@ final class RoomOwner: Owner {
         reply.stream = state.stream(of: room, at: time)
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
         if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         guard request.from > 0, request.from < head.next, request.limit > 0,
             request.epoch == 0 || request.epoch == head.epoch
         else { return context.send(.fetched(reply), to: node) }
@@ -459,6 +475,7 @@ final class RoomOwner: Owner {
         if hasMoreExpired { expiring.request(for: self, step: expire) }
         guard now >= nextMaintenance else { return }
         nextMaintenance = now + context.settings.raftTick
+        expectedReaders.expire(at: now)
         if needsExpiry { expiring.request(for: self, step: expire) }
         guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }

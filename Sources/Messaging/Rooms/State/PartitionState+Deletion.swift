@@ -119,9 +119,8 @@ extension PartitionState {
         expiries.remove(slot)
         logStarts.remove(slot)
         vacancies.remove(slot)
-        let dropped = dropTail(slot)
+        tails.removeAll(of: slot)
         rooms[slot] = .free
-        rooms[slot].droppedFromTail = dropped
         freeSlots.append(Int32(slot))
         return true
     }

@@ -6,8 +6,7 @@ import Primitives
 /// expiry are decided when an entry is applied, from the log alone. Replicas that have applied the same entries are
 /// therefore byte-for-byte identical (see `encodeSnapshot` and `digest`).
 ///
-/// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
-/// and for clients that resume.
+/// The messages themselves stay in the log. A bounded number of the newest ones is also in memory (`RoomTails`).
 package struct PartitionState: Sendable {
     /// The maximum number of offsets between two of a room's *anchors*, which record where its messages are in the log.
     /// Retention by time and size drops messages up to an anchor, and reads from the log start at one.
@@ -106,15 +105,12 @@ package struct PartitionState: Sendable {
         var ordinal: UInt32
     }
 
-    /// The slot of the room of each message in memory, oldest message first.
-    private var tailOrder: Deque<Int32> = []
-    package private(set) var tailBytes = 0
-    private static let tailRowBytes = 64
-    private let tailBytesMax: Int
+    var tails: RoomTails
+    package var tailBytes: Int { tails.bytes }
 
     package init(partition: PartitionID, tailBytesMax: Int = 4 << 20) {
         self.partition = partition
-        self.tailBytesMax = tailBytesMax
+        tails = RoomTails(limit: tailBytesMax)
     }
 
     // MARK: Apply
@@ -153,10 +149,13 @@ package struct PartitionState: Sendable {
 
     /// Applies one committed entry of kind `.command`. Throws if this build cannot decode the entry. The replica must
     /// then stop, because it would differ from others if it skipped the entry.
+    ///
+    /// - Parameter hasReaders: whether a room's messages are worth caching. It has no effect on the replicated state.
     package mutating func apply(
         index: LogIndex,
         data: [UInt8],
-        into effects: inout [Effect]
+        into effects: inout [Effect],
+        hasReaders: (RoomName) -> Bool = { _ in true }
     ) throws(DecodeError) {
         precondition(index > applied, "entries are applied once, in order")
         applied = index
@@ -170,7 +169,7 @@ package struct PartitionState: Sendable {
             }
         }
         try outcome.get()
-        trimTail()
+        tails.trim { [rooms] in hasReaders(rooms[$0].name) }
     }
 
     /// Marks entries without commands (no-ops, membership changes) up to `index` as applied.
@@ -392,7 +391,6 @@ package struct PartitionState: Sendable {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
-            room.droppedFromTail = rooms[slot].droppedFromTail
             rooms[slot] = room
         } else {
             slot = rooms.count
@@ -415,8 +413,6 @@ package struct PartitionState: Sendable {
             if rooms[slot].streamExpiry <= now { expire(slot) }
             rooms[slot].stream?.noteUse(at: now)
         }
-        tailOrder.append(Int32(slot))
-        tailBytes += command.body.count + PartitionState.tailRowBytes
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         let publication = rooms[slot].append(
@@ -427,6 +423,7 @@ package struct PartitionState: Sendable {
             limits: limits,
             isTimed: format > PartitionState.firstFormat
         )
+        tails.append(publication, to: slot)
         let added = command.body.count + command.room.count + 48
         noteRetained(slot, before: retained, added: added)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
@@ -511,25 +508,6 @@ package struct PartitionState: Sendable {
     /// The log's time at an entry to which messages were moved.
     func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
 
-    private mutating func trimTail() {
-        while tailBytes > tailBytesMax, let row = tailOrder.popFirst() {
-            tailBytes -= PartitionState.tailRowBytes
-            let slot = Int(row)
-            if rooms[slot].droppedFromTail > 0 {
-                rooms[slot].droppedFromTail -= 1
-            } else {
-                tailBytes -= rooms[slot].tail.removeFirst().body.count
-            }
-        }
-    }
-
-    /// Subtracts the messages of a deleted room from the size of the tail. Returns how many rows of `tailOrder` still
-    /// refer to them.
-    mutating func dropTail(_ slot: Int) -> Int {
-        tailBytes -= rooms[slot].tail.reduce(0) { $0 + $1.body.count }
-        return rooms[slot].droppedFromTail + rooms[slot].tail.count
-    }
-
     // MARK: Reads
 
     package var roomCount: Int { roomIndex.count }
@@ -609,11 +587,10 @@ package struct PartitionState: Sendable {
         guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
         let from = max(offset, rooms[slot].first)
         let horizon = rooms[slot].horizon(at: time)
-        let tail = rooms[slot].tail
-        if let oldest = tail.first?.offset, oldest <= from {
+        if let cached = tails.messages(of: slot, from: from) {
             var result: [Publication] = []
             var bytes = 0
-            for publication in tail[Int(from - oldest)...] where publication.timestamp >= horizon {
+            for publication in cached where publication.timestamp >= horizon {
                 if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
                 bytes += publication.body.count
                 result.append(publication)

@@ -36,10 +36,6 @@ extension PartitionState {
         /// The user whose limit the room counts against, if there was a limit.
         var creator = UserKey.unknown
         var policy: NamespacePolicy
-        /// The newest messages, up to `next - 1` without holes. Not part of the replicated state.
-        var tail: Deque<Publication> = []
-        /// The number of rows in `tailOrder` whose messages were already removed.
-        var droppedFromTail = 0
         var hasTable = false
         /// Nil unless the room was written through the Durable Streams protocol.
         var stream: StreamState?
@@ -144,7 +140,6 @@ extension PartitionState {
                     limits: limits
                 )
             }
-            tail.append(publication)
             trim(now: now)
             return publication
         }

@@ -30,6 +30,7 @@ extension PartitionState {
     private mutating func merge(_ part: RoomPart, into slot: Int, index: LogIndex, ordinal: UInt32) {
         let retained = rooms[slot].retainedBytes
         let start = rooms[slot].anchors.first
+        tails.removeAll(of: slot)
         if part.epoch != rooms[slot].epoch {
             rooms[slot].epoch = part.epoch
             rooms[slot].producers = ProducerRegistry()

@@ -120,8 +120,8 @@ extension ClusterConfiguration.Log {
             \.tailRingBytes,
             (64 << 10)...(1 << 30),
             """
-            Newest entries of each partition to keep in memory, for fan-out and resuming clients. At least \
-            `limits.max_size`.
+            Newest messages of each partition that its owner keeps in memory for resuming clients, in rooms with \
+            subscribers or recent readers. At least `limits.max_size`.
             """
         ),
         .size(

@@ -78,6 +78,7 @@ extension LogStore {
         for part in staged { if let first = part.entries.first?.index { writer.noteUnsynced(part.slot, from: first) } }
         let (lsn, end) = (writer.nextLSN - 1, writer.offset)
         let entries = staged.reduce(0) { $0 + $1.entries.count }
+        writer.entries += entries
         shared.withLock { state in
             state.noteWritten(lsn, end: end, items: staged.count, entries: entries)
             for part in staged { state.apply(part.item, entries: part.entries, slot: part.slot) }
@@ -269,6 +270,15 @@ extension LogStore {
                 || writer.plainBytes > plainCapacity / 8 * 7)
     }
 
+    /// See `LogSettings.walMemoryTarget`. Belongs to the writer's side.
+    var isOverMemoryTarget: Bool {
+        guard let target = settings.walMemoryTarget else { return false }
+        let overheadPerEntry = 160
+        // Replicas write the same entries. Without jitter they would flush together, and leave no quorum of idle disks.
+        let percent = 75 + Int(writer.header.salt % 51)
+        return writer.plainBytes + writer.entries * overheadPerEntry > target / 100 * percent
+    }
+
     private var plainCapacity: Int { min(writer.capacity * settings.walPlainFactor, settings.walPlainBytes) }
 
     /// Seals the active write-ahead file before it is full, and begins the next one.
@@ -360,6 +370,7 @@ extension LogStore {
         writer.offset = start
         writer.capacity = capacity
         writer.plainBytes = plainBytes
+        writer.entries = 0
         writer.notedLSN = first
         writer.nextLSN = last + 1
         writer.durableLSN = last

@@ -31,6 +31,8 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         var capacity = 0
         /// Uncompressed bytes of the records in this file.
         var plainBytes = 0
+        /// The entries that batches have added to this file.
+        var entries = 0
         var nextLSN: UInt64
         var durableLSN: UInt64
         /// The newest durable position that a written record contains.

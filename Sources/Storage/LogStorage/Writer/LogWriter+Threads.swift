@@ -20,6 +20,7 @@ extension LogWriter {
         var gatherUntil = Instant.zero
         var syncBy: Instant?
         var cleanBy: Instant?
+        var pacer = SealPacer()
         while true {
             gather(until: gatherUntil)
             let deadline = [syncBy, pauseUntil, cleanBy].compactMap { $0 }.min()
@@ -69,12 +70,22 @@ extension LogWriter {
                     return ((), false)
                 }
                 for (submission, outcome) in zip(batch, outcomes) { submission.completion(outcome) }
+                // After a sync, sealing has nothing to wait for.
+                if left == .nothing,
+                    pacer.shouldSeal(
+                        isOverTarget: store.isOverMemoryTarget,
+                        isFlushing: store.sealedFiles > 0,
+                        at: monotonicNow()
+                    )
+                {
+                    beginNextFile()
+                }
                 if store.needsFlush { wakeMaintenance() }
             case .timers:
                 let now = monotonicNow()
                 if let due = syncBy, due <= now {
                     syncBy = syncBesideAppends()
-                    beginNextFile()
+                    if store.isNearlyFull { beginNextFile() }
                 }
                 if let due = pauseUntil, due <= now {
                     pauseUntil = nil
@@ -312,9 +323,8 @@ extension LogWriter {
         }
     }
 
-    /// Rotates a nearly full write-ahead file early, because right now little has to be synced first.
+    /// Rotates the write-ahead file early, because right now little has to be synced first.
     private func beginNextFile() {
-        guard store.isNearlyFull else { return }
         // If the disk is full, appends will find out.
         do throws(StorageError) { try store.beginFile() } catch { fail(error) }
         wakeMaintenance()

@@ -1,0 +1,99 @@
+import DequeModule
+
+/// The newest messages of a partition's rooms, cached for clients that resume or catch up. Not replicated.
+///
+/// Every message passes through a short queue, from which a new owner can serve what was in flight during a failover.
+/// After that, only rooms with readers keep their messages.
+struct RoomTails: Sendable {
+    private struct Row {
+        var slot: Int32
+        var bytes: Int32
+        var offset: UInt64
+    }
+
+    /// Oldest first. A row may outlive its message, and counts until it leaves the queue.
+    private struct Queue {
+        private var rows: Deque<Row> = []
+        private(set) var bytes = 0
+
+        mutating func append(_ row: Row) {
+            rows.append(row)
+            bytes += Int(row.bytes)
+        }
+
+        mutating func pop(ifAbove limit: Int) -> Row? {
+            guard bytes > limit, let row = rows.popFirst() else { return nil }
+            bytes -= Int(row.bytes)
+            return row
+        }
+    }
+
+    private struct Tail {
+        /// Consecutive, and ending with the room's newest message.
+        var messages: Deque<Publication> = []
+        /// The offset of `messages[0]`.
+        var first: UInt64 = 0
+
+        mutating func append(_ publication: Publication) {
+            if publication.offset != first + UInt64(messages.count) { self = Tail(first: publication.offset) }
+            messages.append(publication)
+        }
+
+        func position(of offset: UInt64) -> Int? {
+            offset >= first && offset - first < UInt64(messages.count) ? Int(offset - first) : nil
+        }
+
+        mutating func remove(through offset: UInt64) {
+            guard let last = position(of: offset) else { return }
+            if last + 1 == messages.count { messages = [] } else { messages.removeFirst(last + 1) }
+            first = offset + 1
+        }
+
+        /// Copies a body out of its log entry, which would otherwise stay in memory with the messages of other rooms.
+        mutating func detach(_ offset: UInt64) {
+            guard let row = position(of: offset) else { return }
+            messages[row].body = Array(messages[row].body)[...]
+        }
+    }
+
+    private static let recentLimit = 32 << 10
+    private static let overheadPerMessage = 72
+
+    private let limit: Int
+    /// By slot.
+    private var tails: [Tail] = []
+    private var recent = Queue()
+    private var kept = Queue()
+
+    init(limit: Int) { self.limit = limit }
+
+    var bytes: Int { recent.bytes + kept.bytes }
+
+    /// The room's messages from `offset` on, or nil if that one is not cached.
+    func messages(of slot: Int, from offset: UInt64) -> Slice<Deque<Publication>>? {
+        guard slot < tails.count, let start = tails[slot].position(of: offset) else { return nil }
+        return tails[slot].messages[start...]
+    }
+
+    mutating func append(_ publication: Publication, to slot: Int) {
+        while tails.count <= slot { tails.append(Tail()) }
+        tails[slot].append(publication)
+        let bytes = Int32(clamping: publication.body.count + RoomTails.overheadPerMessage)
+        recent.append(Row(slot: Int32(slot), bytes: bytes, offset: publication.offset))
+    }
+
+    /// Remaining rows may evict messages of the slot's next room early, which only costs a read of the log.
+    mutating func removeAll(of slot: Int) { if slot < tails.count { tails[slot] = Tail() } }
+
+    mutating func trim(hasReaders: (_ slot: Int) -> Bool) {
+        while let row = recent.pop(ifAbove: min(limit, RoomTails.recentLimit)) {
+            if limit > RoomTails.recentLimit, hasReaders(Int(row.slot)) {
+                tails[Int(row.slot)].detach(row.offset)
+                kept.append(row)
+            } else {
+                tails[Int(row.slot)].remove(through: row.offset)
+            }
+        }
+        while let row = kept.pop(ifAbove: limit - recent.bytes) { tails[Int(row.slot)].remove(through: row.offset) }
+    }
+}
