@@ -98,10 +98,12 @@ extension PeerMessage {
         }
     }
 
+    package func concerns(shard: Int, of count: Int) -> Bool { concerns(shard: shard) { Int($0.rawValue) % count } }
+
     /// Whether a shard of the receiver needs a message that is not about a single partition.
-    package func concerns(shard: Int, of count: Int) -> Bool {
+    package func concerns(shard: Int, shardOf: (PartitionID) -> Int) -> Bool {
         switch self {
-        case .owners(let list): list.contains { Int($0.partition.rawValue) % count == shard }
+        case .owners(let list): list.contains { shardOf($0.partition) == shard }
         case .copies, .standing, .pulse: true
         default: shard == 0
         }

@@ -7,13 +7,25 @@ package struct PartitionMap: Equatable, Sendable {
     package var partitions: Int
     /// The number of shards of each node.
     package var shards: Int
+    /// Shard 0 carries the traffic to and from other nodes.
+    private let hasMesh: Bool
 
-    package init(partitions: Int, shards: Int = 1) {
+    /// From this many shards on, the mesh is about as much work as a shard's share of the rooms.
+    private static let shardsToSpareOne = 5
+
+    package init(partitions: Int, shards: Int = 1, hasMesh: Bool = false) {
         self.partitions = partitions
         self.shards = shards
+        self.hasMesh = hasMesh
     }
 
-    package func shard(of partition: PartitionID) -> Int { Int(partition.rawValue) % shards }
+    /// On a large node, the mesh's shard has no room partitions. It keeps its key partitions, whose writes are faster
+    /// next to the links.
+    package func shard(of partition: PartitionID) -> Int {
+        let number = Int(partition.rawValue)
+        guard hasMesh, shards >= PartitionMap.shardsToSpareOne, number < partitions else { return number % shards }
+        return 1 + number % (shards - 1)
+    }
 
     /// Returns the partition of a room. Each partition has a contiguous range of hash slots.
     package func partition(of room: RoomName) -> PartitionID {

@@ -1,3 +1,4 @@
+import Hubs
 import PeerProtocol
 import Placement
 import Primitives
@@ -98,8 +99,9 @@ final class Replicas {
 
     /// Makes the replicas that the placement table gives this node, or that its disk holds.
     func follow(_ table: PlacementTable) {
-        for partition in 0..<context.settings.allPartitions where partition % context.settings.shards == shard {
-            ensure(PartitionID(UInt32(partition)), table)
+        for number in 0..<context.settings.allPartitions {
+            let partition = PartitionID(UInt32(number))
+            if context.settings.hub.map.shard(of: partition) == shard { ensure(partition, table) }
         }
     }
 

@@ -14,7 +14,7 @@ final class Relays {
 
     init(_ context: ShardContext) {
         let settings = context.settings
-        func isHere(_ number: Int) -> Bool { number % settings.shards == settings.shard }
+        func isHere(_ number: Int) -> Bool { settings.hub.map.shard(of: PartitionID(UInt32(number))) == settings.shard }
         rooms = (0..<settings.partitions).map {
             isHere($0) ? RoomRelay(partition: PartitionID(UInt32($0)), context: context) : nil
         }

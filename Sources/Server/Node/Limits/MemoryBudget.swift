@@ -9,6 +9,8 @@ struct MemoryBudget {
     let tailBytes: Int
     /// The entries of one write-ahead file, which stay in memory until they are in segments.
     let walFileBytes: Int
+    /// The same while the disk keeps up easily. It grows with the partitions, so that segments do not get tiny.
+    let walTargetBytes: Int
     /// How many full write-ahead files may wait to be moved to segments.
     let sealedFiles: Int
     /// One group's entries on their way to a follower, which keeps them until its disk has them.
@@ -24,6 +26,7 @@ struct MemoryBudget {
         tailBytes = min(log.tailRingBytes, cache / 2 / partitions)
         sealedFiles = cache < 1 << 30 ? 2 : 4
         walFileBytes = max(1 << 20, cache / 2 / (sealedFiles + 1))
+        walTargetBytes = max(64, partitions) * (96 << 10)
         inflightBytes = min(configuration.raft.maxInflightBytes, max(256 << 10, memory / 8 / partitions))
     }
 }

@@ -180,12 +180,13 @@ final class NodeGossip: @unchecked Sendable {
 
     /// Updates the metadata that this node announces.
     private func announce(_ now: Instant) {
-        for (index, runtime) in runtimes.enumerated() {
-            runtime.deliver(
+        for index in runtimes.indices {
+            runtimes[0].deliver(
                 .call { [self] runtime in
                     let count = runtime.gateway.clientsLeft
                     connections.withLock { $0[index] = count }
-                }
+                },
+                to: index
             )
         }
         let count = connections.withLock { $0.reduce(0, +) }
@@ -215,7 +216,7 @@ final class NodeGossip: @unchecked Sendable {
                     )
                 }
         )
-        for runtime in runtimes { runtime.deliver(.call { $0.gateway.redirectTargets = targets }) }
+        for shard in runtimes.indices { runtimes[0].deliver(.call { $0.gateway.redirectTargets = targets }, to: shard) }
     }
 
     private static func note(_ event: MemberEvent, _ node: NodeRuntime) {

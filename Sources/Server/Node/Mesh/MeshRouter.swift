@@ -1,5 +1,7 @@
+import Broker
 import Cluster
 import EventLoops
+import Hubs
 import Locks
 import Logging
 import PeerProtocol
@@ -7,7 +9,8 @@ import Primitives
 
 /// Delivers the mesh's events to the shards that they concern. Confined to shard 0's loop.
 final class MeshRouter: Sendable {
-    private let runtimes: [ShardRuntime]
+    private let first: ShardRuntime
+    private let map: PartitionMap
     private let relay: AdminRelay
     private let emulation: EmulationRelay
     private let quotas: ClusterQuotas?
@@ -22,7 +25,8 @@ final class MeshRouter: Sendable {
     private static let returning = Interval.seconds(60)
 
     init(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay, _ emulation: EmulationRelay) {
-        runtimes = shards.runtimes
+        first = shards.runtimes[0]
+        map = first.broker.settings.hub.map
         self.relay = relay
         self.emulation = emulation
         quotas = node.setup.clusterQuotas
@@ -36,12 +40,12 @@ final class MeshRouter: Sendable {
         case .up(let node, let peer):
             logger.info("link up", metadata: ["peer": "\(peer)"])
             quotas?.link(to: node, isUp: true)
-            for runtime in runtimes { runtime.deliver(.peerUp(node)) }
+            for shard in 0..<map.shards { first.deliver(.peerUp(node), to: shard) }
         case .down(let node, let peer, let reason):
             logger.info("link down", metadata: ["peer": "\(peer)", "reason": "\(reason)"])
             relay.lost(node)
             quotas?.link(to: node, isUp: false)
-            for runtime in runtimes { runtime.deliver(.peerDown(node)) }
+            for shard in 0..<map.shards { first.deliver(.peerDown(node), to: shard) }
         case .message(let node, .quotaUsage(let usage)): quotas?.receive(usage, from: node)
         case .message(_, .emulation(let packet)): emulation.receive(packet)
         case .message(let node, let message):
@@ -54,13 +58,13 @@ final class MeshRouter: Sendable {
     }
 
     private func deliver(_ message: PeerMessage, from node: NodeID) {
-        if runtimes.count == 1 {
-            runtimes[0].deliver(.peer(node, message))
+        if map.shards == 1 {
+            first.deliver(.peer(node, message), to: 0)
         } else if let partition = message.partition {
-            runtimes[Int(partition.rawValue) % runtimes.count].deliver(.peer(node, message))
+            first.deliver(.peer(node, message), to: map.shard(of: partition))
         } else {
-            for runtime in runtimes where message.concerns(shard: runtime.shard.index, of: runtimes.count) {
-                runtime.deliver(.peer(node, message))
+            for shard in 0..<map.shards where message.concerns(shard: shard, shardOf: map.shard) {
+                first.deliver(.peer(node, message), to: shard)
             }
         }
     }

@@ -22,6 +22,7 @@ extension LogSettings {
         commitDelay = configuration.log.commitDelay
         let memory = MemoryBudget(configuration)
         walPlainBytes = memory.walFileBytes
+        walMemoryTarget = memory.walTargetBytes
         sealedFileLimit = memory.sealedFiles
         restoreBudget = min(restoreBudget, memory.walFileBytes)
     }
@@ -100,7 +101,11 @@ extension BrokerSettings {
             hub: HubSettings(
                 configuration,
                 shard: shard,
-                map: PartitionMap(partitions: configuration.cluster.partitions, shards: shards)
+                map: PartitionMap(
+                    partitions: configuration.cluster.partitions,
+                    shards: shards,
+                    hasMesh: configuration.mode == .cluster
+                )
             ),
             replicationFactor: configuration.replicationFactor,
             seed: try SecureRandom.number()

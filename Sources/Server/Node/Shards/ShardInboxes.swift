@@ -19,12 +19,36 @@ struct ShardInboxes: Sendable {
 
     /// Can be called from any thread.
     func post(_ message: ShardRuntime.Message, to shard: Int) {
-        guard all[shard].post(message) else {
-            // The shard is millions of messages behind, so its loop is dead. The lost message could not be recovered.
-            logger.endProcess("shard \(shard): the inbox overflowed")
-        }
+        if !all[shard].post(message) { overflowed(shard) }
     }
+
+    /// The shard is millions of messages behind, so its loop is dead. The lost message could not be recovered.
+    private func overflowed(_ shard: Int) -> Never { logger.endProcess("shard \(shard): the inbox overflowed") }
 
     /// Posts a message to every shard. Can be called from any thread.
     func post(_ message: ShardRuntime.Message) { for shard in all.indices { post(message, to: shard) } }
+
+    /// Collects one thread's messages, so that each receiver's inbox is locked and woken once for all of them.
+    struct Batch {
+        private let inboxes: ShardInboxes
+        private var messages: [[ShardRuntime.Message]]
+        private var receivers: [Int] = []
+
+        init(_ inboxes: ShardInboxes) {
+            self.inboxes = inboxes
+            messages = inboxes.indices.map { _ in [] }
+        }
+
+        mutating func add(_ message: ShardRuntime.Message, for shard: Int) {
+            if messages[shard].isEmpty { receivers.append(shard) }
+            messages[shard].append(message)
+        }
+
+        mutating func post() {
+            while let shard = receivers.popLast() {
+                if !inboxes.all[shard].post(contentsOf: messages[shard]) { inboxes.overflowed(shard) }
+                messages[shard].removeAll(keepingCapacity: messages[shard].capacity <= 256)
+            }
+        }
+    }
 }

@@ -72,6 +72,7 @@ final class ShardRuntime: @unchecked Sendable {
     private var descriptors: DescriptorWatch
     /// An empty outbox, kept to reuse the capacity of its arrays.
     private var emptied = Outbox()
+    private var outgoing: ShardInboxes.Batch
 
     /// The time between two attempts to write to a full disk.
     private static let retryInterval = Interval.milliseconds(200)
@@ -82,6 +83,7 @@ final class ShardRuntime: @unchecked Sendable {
         self.shard = shard
         self.broker = broker
         self.node = node
+        outgoing = ShardInboxes.Batch(node.inboxes)
         probe = DeliveryProbe(broker, node)
         gateway = GatewayShard(
             configuration: GatewayConfiguration(node.setup, node: node.identity.node, shard: shard.index),
@@ -158,14 +160,10 @@ final class ShardRuntime: @unchecked Sendable {
 
     func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }
 
-    /// Skips the inbox if called on this shard's own loop.
-    func deliver(_ message: Message) {
-        if shard.loop.inEventLoop {
-            receive(message)
-            shard.setNeeds(.step)
-        } else {
-            post(message)
-        }
+    /// Passes a message to this shard at once, or to another one at the end of the turn.
+    func deliver(_ message: Message, to index: Int) {
+        if index == shard.index { receive(message) } else { outgoing.add(message, for: index) }
+        shard.setNeeds(.step)
     }
 
     private func receive(_ message: Message) {
@@ -204,6 +202,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// Called at the end of each turn of the loop. Lets the broker process what has arrived, and carries out what it
     /// requests.
     private func step() {
+        outgoing.post()
         broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
         if shard.index == 0, node.mesh?.gauges.isBusy == true { node.mesh?.measureLinks() }
         broker.resumeApplying()
@@ -225,8 +224,9 @@ final class ShardRuntime: @unchecked Sendable {
             for request in box.storage { store(request) }
             for (index, message) in box.shards {
                 countInTransit(message, 1)
-                node.inboxes.post(.shard(message), to: index)
+                outgoing.add(.shard(message), for: index)
             }
+            outgoing.post()
             if !box.edge.isEmpty {
                 gateway.handle(box.edge)
                 resp.handle(box.edge)

@@ -14,6 +14,18 @@ import Testing
         #expect(Set(hits).count == 64)
     }
 
+    @Test("only a large node with a mesh keeps room partitions off shard 0")
+    func shards() {
+        func counts(shards: Int, hasMesh: Bool) -> [Int] {
+            let map = PartitionMap(partitions: 64, shards: shards, hasMesh: hasMesh)
+            return (0..<shards).map { shard in (0..<64).count { map.shard(of: PartitionID($0)) == shard } }
+        }
+        #expect(counts(shards: 4, hasMesh: true) == [16, 16, 16, 16])
+        #expect(counts(shards: 5, hasMesh: true) == [0, 16, 16, 16, 16])
+        #expect(counts(shards: 5, hasMesh: false) == [13, 13, 13, 13, 12])
+        #expect(PartitionMap(partitions: 64, shards: 8, hasMesh: true).shard(of: PartitionID(64)) == 0, "keys stay")
+    }
+
     @Test("events of keys share a partition, so that they keep their order over all channels")
     func events() {
         let map = PartitionMap(partitions: 64)

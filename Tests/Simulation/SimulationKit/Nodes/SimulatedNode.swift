@@ -1,6 +1,7 @@
 import Broker
 import DequeModule
 import DiskSimulation
+import Hubs
 import LogStorage
 import PeerProtocol
 import Primitives
@@ -128,7 +129,7 @@ final class SimulatedNode {
 
     func broker(of group: GroupID) -> Broker {
         guard let partition = group.partition else { return brokers[0] }
-        return brokers[Int(partition.rawValue) % brokers.count]
+        return brokers[brokers[0].settings.hub.map.shard(of: partition)]
     }
 
     /// Replaces the disk with an image. The process must be down.
