@@ -1,4 +1,4 @@
-/// A SHA-1 digest (FIPS 180-4), which Redis uses to identify scripts. It is too weak for security purposes.
+/// A SHA-1 digest (FIPS 180-4), for Redis scripts and WebSocket handshakes. It is too weak for security purposes.
 package struct SHA1: Hashable, Sendable {
     private var a: UInt32 = 0x6745_2301
     private var b: UInt32 = 0xefcd_ab89
@@ -59,6 +59,11 @@ package struct SHA1: Hashable, Sendable {
 
     @inline(__always)
     private static func rotate(_ word: UInt32, by count: UInt32) -> UInt32 { word << count | word >> (32 - count) }
+
+    /// The 20 bytes of the digest.
+    package var bytes: [UInt8] {
+        withUnsafeBytes(of: (a.bigEndian, b.bigEndian, c.bigEndian, d.bigEndian, e.bigEndian)) { Array($0) }
+    }
 
     // MARK: Text
 

@@ -176,7 +176,10 @@ public struct Delivery<Frame: SharedFrame> {
         dirty.append(slot)
     }
 
-    /// True if a connection was marked in this turn.
+    /// The number of connections that wait to be flushed.
+    @inlinable public var waiting: Int { dirty.count - flushed }
+
+    /// True if a connection was marked in this turn, or is left from an earlier one.
     @inlinable public var hasOutput: Bool { !dirty.isEmpty }
 
     /// Returns the next slot to flush. A flush may cause more output, so a slot that is marked again is returned again.
@@ -189,11 +192,23 @@ public struct Delivery<Frame: SharedFrame> {
         return slot
     }
 
-    /// Forgets the frames of this turn. The lists of all connections must have been taken.
+    /// Forgets the frames that were written. Connections that `nextToFlush` has not returned yet keep their lists and
+    /// their places. The lists of the others must have been taken.
     @inlinable public mutating func endTurn() {
-        assert(flushed == dirty.count && dirty.allSatisfy { lanes[Int($0)].list.isEmpty }, "a list was not taken")
+        guard waiting == 0 else { return compact() }
+        assert(dirty.allSatisfy { lanes[Int($0)].list.isEmpty }, "a list was not taken")
         dirty.removeAll(keepingCapacity: true)
         flushed = 0
         tree.reset()
+    }
+
+    /// Under constant load, some connection always waits. This frees the frames once per round through all of them.
+    @inlinable mutating func compact() {
+        guard flushed >= waiting else { return }
+        dirty.removeFirst(flushed)
+        flushed = 0
+        var lists = dirty.map { lanes[Int($0)].list }
+        tree.keep(only: &lists)
+        for (slot, list) in zip(dirty, lists) { lanes[Int(slot)].list = list }
     }
 }

@@ -37,7 +37,7 @@ public struct FrameList: Equatable, Sendable {
     @inlinable init() {}
 }
 
-/// The frames of one turn, and the lists of them that connections get, without an array per connection.
+/// The frames that wait to be written, and the lists of them that connections get, without an array per connection.
 ///
 /// The lists form a tree: each node is a list of frames, and its parent is the same list without the last frame. A
 /// connection only stores the number of its node. If a thousand connections with equal lists get a frame, this costs
@@ -115,6 +115,28 @@ public struct FrameList: Equatable, Sendable {
             path.append(self[current].frame)
             current = self[current].parent
         }
+    }
+
+    /// Forgets all frames and lists but those that `lists` needs, and gives these their new handles. Each element
+    /// counts as one user.
+    @inlinable mutating func keep(only lists: inout [FrameList]) {
+        var isNeeded = [Bool](repeating: false, count: nodes.count)
+        for list in lists { isNeeded[Int(list.node)] = true }
+        // Parents come before their children.
+        for node in nodes.indices.reversed() where isNeeded[node] { isNeeded[Int(nodes[node].parent.node)] = true }
+        var kept = FrameTree()
+        var newLists = [FrameList](repeating: .empty, count: nodes.count)
+        var newFrames = [Int32](repeating: -1, count: frames.count)
+        for node in 1..<nodes.count where isNeeded[node] {
+            let frame = Int(nodes[node].frame)
+            if newFrames[frame] < 0 { newFrames[frame] = kept.add(frames[frame]) }
+            newLists[node] = kept.makeChild(of: newLists[Int(nodes[node].parent.node)], with: newFrames[frame])
+        }
+        for index in lists.indices where !lists[index].isEmpty {
+            lists[index] = newLists[Int(lists[index].node)]
+            kept.move(users: 1, from: .empty, to: lists[index])
+        }
+        self = kept
     }
 
     /// Forgets all frames and lists.

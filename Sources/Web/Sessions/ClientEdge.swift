@@ -10,7 +10,7 @@ import WebSocket
 ///
 /// The caller calls `handle` with the directives after it has settled the broker, `tick` about every 10 ms, and
 /// `endTurn` at the end of each turn with output. Frames are gathered during a turn. At its end, each connection with
-/// output is written and flushed once.
+/// output is written and flushed once. A large fan-out takes several turns (see `FlushPacer`).
 ///
 /// The edge only routes events. The state and the rules of each subject are in the parts that it creates.
 ///
@@ -90,9 +90,11 @@ package final class ClientEdge {
         pusherCounts = PusherCounts(context: context, announcer: presence)
         streams = StreamFeeds(context: context)
         drain = ClientDrain(connections: connections)
-        backends.afterAnswer = { [weak self] in
-            self?.deferred.runResumes()
-            self?.finishInput()
+        // A weak reference to the edge would send each of its retains through a side table.
+        backends.afterAnswer = { [deferred, dispatcher, context] in
+            deferred.runResumes()
+            deferred.runCloses()
+            if dispatcher.needsFlush { context.loop.needsFlush() }
         }
     }
 
@@ -237,7 +239,7 @@ package final class ClientEdge {
     /// Called after any input. Schedules its output for the end of the turn.
     func finishInput() {
         deferred.runCloses()
-        if dispatcher.delivery.hasOutput { context.loop.needsFlush() }
+        if dispatcher.needsFlush { context.loop.needsFlush() }
     }
 
     package func endTurn() {

@@ -5,7 +5,7 @@ import Primitives
 import Rooms
 import WebSocket
 
-/// Encodes publications, fans them out to sessions, and flushes each session with output once at the end of the turn.
+/// Encodes publications, fans them out to sessions, and flushes the sessions with output at the end of the turn.
 final class PublicationDispatcher {
     private let context: EdgeContext
     private let sessions: SessionRegistry
@@ -17,6 +17,7 @@ final class PublicationDispatcher {
     let forms: PublicationForms
     /// Counts the turns. A `FrameList` only has a meaning within one.
     private(set) var turn: UInt64 = 0
+    private var pacer = FlushPacer()
     private var messageIDs: MessageIDs
     /// The last message that was sent to a single connection. Other connections may get the same one, for example with
     /// acknowledgements.
@@ -33,13 +34,25 @@ final class PublicationDispatcher {
 
     private var tracer: DeliveryTracer? { context.diagnostics.deliveries }
 
-    func endTurn() {
+    /// True if `endTurn` has something to write now.
+    var needsFlush: Bool { delivery.hasOutput && pacer.restEnd == nil }
+
+    private func writeSlice() {
+        guard delivery.hasOutput, pacer.beginSlice(waiting: delivery.waiting, at: context.loop.now) else { return }
         // A flush can cause more output: the paused rooms of a slow client catch up, or a broken client leaves its
         // rooms.
         while let slot = delivery.nextToFlush() {
             let list = delivery.take(slot)
+            let (frames, bytes) = (delivery.count(of: list), delivery.bytes(of: list))
             sessions[slot: slot]?.flush(list)
+            guard pacer.wrote(frames: frames, bytes: bytes, waiting: delivery.waiting, clock: { context.loop.now })
+            else { break }
         }
+        if let end = pacer.restEnd { context.loop.needsFlush(at: end) }
+    }
+
+    func endTurn() {
+        writeSlice()
         delivery.endTurn()
         lastDelivered = nil
         turn += 1
@@ -99,6 +112,7 @@ final class PublicationDispatcher {
             return
         }
         var encoded = encode(publication, room, record)
+        if record.priority == .critical { pacer.hurry() }
         var served = delivery.spread(to: subscribers) { encoded.frame(as: forms[$0]) }
         if !delivery.congested.isEmpty {
             // Iterates over a copy, because full queues pause their rooms, which changes the broker's lists.
@@ -159,6 +173,7 @@ final class PublicationDispatcher {
             return context.metrics.drop(record.deliveryClass, .stale)
         }
         if session.isPaused(room) { return }
+        if record.priority == .critical { pacer.hurry() }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         guard attempt == 0 else {
             var again = encode(publication, room, record)
