@@ -15,6 +15,28 @@ extension SocketAddress {
         return withSockAddr { call(descriptor, $0, socklen_t($1)) } == 0 ? SocketAddress(localOf: descriptor) : nil
     }
 
+    /// The same as `ipAddress`, which goes through printf. Every connection needs this.
+    var hostText: String? {
+        guard case .v4(let address) = self else { return ipAddress }
+        // `sin_addr` follows the family and the port.
+        let bits = withUnsafeBytes(of: address.address) { $0.load(fromByteOffset: 4, as: UInt32.self) }.bigEndian
+        return String(unsafeUninitializedCapacity: 15) { text in
+            var count = 0
+            func append(_ byte: UInt8) {
+                text[count] = byte
+                count += 1
+            }
+            for index in 0..<4 {
+                let octet = UInt8(truncatingIfNeeded: bits >> (24 - 8 * index))
+                if index > 0 { append(UInt8(ascii: ".")) }
+                if octet >= 100 { append(UInt8(ascii: "0") + octet / 100) }
+                if octet >= 10 { append(UInt8(ascii: "0") + octet / 10 % 10) }
+                append(UInt8(ascii: "0") + octet % 10)
+            }
+            return count
+        }
+    }
+
     /// Returns nil unless it is an IP address.
     init?(_ raw: UnsafePointer<sockaddr>) {
         switch Int32(raw.pointee.sa_family) {

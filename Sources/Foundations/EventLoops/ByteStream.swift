@@ -9,32 +9,7 @@ import Primitives
 ///
 /// Confined to its shard's loop.
 package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendable {
-    package let shard: Shard
-    /// Gets the input. It is set before the stream reads, and cleared after `closed`.
-    package var handler: (any ByteStreamHandler)?
-    /// The most unfinished input that is kept, in bytes. Above it, the stream is closed.
-    package var maxTail: Int
-    package var bytesNeeded = 1
-
-    /// The stream is not writable with more output than `highWater`, and writable again below `lowWater`. Both are in
-    /// bytes.
-    private let highWater: UInt32
-    private let lowWater: UInt32
-    /// The first write since the last flush, if nothing was waiting before it.
-    private var first: [UInt8]?
-    /// All waiting output in order, if there is more than `first`.
-    private var queue = Deque<ArraySlice<UInt8>>()
-    private var queueBytes = 0
-    /// Input that the handler has not consumed.
-    private var tail: ArraySlice<UInt8> = []
-    /// The most bytes to read in the next turn. Large messages should be handled together, so that they are also
-    /// written to the disk and the network together. Thousands of small messages must not delay the shard's other
-    /// connections.
-    private var readSize = ByteStream.firstReadSize
-    private static let firstReadSize = 64 << 10
-    /// If a full read was handled in less than this time, the next one may be twice as large.
-    private static let quickRead = Interval.milliseconds(1)
-    private var reason = StreamCloseReason.peer
+    // The flags come first, because they fill the padding of the superclass.
     /// The socket buffer is full. epoll reports when it has space again.
     private var isBlocked = false
     /// The kernel takes no more output. Remaining input is still read.
@@ -54,6 +29,32 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     private var isListedForFlush = false
     /// Its last bytes were gathered, to be sent together with those of other streams in this turn.
     private var isGathered = false
+
+    package let shard: Shard
+    /// Gets the input. It is set before the stream reads, and cleared after `closed`.
+    package var handler: (any ByteStreamHandler)?
+    /// The most unfinished input that is kept, in bytes. Above it, the stream is closed.
+    package var maxTail: Int
+    package var bytesNeeded = 1
+
+    /// The stream is not writable with more output than `highWater`, and writable again below `lowWater`. Both are in
+    /// bytes.
+    private let highWater: UInt32
+    private let lowWater: UInt32
+    /// The first write since the last flush, if nothing was waiting before it.
+    private var first: [UInt8]?
+    /// All waiting output in order, if there is more than `first`.
+    private var queue = Deque<ArraySlice<UInt8>>()
+    private var queueBytes = 0
+    /// Input that the handler has not consumed.
+    @Sparse private var tail: ArraySlice<UInt8>
+    /// The most bytes to read in the next turn. Large messages should be handled together, so that they are also
+    /// written to the disk and the network together. Thousands of small messages must not delay the shard's other
+    /// connections.
+    private var readSize = ByteStream.firstReadSize
+    private static let firstReadSize = 64 << 10
+    /// If a full read was handled in less than this time, the next one may be twice as large.
+    private static let quickRead = Interval.milliseconds(1)
 
     init(shard: Shard, settings: StreamSettings) {
         self.shard = shard
@@ -99,7 +100,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         return IPAddress(host)?.isLoopback == true
     }
 
-    package var peerAddress: String { remoteAddress?.ipAddress ?? "" }
+    package var peerAddress: String { remoteAddress?.hostText ?? "" }
 
     package var remoteAddress: SocketAddress? { proxiedAddress ?? socketAddress }
     private var socketAddress: SocketAddress? { descriptor >= 0 ? SocketAddress(peerOf: descriptor) : nil }
@@ -410,7 +411,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         let consumed = handler.received(bytes)
         precondition(consumed >= 0 && consumed <= bytes.count, "consumed more than was offered")
         isOffering = false
-        if endedWhileOffering { notifyClosed() }
+        if endedWhileOffering { notifyClosed(.local) }
         return consumed
     }
 
@@ -437,17 +438,15 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     private func close(_ why: StreamCloseReason) {
         sendGathered()
         guard descriptor >= 0 else { return }
-        if reason == .peer { reason = why }
         shard.loop.close(self)
         dropOutput()
         tail = []
         isWritable = false
-        if isOffering { endedWhileOffering = true } else { notifyClosed() }
+        if isOffering { endedWhileOffering = true } else { notifyClosed(isFinishing ? .local : why) }
     }
 
     package func finish(linger: Interval = .seconds(1)) {
         guard descriptor >= 0, !isFinishing else { return }
-        reason = .local
         tail = []
         flush()
         sendGathered()
@@ -456,7 +455,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         shard.loop.scheduleTask(in: .nanoseconds(Int64(clamping: linger.nanoseconds))) { self.close(.local) }
     }
 
-    private func notifyClosed() {
+    private func notifyClosed(_ reason: StreamCloseReason) {
         guard let ended = handler else { return }
         handler = nil
         ended.closed(reason)

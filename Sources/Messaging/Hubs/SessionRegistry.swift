@@ -73,28 +73,45 @@ final class SessionRegistry {
             /// At its own position.
             case behind
         }
+
+        /// The state of a subscriber that acknowledges.
+        private struct Window {
+            let size: UInt32
+            let consumer: NamedConsumer?
+            var acknowledged: UInt64 = 0
+            var settled: UInt64 = 0
+        }
+
         let room: HubRoomID
-        fileprivate(set) var mode: Mode = .starting
         fileprivate var liveRow: Int32 = -1
-        /// The next offset to deliver.
-        var next: UInt64 = 0
+        /// Distinguishes replies for this subscription from late ones for an earlier subscription to the same room.
+        let serial: UInt32
+        fileprivate(set) var mode: Mode = .starting
         var isFetching = false
         /// The connection's queue is full. Nothing is read for the subscription until the connection is writable again.
         var isPaused = false
-        let ackWindow: UInt32?
-        var acknowledged: UInt64 = 0
-        /// Messages up to this offset do not count against the window: they are acknowledged, or lost in a gap, which
-        /// nobody acknowledges.
-        var settled: UInt64 = 0
-        let consumer: NamedConsumer?
-        /// Distinguishes replies for this subscription from late ones for an earlier subscription to the same room.
-        let serial: UInt32
+        /// The next offset to deliver.
+        var next: UInt64 = 0
+        @Sparse private var window: Window?
 
         init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
             self.room = room
             self.serial = serial
-            ackWindow = options.ackWindow
-            consumer = NamedConsumer(options)
+            window = options.ackWindow.map { Window(size: $0, consumer: NamedConsumer(options)) }
+        }
+
+        var ackWindow: UInt32? { window?.size }
+        var consumer: NamedConsumer? { window?.consumer }
+        /// Always 0 without a window, like `settled`.
+        var acknowledged: UInt64 {
+            get { window?.acknowledged ?? 0 }
+            set { window?.acknowledged = newValue }
+        }
+        /// Messages up to this offset do not count against the window: they are acknowledged, or lost in a gap, which
+        /// nobody acknowledges.
+        var settled: UInt64 {
+            get { window?.settled ?? 0 }
+            set { window?.settled = newValue }
         }
 
         /// The number of messages that may be sent before the client has to acknowledge more.

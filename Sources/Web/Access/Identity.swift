@@ -3,75 +3,99 @@ import Rooms
 
 /// The client behind a request, whatever its protocol.
 package struct Identity: Equatable, Sendable {
+    /// What anonymous clients do not have.
+    private struct Credentials: Equatable, Sendable, SparseValue {
+        var key: BackendKey?
+        var isBackend = false
+        var isAuthenticated = false
+        var roles: [String] = []
+        var rooms: [RoomName] = []
+        var details: [RoomName: RoomDetails] = [:]
+        var permissions: [RoomPermission] = []
+        var info: [UInt8] = []
+        var meta: [UInt8] = []
+        var end: Timestamp?
+        var issued: Timestamp?
+
+        static var blank: Credentials { Credentials() }
+        var isBlank: Bool { !isAuthenticated && !isBackend && self == .blank }
+    }
+
+    @Sparse private var credentials: Credentials
     /// Empty for an anonymous client.
     package var user: [UInt8]
-    /// A backend that knows the key of the server API.
-    package var isBackend: Bool
-    /// The API key of a backend, which may limit it.
-    package private(set) var key: BackendKey?
-    /// The identity is verified by a token. Otherwise `user` is only the client's own claim, and its single role is
-    /// `anonymous`. The same applies to clients that a backend admits as guests.
-    package private(set) var isAuthenticated = false
-    package private(set) var roles: [String] = []
-    /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
-    package private(set) var rooms: [RoomName] = []
-    /// The client's per-room data and permissions.
-    package private(set) var details: [RoomName: RoomDetails] = [:]
-    private var permissions: [RoomPermission] = []
-    /// When the client needs a new token, in milliseconds since 1970. Nil: never.
-    package private(set) var end: Timestamp?
-    /// Metadata that other clients see next to the user's name: JSON, or empty.
-    package private(set) var info: [UInt8] = []
-    /// JSON that only the backend's hooks see. May be empty.
-    package private(set) var meta: [UInt8] = []
-    /// When the client's credentials were issued. Nil if unknown.
-    package private(set) var issued: Timestamp?
     /// The client's IP address, for the audit log. Empty if there is none.
     package var address = ""
 
+    /// A backend that knows the key of the server API.
+    package var isBackend: Bool {
+        get { $credentials?.isBackend ?? false }
+        set { credentials.isBackend = newValue }
+    }
+    /// The API key of a backend, which may limit it.
+    package var key: BackendKey? { $credentials?.key }
+    /// The identity is verified by a token. Otherwise `user` is only the client's own claim, and its single role is
+    /// `anonymous`. The same applies to clients that a backend admits as guests.
+    package var isAuthenticated: Bool { $credentials?.isAuthenticated ?? false }
+    package var roles: [String] { $credentials?.roles ?? [] }
+    /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
+    package var rooms: [RoomName] { $credentials?.rooms ?? [] }
+    /// The client's per-room data and permissions.
+    package var details: [RoomName: RoomDetails] { $credentials?.details ?? [:] }
+    /// When the client needs a new token, in milliseconds since 1970. Nil: never.
+    package var end: Timestamp? { $credentials?.end }
+    /// Metadata that other clients see next to the user's name: JSON, or empty.
+    package var info: [UInt8] { $credentials?.info ?? [] }
+    /// JSON that only the backend's hooks see. May be empty.
+    package var meta: [UInt8] { $credentials?.meta ?? [] }
+    /// When the client's credentials were issued. Nil if unknown.
+    package var issued: Timestamp? { $credentials?.issued }
+
     package init(user: [UInt8] = [], isBackend: Bool = false) {
         self.user = user
-        self.isBackend = isBackend
+        if isBackend { credentials.isBackend = true }
     }
 
     /// A backend with this key, or an anonymous client.
     package init(key: BackendKey?) {
         self.init(isBackend: key != nil)
-        self.key = key
+        credentials.key = key
     }
 
     package init(_ claims: TokenClaims) {
         self.init(user: claims.user)
-        isAuthenticated = !claims.isGuest
-        roles = claims.roles
-        rooms = claims.rooms
-        details = claims.details
-        permissions = claims.permissions
-        end = claims.end
-        issued = claims.issued
-        info = claims.info
-        meta = claims.meta
+        credentials = Credentials(
+            isAuthenticated: !claims.isGuest,
+            roles: claims.roles,
+            rooms: claims.rooms,
+            details: claims.details,
+            permissions: claims.permissions,
+            info: claims.info,
+            meta: claims.meta,
+            end: claims.end,
+            issued: claims.issued
+        )
     }
 
     /// Applies the result of the refresh hook. What it leaves out stays as it is.
     package mutating func refresh(by result: HookResult) {
-        end = result.end
-        if !result.details.info.isEmpty { info = result.details.info }
-        if !result.meta.isEmpty { meta = result.meta }
+        credentials.end = result.end
+        if !result.details.info.isEmpty { credentials.info = result.details.info }
+        if !result.meta.isEmpty { credentials.meta = result.meta }
     }
 
     /// Identifies the client in logs.
     package var logName: String { user.isEmpty ? address : "\(address), user \(String(decoding: user, as: UTF8.self))" }
 
     package mutating func forgetData(of room: RoomName) {
-        if details[room]?.data.isEmpty == false { details[room]?.data = [] }
+        if details[room]?.data.isEmpty == false { credentials.details[room]?.data = [] }
     }
 
     /// The same client with permission to publish anywhere. Use it only for a single decision about a room whose
     /// subscription token grants that permission.
     package var asPublisher: Identity {
         var widened = self
-        widened.permissions = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
+        widened.credentials.permissions = [RoomPermission(pattern: Glob(Array("*".utf8)), actions: [.publish])]
         return widened
     }
 
@@ -90,7 +114,7 @@ package struct Identity: Equatable, Sendable {
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
         if action == .read, rooms.contains(room) { return true }
-        return permissions.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
+        return credentials.permissions.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
     }
 }
 

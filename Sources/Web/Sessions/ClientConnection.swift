@@ -22,11 +22,21 @@ package final class ClientConnection: ByteStreamHandler {
         case closed
     }
 
+    /// What the client holds of the quotas while it has a session or a long poll.
+    private struct Permits: SparseValue {
+        var address: (any ConnectionPermit)?
+        var identity: (any ConnectionPermit)?
+        /// Of cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
+        var cluster: [Int32?: any ConnectionPermit] = [:]
+
+        static var blank: Permits { Permits() }
+        var isBlank: Bool { address == nil && identity == nil && cluster.isEmpty }
+    }
+
     let edge: ClientEdge
     let stream: any ByteStreamOutput
     /// The index and generation in the `ConnectionRegistry`.
     let entry: TimerWheel.Entry
-    let admission: Admission
     let acceptedAt: Instant
     private var handshakeStart = Instant.distantFuture
 
@@ -34,15 +44,13 @@ package final class ClientConnection: ByteStreamHandler {
     /// Set while the connection has a session.
     private(set) var transport: (any SessionTransport)?
     private(set) var lastHeard: Instant
+    /// When the timer wheel checks this connection next.
+    var armed = Instant.distantFuture
+    @Sparse private var permits: Permits
+    let admission: Admission
     private(set) var isReadingPaused = false
     /// As last reported by the stream.
     private(set) var isWritable = true
-    /// When the timer wheel checks this connection next.
-    var armed = Instant.distantFuture
-    /// The permits of the node's quota that the client holds while it has a session or a long poll.
-    private var permits: (address: (any ConnectionPermit)?, identity: (any ConnectionPermit)?) = (nil, nil)
-    /// The same for cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
-    private var clusterPermits: [Int32?: any ConnectionPermit] = [:]
     /// The close code for the metrics. Nil if the connection never had a session.
     private var closeCode: UInt16?
 
@@ -76,9 +84,9 @@ package final class ClientConnection: ByteStreamHandler {
     }
 
     /// Acquires a permit for the client's address. Returns false if the limit is reached.
-    func acquirePermit(forwarded: [String]) -> Bool {
+    func acquirePermit(forwarded: @autoclosure () -> [String]) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
-        permits.address = quota.permit(at: stream.peerAddress, forwarded: forwarded)
+        permits.address = quota.permit(at: stream.peerAddress, forwarded: forwarded())
         return permits.address != nil
     }
 
@@ -89,8 +97,8 @@ package final class ClientConnection: ByteStreamHandler {
         let permit = quota?.permit(of: identity, insteadOf: permits.identity)
         guard quota == nil || permit != nil else { return false }
         if let clusterQuota {
-            guard let shared = clusterQuota.permit(of: identity, insteadOf: clusterPermits[nil]) else { return false }
-            clusterPermits[nil] = shared
+            guard let shared = clusterQuota.permit(of: identity, insteadOf: permits.cluster[nil]) else { return false }
+            permits.cluster[nil] = shared
         }
         permits.identity = permit
         return true
@@ -98,23 +106,20 @@ package final class ClientConnection: ByteStreamHandler {
 
     /// Acquires a permit for a namespace, unless the connection has one. Returns false if the limit is reached.
     func acquirePermit(inNamespace row: Int32) -> Bool {
-        guard let quota = edge.configuration.clusterQuota, clusterPermits[row] == nil else { return true }
-        clusterPermits[row] = quota.permit(inNamespace: edge.namespaces.prefix(row))
-        return clusterPermits[row] != nil
+        guard let quota = edge.configuration.clusterQuota, permits.cluster[row] == nil else { return true }
+        permits.cluster[row] = quota.permit(inNamespace: edge.namespaces.prefix(row))
+        return permits.cluster[row] != nil
     }
 
     /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
     func releasePermit(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
-        guard clusterPermits[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
+        guard permits.cluster[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
             return
         }
-        clusterPermits[row] = nil
+        permits.cluster[row] = nil
     }
 
-    func releasePermits() {
-        permits = (nil, nil)
-        clusterPermits = [:]
-    }
+    func releasePermits() { permits = .blank }
 
     // MARK: Input
 

@@ -15,20 +15,32 @@ extension ClientSession {
             case keyed
         }
 
-        let name: RoomName
-        /// The number of the subscribe request, until the broker has answered it.
-        var pending: UInt64?
+        /// What only subscriptions with a token or with acknowledgements have.
+        private struct Terms: SparseValue {
+            var cursor: [UInt8] = []
+            var tokenDeadline = Instant.distantFuture
+            var details = RoomDetails()
+            var tokenEnd: Timestamp?
+            var ackWindow: UInt32?
+
+            static var blank: Terms { Terms() }
+            var isBlank: Bool {
+                ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture && cursor.isEmpty
+                    && details.isEmpty
+            }
+        }
+
+        // Each idle connection has several memberships, so the fields are ordered to leave no padding.
+        private var nameBytes: [UInt8]
+        @Sparse private var terms: Terms
         /// -1 until the broker has answered.
         var room: HubRoomID = -1
         /// The index of the room's namespace.
         let namespace: Int32
+        /// The number of the subscribe request, until the broker has answered it.
+        var pending: UInt64?
         /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
         let isServerSide: Bool
-        var ackWindow: UInt32?
-        var cursor: [UInt8] = []
-        /// The token's data and permissions for this room. The flags that follow fit into its padding, which matters
-        /// because each idle connection has several memberships.
-        var details: RoomDetails
         /// The client has named a position to continue from.
         var recovers = false
         /// The subscription must fail if it cannot continue from that position.
@@ -44,11 +56,46 @@ extension ClientSession {
         /// The cursor is shared between users.
         var sharesCursor = false
         var map = MapRequest.Kind.none
-        /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
-        var tokenEnd: Timestamp?
         var stay = Stay.none
+
+        init(name: RoomName, pending: UInt64, namespace: Int32, isServerSide: Bool, details: RoomDetails?) {
+            nameBytes = Array(name.bytes)
+            self.pending = pending
+            self.namespace = namespace
+            self.isServerSide = isServerSide
+            if let details { self.details = details }
+        }
+
+        var name: RoomName { RoomName(nameBytes) }
+        var ackWindow: UInt32? {
+            get { terms.ackWindow }
+            set { terms.ackWindow = newValue }
+        }
+        var cursor: [UInt8] {
+            get { terms.cursor }
+            set { terms.cursor = newValue }
+        }
+        /// The token's data and permissions for this room.
+        var details: RoomDetails {
+            get { terms.details }
+            set { terms.details = newValue }
+        }
+        /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
+        var tokenEnd: Timestamp? {
+            get { terms.tokenEnd }
+            set { terms.tokenEnd = newValue }
+        }
         /// When the subscription expires unless the token is refreshed.
-        var tokenDeadline = Instant.distantFuture
+        var tokenDeadline: Instant {
+            get { terms.tokenDeadline }
+            set { terms.tokenDeadline = newValue }
+        }
+
+        /// Adopts the storage of `shared`, so that the members of a room need only one copy of its name.
+        mutating func enter(_ room: HubRoomID, named shared: RoomName) {
+            self.room = room
+            if shared == name { nameBytes = Array(shared.bytes) }
+        }
 
         /// A map subscription to a room's members. The edge serves it, and the broker does not know about it.
         var followsRoster: Bool { map == .clients || map == .users }
@@ -66,11 +113,11 @@ extension ClientSession {
 
     final func membership(_ name: RoomName, for number: UInt64, isServerSide: Bool) -> Membership {
         Membership(
-            name: name.compacted(),
+            name: name,
             pending: number,
             namespace: edge.namespaces.row(of: name),
             isServerSide: isServerSide,
-            details: identity.details[name] ?? RoomDetails()
+            details: identity.details[name]
         )
     }
 

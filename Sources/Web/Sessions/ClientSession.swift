@@ -22,7 +22,7 @@ class ClientSession {
     /// Who the client is. It may be known only after the upgrade.
     final private(set) var identity: Identity
     /// The connection's id, if it is not derived from the session's. Otherwise empty.
-    final var assignedID: [UInt8]
+    final let assignedID: [UInt8]
     /// When `SessionExpiry` acts on the connection's credentials.
     final var tokenDeadline = Instant.distantFuture
 
@@ -30,34 +30,29 @@ class ClientSession {
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
     /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
     private(set) final var outstanding = 0
-    final var gateState: SessionGate.State
+    @Sparse final var gateState: SessionGate.State
 
     // Outbound.
     /// Frames waiting for the connection to become writable. Nil if there are none.
     private final var backlog: OutboundQueue?
-    /// Rooms whose messages will be read from the log later.
-    private final var pausedRooms: [HubRoomID] = []
-    private final var droppedCount: UInt64 = 0
-    /// The room of the messages dropped since the last notice, or -1 if there were several rooms.
-    private final var droppedRoom: HubRoomID?
-    private final var stalledSince: Instant?
+    @Sparse private final var congestion: Congestion
     /// True if something was written since the last flush.
     private final var hasUnflushed = false
     /// As last reported by the connection.
     private final var isWritable: Bool
     /// The connection has been reported to the lifecycle room.
     final var isReported = false
+    /// The client acknowledges through an unmodified SDK, which shows tags but not the `attempt` field.
+    final var tagsAttempts = false
     final private(set) var phase = SessionPhase.open
     /// Nil if frames are written as they are.
-    final var outputStamp: (any OutputStamp)?
+    @Sparse final var outputStamp: (any OutputStamp)?
 
     final var memberships: [Membership] = []
 
     // Time.
     /// The tightest heartbeat of the rooms and the node.
     final private(set) var heartbeat: Heartbeat
-    /// The client acknowledges through an unmodified SDK, which shows tags but not the `attempt` field.
-    final var tagsAttempts = false
     private final var nextPing = Instant.distantFuture
     /// When the pong for the last ping is due.
     private final var pongDeadline = Instant.distantFuture
@@ -71,9 +66,9 @@ class ClientSession {
         id = link.id
         identity = client.identity
         assignedID = client.id
-        gateState = SessionGate.State(headers: edge.gate.headers(of: link.head))
         form = edge.dispatcher.forms.form(encoding, link.transport.framing)
         heartbeat = edge.heartbeat
+        gateState = SessionGate.State(headers: edge.gate.headers(of: link.head))
         if let claims = client.claims { authenticate(claims) }
     }
 
@@ -192,7 +187,7 @@ class ClientSession {
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
         guard let row = memberships.firstIndex(where: { $0.name == name }) else { return nil }
         edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
-        memberships[row].room = success.room
+        memberships[row].enter(success.room, named: edge.broker.roomName(of: success.room))
         edge.metrics.replayed += UInt64(success.publications.count)
         if success.wasRecovering {
             if success.recovered {
@@ -254,7 +249,7 @@ class ClientSession {
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
         dialect.left(room)
-        pausedRooms.removeAll { $0 == room }
+        congestion.pausedRooms.removeAll { $0 == room }
         if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
             edge.presence.discardBacklog(in: RoomName(name), of: id)
         }
@@ -313,15 +308,15 @@ class ClientSession {
         if !edge.dispatcher.delivery.give(frame, to: id.slot) { enqueueBehind(frame) }
     }
 
-    final func isPaused(_ room: HubRoomID) -> Bool { pausedRooms.contains(room) }
+    final func isPaused(_ room: HubRoomID) -> Bool { congestion.pausedRooms.contains(room) }
     /// Output is waiting for the connection.
-    final var isBehind: Bool { backlog != nil || !pausedRooms.isEmpty || !isWritable }
+    final var isBehind: Bool { backlog != nil || !congestion.pausedRooms.isEmpty || !isWritable }
 
     /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
     /// the list is full.
     final func enqueueBehind(_ frame: OutboundFrame) {
         guard !hasEnded else { return }
-        if frame.isStored, pausedRooms.contains(frame.room) { return }
+        if frame.isStored, congestion.pausedRooms.contains(frame.room) { return }
         if writeEarly(), edge.dispatcher.delivery.give(frame, to: id.slot) { return }
         guard !hasEnded else { return }
         // A session that leaves still gets what is queued. Later messages that do not fit are left to the client's next
@@ -399,7 +394,7 @@ class ClientSession {
 
     /// The room's messages stay in the log until the queue is empty.
     private final func pause(_ room: HubRoomID, nextOffset: UInt64) {
-        if !pausedRooms.contains(room) { pausedRooms.append(room) }
+        if !congestion.pausedRooms.contains(room) { congestion.pausedRooms.append(room) }
         edge.metrics.pauses += 1
         edge.diagnostics.paused(room, at: nextOffset, for: self)
         edge.broker.pause(id, room, nextOffset: nextOffset)
@@ -408,9 +403,8 @@ class ClientSession {
 
     private final func countDrop(_ frame: OutboundFrame) {
         let room = frame.room
-        edge.diagnostics.dropped(frame, for: self, isFirst: droppedCount == 0)
-        droppedRoom = droppedCount == 0 || droppedRoom == room ? room : -1
-        droppedCount += 1
+        edge.diagnostics.dropped(frame, for: self, isFirst: congestion.droppedCount == 0)
+        congestion.countDrop(in: room)
         edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
     }
 
@@ -444,10 +438,10 @@ class ClientSession {
         if hasUnflushed {
             hasUnflushed = false
             edge.metrics.flushes += 1
-            stream.flushAtEndOfTurn()
+            stream.flush()
         }
         // Usually the connection was writable and still is, so there is nothing to note.
-        if !hasEnded, stalledSince != nil || !isWritable { noteWritability() }
+        if !hasEnded, $congestion?.stalledSince != nil || !isWritable { noteWritability() }
     }
 
     private final func writeList(_ list: FrameList) {
@@ -495,14 +489,16 @@ class ClientSession {
         guard queue.isEmpty, isWritable else { return }
         backlog = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
-        if droppedCount > 0 {
-            let room = droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
-            let notice = form.frame(MessageLoss(room: room, extent: .dropped(count: droppedCount), reason: "slow"))
-            droppedCount = 0
+        if congestion.droppedCount > 0 {
+            let room = congestion.droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
+            let notice = form.frame(
+                MessageLoss(room: room, extent: .dropped(count: congestion.droppedCount), reason: "slow")
+            )
+            congestion.forgetDrops()
             if !notice.isEmpty { write(notice) }
         }
-        if !pausedRooms.isEmpty, phase == .open {
-            pausedRooms.removeAll(keepingCapacity: true)
+        if !congestion.pausedRooms.isEmpty, phase == .open {
+            congestion.pausedRooms = []
             edge.broker.sessionWritable(id)
             edge.calledBroker()
         }
@@ -523,12 +519,12 @@ class ClientSession {
 
     private final func noteWritability() {
         if isWritable {
-            stalledSince = nil
+            congestion.stalledSince = nil
             if backlog == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
         } else {
             edge.dispatcher.delivery.setDirect(id.slot, false)
-            if stalledSince == nil {
-                stalledSince = edge.now
+            if congestion.stalledSince == nil {
+                congestion.stalledSince = edge.now
                 edge.timers.arm(connection, at: edge.now + edge.configuration.slowTimeout)
             }
         }
@@ -575,7 +571,7 @@ class ClientSession {
         }
         expiry.handleDue()
         if hasEnded { return .distantFuture }
-        if let stalled = stalledSince, stalled + edge.configuration.slowTimeout <= now {
+        if let stalled = congestion.stalledSince, stalled + edge.configuration.slowTimeout <= now {
             close(.slow, waitsForPeer: false)
             return .distantFuture
         }
@@ -595,7 +591,7 @@ class ClientSession {
             dialect.sendPing()
         }
         let next = min(nextPing, pongDeadline, idleDeadline, dialect.deadline, expiry.nextDeadline)
-        return stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
+        return congestion.stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
     }
 
     // MARK: Closing

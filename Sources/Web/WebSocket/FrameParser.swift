@@ -27,23 +27,23 @@ package struct FrameParser: Sendable {
     private enum Phase {
         case open
         case closed
-        case failed(WebSocketError)
+        indirect case failed(WebSocketError)
     }
 
-    package let role: Role
     /// The largest message, in payload bytes.
     package let maxMessageSize: Int
     /// The number of bytes after `consumed` that `next` needs to return another event. At least 2.
     package private(set) var bytesNeeded = 2
+    private var phase = Phase.open
+    private var fragments: [UInt8] = []
 
+    package let role: Role
     /// permessage-deflate was negotiated, so RSV1 marks a compressed message (RFC 7692, 6).
     package var allowsDeflate = false
 
-    private var phase = Phase.open
     /// The opcode of the unfinished fragmented message.
     private var opened: Opcode?
     private var openedIsDeflated = false
-    private var fragments: [UInt8] = []
 
     package init(role: Role, maxMessageSize: Int) {
         precondition(maxMessageSize > 0 && maxMessageSize <= Int(Int32.max), "the message limit is 1 byte to 2 GiB")

@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Primitives
 import Rooms
 
 /// Passes a session's requests through the `RoomGate`, and keeps their order in each room while a hook decides.
@@ -10,13 +11,16 @@ struct SessionGate {
     typealias Done<Value> = (Result<Value, RoomRefusal>) -> Void
 
     /// What the gate keeps in each session.
-    struct State {
+    struct State: SparseValue {
         fileprivate var headers: ForwardedHeaders.List
         fileprivate var pending = PendingRooms()
         /// The remaining allowance of the namespaces' publish rates.
         fileprivate var allowance = PublishAllowance()
 
         init(headers: ForwardedHeaders.List = []) { self.headers = headers }
+
+        static var blank: State { State() }
+        var isBlank: Bool { headers.isEmpty && pending.isEmpty && allowance.isUnused }
     }
 
     private let session: ClientSession
@@ -62,8 +66,7 @@ struct SessionGate {
             let isGranted = session.memberships.contains { $0.details.mayPublish && $0.name == room }
             let publisher = caller(as: isGranted ? session.identity.asPublisher : nil)
             // `answer` may run during the call, and must be free to use the session's state.
-            var allowance = PublishAllowance()
-            swap(&allowance, &session.gateState.allowance)
+            var allowance = session.gateState.allowance
             edge.gate.publish(request, by: publisher, &allowance, answer)
             session.gateState.allowance = allowance
         }

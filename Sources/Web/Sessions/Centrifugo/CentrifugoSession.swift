@@ -17,7 +17,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         /// Waiting for the authorizer to identify the client.
         case asking(deadline: Instant)
         /// The rooms of the connect command are being joined.
-        case connecting(Connecting)
+        indirect case connecting(Connecting)
         case connected
     }
 
@@ -47,43 +47,61 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// subscribes have the id of their command as their number.
     private static let connectTag: UInt64 = 1 << 32
 
-    private var state: State
-    /// The connection's id, which others see in its publications.
-    var clientID: [UInt8] {
-        if assignedID.isEmpty { assignedID = edge.clientIDs.nextUUID() }
-        return assignedID
+    /// What the connect command needs from the upgrade.
+    private struct Upgrade: SparseValue {
+        /// Kept if the authorizer may still have to identify the client.
+        var request: HTTPRequestHead?
+        /// Why the token in the request, such as a cookie, is no longer valid.
+        var outdated: TokenRefusal?
+        /// Data for the connect reply.
+        var greeting: [UInt8] = []
+
+        static var blank: Upgrade { Upgrade() }
+        var isBlank: Bool { request == nil && outdated == nil && greeting.isEmpty }
     }
-    /// The upgrade request, kept if the authorizer may still have to identify the client.
-    private var request: HTTPRequestHead?
-    /// Why the token in that request, such as a cookie, is no longer valid.
-    private let outdated: TokenRefusal?
-    /// Data for the connect reply that was already known at the upgrade.
-    private var greeting: [UInt8]
+
+    /// The handlers with state, which are created on first use.
+    private struct Handlers: SparseValue {
+        var consumers: ConsumerCommands?
+        var queries: RoomQueries?
+        var maps: MapSubscriptions?
+
+        static var blank: Handlers { Handlers() }
+        var isBlank: Bool { consumers == nil && queries == nil && maps == nil }
+    }
+
+    private static let connectsMax: UInt8 = 3
+
+    private var connects: UInt8 = 0
+    private let randomID: (high: UInt64, low: UInt64)
+    /// The connection's id, which others see in its publications.
+    var clientID: [UInt8] { assignedID.isEmpty ? ClientIDs.uuid(randomID.high, randomID.low) : assignedID }
+    @Sparse private var upgrade: Upgrade
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
     let emulationKey: [UInt8]?
-    private var consumerCommands: ConsumerCommands?
-    private var roomQueries: RoomQueries?
-    private var mapSubscriptions: MapSubscriptions?
-    private var connects = 0
-    private static let connectsMax = 3
+    @Sparse private var handlers: Handlers
     /// The rest of a frame whose commands wait until replies have been sent.
-    private var pausedFrame: ClientFrameDecoder?
+    @Sparse private var pausedFrame: ClientFrameDecoder?
+    private var state: State
 
     init(_ link: SessionLink, _ client: AdmittedClient, format: ClientFormat, emulationKey: [UInt8]? = nil) {
         let edge = link.connection.edge
         let deadline = edge.now + edge.configuration.handshakeTimeout
         state = .new(deadline: deadline)
-        request = client.claims == nil && edge.authorizer != nil ? link.head : nil
-        outdated = client.outdated
-        greeting = client.claims?.data ?? []
+        randomID = (edge.context.loop.randomNumber(), edge.context.loop.randomNumber())
         self.emulationKey = emulationKey
         super.init(link, client, CentrifugoEncoding(format: format))
+        upgrade = Upgrade(
+            request: client.claims == nil && edge.authorizer != nil ? link.head : nil,
+            outdated: client.outdated,
+            greeting: client.claims?.data ?? []
+        )
         edge.timers.arm(connection, at: min(deadline, connection.idleDeadline))
     }
 
     func ended() {
         pausedFrame = nil
-        consumerCommands?.endAll()
+        handlers.consumers?.endAll()
         state = .connected
     }
 
@@ -104,9 +122,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     var subscribes: SubscribeCommands { SubscribeCommands(session: self) }
     var publishes: PublishCommands { PublishCommands(session: self) }
-    var consumers: ConsumerCommands { handler(&consumerCommands, ConsumerCommands.init) }
-    var queries: RoomQueries { handler(&roomQueries, RoomQueries.init) }
-    var maps: MapSubscriptions { handler(&mapSubscriptions, MapSubscriptions.init) }
+    var consumers: ConsumerCommands { handler(&handlers.consumers, ConsumerCommands.init) }
+    var queries: RoomQueries { handler(&handlers.queries, RoomQueries.init) }
+    var maps: MapSubscriptions { handler(&handlers.maps, MapSubscriptions.init) }
     private var tokens: TokenCommands { TokenCommands(session: self) }
 
     private func handler<Handler>(_ stored: inout Handler?, _ make: (CentrifugoSession) -> Handler) -> Handler {
@@ -115,7 +133,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return handler
     }
 
-    func resumeReplies() { roomQueries?.resume() }
+    func resumeReplies() { handlers.queries?.resume() }
 
     private var isConnecting: Bool {
         switch state {
@@ -209,7 +227,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         switch state {
         case .new(let deadline), .refused(let deadline), .asking(let deadline): deadline
         case .connecting(let connecting): connecting.deadline
-        case .connected: consumerCommands?.nextRedelivery ?? .distantFuture
+        case .connected: handlers.consumers?.nextRedelivery ?? .distantFuture
         }
     }
 
@@ -218,7 +236,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         case .new, .refused, .asking: close(.stale)
         // After the connect command, the server is responsible for any delay.
         case .connecting: finishConnect()
-        case .connected: consumerCommands?.redeliver()
+        case .connected: handlers.consumers?.redeliver()
         }
     }
 
@@ -231,7 +249,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         // Attempts are limited, because each may call the backend.
         connects += 1
         guard connects <= CentrifugoSession.connectsMax else { return close(.tooManyRequests) }
-        if request.token.isEmpty, let authorizer = edge.authorizer, let head = self.request {
+        if request.token.isEmpty, let authorizer = edge.authorizer, let head = upgrade.request {
             state = .asking(deadline: deadline)
             let client = UnknownClient(
                 id: clientID,
@@ -244,7 +262,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
                 self?.identified(answer, id, request, before: rest, deadline)
             }
         }
-        if request.token.isEmpty, !identity.isAuthenticated, let outdated {
+        if request.token.isEmpty, !identity.isAuthenticated, let outdated = upgrade.outdated {
             // The page may have a new cookie when it reconnects.
             return close(outdated.disconnect)
         }
@@ -264,8 +282,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             }
             return
         }
-        welcome(id, request, before: rest, greeting)
-        greeting = []
+        welcome(id, request, before: rest, upgrade.greeting)
     }
 
     /// Joins the server-side rooms, once the client is identified.
@@ -275,7 +292,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         before rest: ClientFrameDecoder,
         _ data: [UInt8]
     ) {
-        self.request = nil
+        upgrade = .blank
         gate.addHeaders(of: request)
         guard connection.acquirePermit(of: identity) else {
             // SDKs retry after this code. A dead connection of the user may still be counted.
@@ -313,11 +330,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// Returns the rooms to which the client itself subscribes in the rest of the frame. centrifuge-js sends all its
     /// subscribes together with the connect command. If it also had a server-side subscription to such a room, it would
     /// get every message twice after a reconnect.
-    private func subscriptions(in rest: ClientFrameDecoder) -> Set<RoomName> {
+    private func subscriptions(in rest: ClientFrameDecoder) -> [RoomName] {
         var rest = rest
-        var rooms: Set<RoomName> = []
+        var rooms: [RoomName] = []
         while !rest.isAtEnd, let command = try? rest.next() {
-            if case .subscribe(let request) = command.method { rooms.insert(RoomName(request.channel)) }
+            if case .subscribe(let request) = command.method { rooms.append(RoomName(request.channel)) }
         }
         return rooms
     }
@@ -353,16 +370,15 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private func finishConnect() {
         guard case .connecting(let connecting) = state else { return }
         state = .connected
-        let configuration = edge.configuration
         var result = ConnectResult()
         result.client = clientID[...]
         result.data = encoded(connecting.data)
         result.session = (emulationKey ?? edge.clientIDs.nextUUID())[...]
-        result.version = Array(configuration.version.utf8)[...]
-        result.node = Array(configuration.nodeName.utf8)[...]
+        result.version = Array(edge.configuration.version.utf8)[...]
+        result.node = Array(edge.configuration.nodeName.utf8)[...]
         // The protocol has whole seconds. Clients wait for this interval plus ten seconds. Pings may come earlier,
         // because of the settings of a room's namespace, but never later.
-        result.pingInterval = UInt32(clamping: max(1, (configuration.pingInterval.milliseconds + 999) / 1000))
+        result.pingInterval = UInt32(clamping: max(1, (edge.configuration.pingInterval.milliseconds + 999) / 1000))
         if connecting.canRefresh { result.timeToLive = expiry.timeToLive() }
         result.expires = result.timeToLive > 0
         for room in connecting.rooms {
@@ -478,17 +494,17 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func attempt(at offset: UInt64, in room: HubRoomID) -> UInt64 {
-        consumerCommands?.attempt(at: offset, in: room) ?? 0
+        handlers.consumers?.attempt(at: offset, in: room) ?? 0
     }
 
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
         if membership.ackWindow != nil { consumers.beginRedelivery(membership, success) }
     }
 
-    func left(_ room: HubRoomID) { consumerCommands?.endRedelivery(in: room) }
+    func left(_ room: HubRoomID) { handlers.consumers?.endRedelivery(in: room) }
 
     func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
-        consumerCommands?.watch(offset, in: room, isStale: isStale) ?? 0
+        handlers.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
     }
 
     func gaveUp(_ number: UInt64) {
@@ -566,7 +582,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func dismiss(from room: RoomName) -> Bool {
-        mapSubscriptions?.forgetGrant(for: room)
+        handlers.maps?.forgetGrant(for: room)
         guard memberships.contains(where: { $0.name == room }), completeConnect() else { return false }
         expel(from: room, .server)
         return true

@@ -33,6 +33,8 @@ package protocol NodeBucket: Sendable {
 struct PublishAllowance {
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
 
+    var isUnused: Bool { buckets.isEmpty }
+
     mutating func take(_ rate: RateLimit, namespace: Int32, now: Instant) -> Bool {
         var row = 0
         while row < buckets.count, buckets[row].namespace != namespace { row += 1 }

@@ -11,11 +11,12 @@ final class WebSocketTransport: SessionTransport {
     }()
 
     private var parser: FrameParser
-    let framing: Framing
+    private let windowBits: UInt8?
+    var framing: Framing { .webSocket(windowBits: windowBits.map { Int($0) }) }
 
     /// - Parameter windowBits: nil unless compression was negotiated.
     init(maxMessageSize: Int, windowBits: Int?) {
-        framing = .webSocket(windowBits: windowBits)
+        self.windowBits = windowBits.map { UInt8($0) }
         parser = FrameParser(role: .server, maxMessageSize: maxMessageSize)
         parser.allowsDeflate = windowBits != nil
     }
