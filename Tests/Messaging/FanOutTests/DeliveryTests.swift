@@ -23,6 +23,47 @@ extension Delivery<Frame> {
 }
 
 @Suite struct DeliveryTests {
+    private final class CountedFrame: SharedFrame {
+        let bytes: [UInt8] = [0]
+    }
+
+    @Test("Connections that are left for later turns get all their frames once and in order", arguments: 0..<8)
+    func partialTurns(seed: Int) {
+        var random = Xoshiro256(seed: UInt64(seed))
+        var delivery = Delivery<Frame>()
+        let slots = Array<UInt32>(0..<20)
+        for slot in slots { delivery.open(slot, form: UInt16(slot % 2)) }
+        var (expected, written) = ([UInt32: String](), [UInt32: String]())
+        for turn in 0..<200 {
+            let chosen = slots.filter { _ in random.below(3) > 0 }
+            _ = delivery.spread(to: chosen) { Frame("\(turn).\($0) ") }
+            for slot in chosen { expected[slot, default: ""] += "\(turn).\(slot % 2) " }
+            for _ in 0..<random.below(8) {
+                guard let slot = delivery.nextToFlush() else { break }
+                let list = delivery.take(slot)
+                written[slot, default: ""] += String(decoding: delivery.joined(list), as: UTF8.self)
+            }
+            delivery.endTurn()
+        }
+        written.merge(delivery.flush(), uniquingKeysWith: +)
+        #expect(written == expected && !delivery.hasOutput)
+    }
+
+    @Test("Written frames are freed even if some connection is always waiting")
+    func endlessOutput() {
+        var delivery = Delivery<CountedFrame>()
+        let slots = Array<UInt32>(0..<4)
+        for slot in slots { delivery.open(slot, form: 0) }
+        var first = CountedFrame()
+        for turn in 0..<12 {
+            _ = delivery.spread(to: slots) { _ in turn == 0 ? first : CountedFrame() }
+            if let slot = delivery.nextToFlush() { _ = delivery.take(slot) }
+            delivery.endTurn()
+        }
+        let isFreed = isKnownUniquelyReferenced(&first)
+        #expect(isFreed && delivery.waiting == 3)
+    }
+
     @Test("A message is encoded once for each form, and connections with equal lists share one buffer")
     func sharing() {
         var delivery = Delivery<Frame>()

@@ -1,4 +1,5 @@
 import Primitives
+import Rooms
 import Sessions
 import Testing
 import WebSocket
@@ -10,7 +11,9 @@ import WebSocket
         var now = Instant(nanoseconds: 1_000_000_000)
         var wall: Timestamp { 1_700_000_000_000 + now.nanoseconds / 1_000_000 }
         func needsSettling() {}
-        func needsFlush() {}
+        var flushTime: Instant?
+        func needsFlush() { flushTime = now }
+        func needsFlush(at time: Instant) { flushTime = time }
         func randomNumber() -> UInt64 { 7 }
         func sha1(_ bytes: [UInt8]) -> [UInt8] { Array(repeating: 1, count: 20) }
     }
@@ -26,6 +29,7 @@ import WebSocket
         var hasFailedWrite = false
         var isClosed: Bool { handler == nil }
         var last: [UInt8] = []
+        var onFlush = {}
         let highWater: Int
 
         init(highWater: Int) { self.highWater = highWater }
@@ -47,7 +51,7 @@ import WebSocket
             handler?.writabilityChanged(true)
         }
 
-        func flush() {}
+        func flush() { onFlush() }
         func send(_ bytes: [UInt8]) { write(bytes) }
         func flushAtEndOfTurn() {}
         func pauseReading() { isPaused = true }
@@ -82,7 +86,31 @@ import WebSocket
                 broker.directives = []
                 edge.handle(directives)
             }
+            loop.flushTime = nil
             edge.endTurn()
+        }
+
+        /// Connects clients to the broadcast room. Each later write to one of them takes 10 µs.
+        func crowd(_ count: Int) -> [Stream] {
+            let streams = (0..<count).map { _ in Stream(highWater: 1 << 30) }
+            for stream in streams {
+                stream.handler = edge.accept(stream, isShort: false, isLast: false)
+                stream.receive(SessionTests.upgrade + SessionTests.frame(.text, #"{"id":1,"connect":{}}"#))
+            }
+            settle()
+            for stream in streams {
+                stream.last = []
+                stream.onFlush = { [loop] in loop.now = loop.now + .microseconds(10) }
+            }
+            return streams
+        }
+
+        /// Runs a turn in which these messages arrive.
+        func broadcast(_ texts: String...) {
+            for text in texts {
+                broker.append(RoomName("ws_broadcast"), MessageBody(payload: Array(text.utf8)[...]).encoded()[...])
+            }
+            settle()
         }
     }
 
@@ -101,6 +129,46 @@ import WebSocket
         var frame: [UInt8] = []
         FrameWriter.append(kind, Array(text.utf8), mask: MaskingKey(rawValue: 0x0102_0304), to: &frame)
         return frame
+    }
+
+    @Test("a message that arrives during a large fan-out joins the writes that are still to come")
+    func slices() {
+        let node = Node()
+        let streams = node.crowd(200)
+        node.broadcast("first")
+        #expect(streams.count { !$0.last.isEmpty } == 64)
+        node.broadcast("second")
+        for _ in 0..<10 where node.loop.flushTime != nil { node.settle() }
+        let lastWrites = streams.map { String(decoding: $0.last, as: UTF8.self) }
+        #expect(lastWrites.count { $0.contains("second") } == 200)
+        #expect(lastWrites.count { $0.contains("first") } == 136)
+        #expect(node.loop.flushTime == nil)
+    }
+
+    @Test("long turns do not starve a fan-out")
+    func slicesGrow() {
+        let node = Node()
+        let streams = node.crowd(200)
+        node.broadcast("first")
+        node.loop.now = node.loop.now + .milliseconds(1)
+        node.settle()
+        #expect(streams.allSatisfy { !$0.last.isEmpty })
+    }
+
+    @Test("a stream of small messages rests between rounds, unless it is critical", arguments: [false, true])
+    func rests(isCritical: Bool) {
+        let node = Node()
+        node.broker.priorities["ws_broadcast"] = isCritical ? .critical : .normal
+        let streams = node.crowd(512)
+        for _ in 0..<8 { node.broadcast("a", "b", "c") }
+        let restEnd = node.loop.flushTime ?? .zero
+        #expect(restEnd == node.loop.now + .microseconds(isCritical ? 0 : 5120))
+        let flushes = node.edge.metrics.flushes
+        node.broadcast("final")
+        #expect((node.edge.metrics.flushes > flushes) == isCritical)
+        node.loop.now = max(node.loop.now, restEnd)
+        for _ in 0..<10 { node.settle() }
+        #expect(streams.allSatisfy { String(decoding: $0.last, as: UTF8.self).contains("final") })
     }
 
     @Test("a connect reply that finds the queue full of other replies ends its session, and no other")
