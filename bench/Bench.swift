@@ -16,7 +16,7 @@ struct Bench: ParsableCommand {
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Idle.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
-            BackupBenchmark.self,
+            BackupBenchmark.self, Resubscribe.self,
             Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
         ]
     )

@@ -133,6 +133,7 @@ struct List: ParsableCommand {
                     "peers", "connections, fan-out, publishes, commands, idling",
                     "beside uWebSockets, JetStream and Redis",
                 ],
+                ["resubscribe", "clients leave and resume a busy room", "time to resume; nothing lost or reordered"],
                 ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],

@@ -26,12 +26,15 @@ final class ResumeStorm {
         var delivery: DeliveryCounts
         var retries: Int
         var firstError: String?
+        /// The mean of `latency` at each node that has served a client, in milliseconds.
+        var nodeMeans: [Double] = []
     }
 
     private struct Client {
         var epoch = ""
         var offset: UInt64 = 0
         var counter = DeliveryCounter()
+        var port: UInt16 = 0
         var startedAt: UInt64 = 0
         var retryAt = UInt64.max
         var connection: Connection?
@@ -49,6 +52,7 @@ final class ResumeStorm {
     private var acknowledged = 0
     private var refused = 0
     private var latency = LatencySummary.makeHistogram()
+    private var latenciesByPort: [UInt16: [UInt64]] = [:]
     private var isStorming = false
 
     init(deployment: Deployment, name: String, load: Load) {
@@ -93,7 +97,8 @@ final class ResumeStorm {
             cpuMicroseconds: cpu,
             delivery: delivery,
             retries: retries,
-            firstError: firstError
+            firstError: firstError,
+            nodeMeans: latenciesByPort.values.map { LatencySummary(nanoseconds: $0).mean }
         )
     }
 
@@ -109,7 +114,7 @@ final class ResumeStorm {
             } else {
                 connection = try loop.openWebSocket(port: port, tag: tag)
             }
-            clients[tag].connection = connection
+            (clients[tag].connection, clients[tag].port) = (connection, port)
             // Stay below the server's listen backlog.
             while closed == 0, deployment.speaksRedis ? tag - done >= 256 : loop.opening >= 256 {
                 loop.turn(milliseconds: 5)
@@ -201,6 +206,9 @@ final class ResumeStorm {
         guard !clients[tag].isDone else { return }
         clients[tag].isDone = true
         done += 1
-        if isStorming { latency.record(Clock.now() &- clients[tag].startedAt) }
+        guard isStorming else { return }
+        let elapsed = Clock.now() &- clients[tag].startedAt
+        latency.record(elapsed)
+        latenciesByPort[clients[tag].port, default: []].append(elapsed)
     }
 }

@@ -151,14 +151,25 @@ struct ScaleSummary {
             ("duplicated", { $0.delivery.map { Double($0.duplicated) } }),
             ("reordered", { $0.delivery.map { Double($0.reordered) } }),
         ]
+        var pairs: [(String, Double, Double)] = figures.map { ($0.name, $0.value(sticky) ?? 0, $0.value(anywhere) ?? 0) }
+        pairs.append(("variance of node means, ms^2", Self.variance(results.sticky), Self.variance(results.anywhere)))
         affinity = BenchmarkReport.Detail(
             title: "Resume at another node against resume at the same",
             columns: ["figure", "same node", "next node", "next / same"],
-            rows: figures.map { name, value in
-                let (same, next) = (value(sticky) ?? 0, value(anywhere) ?? 0)
-                return [name, format(same), format(next), same > 0 ? format(next / same) : ""]
+            rows: pairs.map { name, same, next in
+                [name, format(same), format(next), same > 0 ? format(next / same) : ""]
             }
         )
+    }
+
+    /// The variance between the nodes' mean latencies, in the median round.
+    private static func variance(_ rounds: [ResumeStorm.Result]) -> Double {
+        func mean(_ values: [Double]) -> Double { values.reduce(0, +) / Double(max(1, values.count)) }
+        let variances: [Double] = rounds.map { round in
+            let centre = mean(round.nodeMeans)
+            return mean(round.nodeMeans.map { ($0 - centre) * ($0 - centre) })
+        }
+        return median(variances) ?? 0
     }
 
     /// The rate counts the missed messages that the clients received.

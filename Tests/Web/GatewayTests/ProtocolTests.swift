@@ -293,6 +293,25 @@ struct ProtocolTests {
         await node.stop()
     }
 
+    @Test("nothing is sent to a client that has been declared dead, even while its socket is open")
+    func deadClient() async throws {
+        let node = try await TestNode.start {
+            $0.pingInterval = .milliseconds(200)
+            $0.pingTimeout = .seconds(1)
+        }
+        let silent = try RawClient(port: node.port)
+        _ = silent.connect()
+        _ = silent.ask(#"{"id":2,"subscribe":{"channel":"news"}}"#, id: 2)
+        await node.publish("news", "1")
+        while case let frame = silent.frame(), frame != .close(3012) { try #require(frame != .end) }
+        let before = await node.metrics
+        await node.publish("news", "2")
+        #expect(silent.frame() == .end)
+        let after = await node.metrics
+        #expect(before.messagesSent > 0 && after.messagesSent == before.messagesSent && after.sendErrors == 0)
+        await node.stop()
+    }
+
     @Test("a client that upgrades and never connects is closed as stale")
     func stale() async throws {
         let node = try await TestNode.start { $0.handshakeTimeout = .milliseconds(200) }

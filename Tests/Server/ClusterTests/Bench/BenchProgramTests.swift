@@ -181,7 +181,7 @@ extension RealProcesses {
             let byNode = clients?.split(separator: "/").compactMap { Int($0) } ?? []
             #expect(byNode.count == 3 && byNode.reduce(0, +) == 60, "\(table.rows[2])")
             #expect(byNode.first ?? 60 < 60, "the first node redirected some of them: \(byNode)")
-            #expect(report.details.contains { $0.title == "Resume at another node against resume at the same" })
+            #expect(report.cell("Resume at another node", row: 9).first == "variance of node means, ms^2")
         }
 
         @Test(
