@@ -151,7 +151,9 @@ struct ScaleSummary {
             ("duplicated", { $0.delivery.map { Double($0.duplicated) } }),
             ("reordered", { $0.delivery.map { Double($0.reordered) } }),
         ]
-        var pairs: [(String, Double, Double)] = figures.map { ($0.name, $0.value(sticky) ?? 0, $0.value(anywhere) ?? 0) }
+        var pairs: [(String, Double, Double)] = figures.map {
+            ($0.name, $0.value(sticky) ?? 0, $0.value(anywhere) ?? 0)
+        }
         pairs.append(("variance of node means, ms^2", Self.variance(results.sticky), Self.variance(results.anywhere)))
         affinity = BenchmarkReport.Detail(
             title: "Resume at another node against resume at the same",
