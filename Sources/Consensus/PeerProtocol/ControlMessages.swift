@@ -16,6 +16,20 @@ package enum ControlRequest: Equatable, Sendable {
     case forget(NodeID)
     /// Change records of the cluster. Since feature level 2.
     case write(ClusterRecords.Change)
+    /// Since feature level 4.
+    case region(RegionRequest)
+}
+
+/// A change to a cluster's role in a pair of regions.
+package enum RegionRequest: UInt8, Sendable {
+    /// Have the primary stop writing, copy the rest, and take over.
+    case promote
+    /// Take over now, with new epochs.
+    case forcePromote
+    /// Let a fenced cluster replace its data with that of its successor.
+    case follow
+    /// Forget the standby, so that another one can pair with this cluster.
+    case detach
 }
 
 package enum ControlReply: Equatable, Sendable {
@@ -89,6 +103,9 @@ extension ByteWriter {
         case .write(let change):
             write(UInt8(6))
             change.encode(into: &self)
+        case .region(let request):
+            write(UInt8(7))
+            write(request.rawValue)
         }
     }
 
@@ -129,6 +146,11 @@ extension PeerDecoder {
         case 4: return .setWeight(NodeID(try reader.read(UInt64.self)), try reader.readByte())
         case 5: return .forget(NodeID(try reader.read(UInt64.self)))
         case 6: return .write(try ClusterRecords.Change(from: &reader))
+        case 7:
+            guard let request = RegionRequest(rawValue: try reader.readByte()) else {
+                throw .malformed("region request")
+            }
+            return .region(request)
         case let other: throw .unknown(field: "control request", value: UInt64(other))
         }
     }

@@ -223,7 +223,7 @@ struct PeerDecoder {
         let next = try reader.readVarint()
         let publications = try publications()
         let flags = try reader.readByte()
-        let presence = flags & ~(FetchReply.detailsFlag | FetchReply.streamFlag)
+        let presence = flags & ~(FetchReply.detailsFlag | FetchReply.streamFlag | FetchReply.epochsFlag)
         guard presence <= 2 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
         let cursor = presence == 0 ? nil : try reader.readVarint()
         var reply = FetchReply(
@@ -237,6 +237,11 @@ struct PeerDecoder {
         )
         reply.isCursorOfFormerEpoch = presence == 2
         if flags & FetchReply.streamFlag != 0 { reply.stream = try StreamStatus(from: &reader) }
+        if flags & FetchReply.epochsFlag != 0 {
+            for _ in 0..<(try elements(atLeast: 2, "epochs")) {
+                reply.continuedEpochs.append(try Position(epoch: reader.readVarint(), offset: reader.readVarint()))
+            }
+        }
         if flags & FetchReply.detailsFlag != 0 {
             reply.failures = try FailedAttempts(from: &reader)
             reply.lineage = try EpochLineage(from: &reader)

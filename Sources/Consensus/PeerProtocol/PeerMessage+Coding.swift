@@ -291,6 +291,8 @@ extension FetchReply {
     static let detailsFlag: UInt8 = 4
     /// In the same byte: the status of the room's durable stream follows.
     static let streamFlag: UInt8 = 8
+    /// In the same byte: the continued epochs follow.
+    static let epochsFlag: UInt8 = 16
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -310,9 +312,12 @@ extension FetchReply {
         writer.write(publications)
         let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
         let hasDetails = failures != .zero || !lineage.isEmpty
-        writer.write(presence | (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag))
+        let flags = (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag)
+        writer.write(presence | flags | (continuedEpochs.isEmpty ? 0 : FetchReply.epochsFlag))
         if let cursor { writer.writeVarint(cursor) }
         stream?.encode(into: &writer)
+        if !continuedEpochs.isEmpty { writer.writeVarint(UInt64(continuedEpochs.count)) }
+        for end in continuedEpochs { writer.writeVarints(end.epoch, end.offset) }
         guard hasDetails else { return }
         failures.encode(into: &writer)
         lineage.encode(into: &writer)

@@ -282,6 +282,8 @@ package struct FetchReply: Equatable, Sendable {
     package var failures = FailedAttempts.zero
     package var lineage = EpochLineage()
     package var stream: StreamStatus?
+    /// Only for registrations. See `PartitionState.continuedEpochs`.
+    package var continuedEpochs: [Position] = []
 
     package init(
         partition: PartitionID,

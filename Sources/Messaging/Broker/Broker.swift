@@ -55,6 +55,7 @@ package final class Broker {
     private let peerMonitor: PeerMonitor
     private let reporter: StatusReporter
     private let router: MessageRouter
+    private let regions: RegionAgent
     private let pacer: TickPacer
 
     private var nextRebalance: Instant
@@ -87,6 +88,7 @@ package final class Broker {
         let elections = Elections(context, leaderships: leaderships)
         let controlFollower = ControlFollower(context)
         controlAgent = ControlAgent(context, memberships: memberships, leaderships: leaderships)
+        regions = RegionAgent(context, controlAgent: controlAgent)
         installer = SnapshotInstaller(context, controlFollower: controlFollower)
         ownerships = Ownerships(
             context,
@@ -169,6 +171,7 @@ package final class Broker {
         peerMonitor.checkLiveness()
         backupCut.tick()
         driver.tickReplicas()
+        regions.tick()
         let now = context.now
         if nextControl <= now {
             nextControl = now + settings.controlInterval
@@ -279,6 +282,22 @@ package final class Broker {
     /// A reload has changed `BrokerSettings.digests`.
     package func onSettingsReloaded(digests: [String: UInt64]) { controlAgent.report(digests: digests) }
 
+    // MARK: The other region
+
+    package func onRegionMessage(from node: NodeID, _ message: RegionMessage) {
+        pacer.noteInput()
+        regions.receive(message, from: node)
+    }
+
+    package func onTailSaved(_ tail: DivergedTail) {
+        context.replicas[GroupID(partition: tail.partition)]?.region?.tail?.noteSaved(tail)
+    }
+
+    /// False unless this cluster is the primary, as far as this shard knows.
+    package var acceptsWrites: Bool { context.acceptsWrites }
+
+    package func regionStatus() -> RegionStatus { regions.status() }
+
     // MARK: Replies to storage requests
 
     /// Everything that was appended up to `ticket` is as durable as the log's sync policy demands.
@@ -301,6 +320,7 @@ package final class Broker {
 
     package func onStateEncoded(group: GroupID, index: LogIndex, _ bytes: [UInt8]) {
         context.replicas[group]?.sender.encoded(bytes, at: index)
+        context.replicas[group]?.region?.sender?.feed.encoded(bytes, at: index)
     }
 
     package func onStateDigested(group: GroupID, index: LogIndex, _ digest: UInt64) {
@@ -406,8 +426,10 @@ package final class Broker {
 
     package func partition(of room: RoomName) -> PartitionID { settings.hub.map.partition(of: room) }
 
-    /// Whether this shard serves the room's partition.
-    package func owns(_ room: RoomName) -> Bool { context.replicas.roomOwner(serving: partition(of: room)) != nil }
+    /// Whether this shard serves the room's partition, and may write to it.
+    package func owns(_ room: RoomName) -> Bool {
+        context.replicas.roomOwner(serving: partition(of: room))?.acceptsWrites == true
+    }
 
     /// The rooms of a partition that have state or subscribers, some more than once. Nil unless this shard serves it.
     package func rooms(of partition: PartitionID) -> [RoomName]? {

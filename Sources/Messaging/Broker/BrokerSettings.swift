@@ -111,6 +111,7 @@ package struct BrokerSettings: Sendable {
     /// How long a room must stay empty before it is reported as vacated.
     package var vacatedDelay = Interval.zero
     package var mirrors: [MirrorSettings] = []
+    package var region = RegionSettings()
     package var rebalanceInterval = Interval.seconds(2)
     /// A node whose link is younger than this gets a leadership only if no other node can take it.
     package var settleIn = Interval.seconds(3)

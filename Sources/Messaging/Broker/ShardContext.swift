@@ -33,6 +33,10 @@ final class ShardContext {
     var disk = DiskCondition.well
     /// This node's memory is almost full.
     var isShortOfMemory = false
+    /// False if this cluster is not the primary, or has heard of a newer one.
+    private(set) var acceptsWrites = true
+    private var generation = RegionState().generation
+    private var peerGeneration: UInt64 = 0
 
     var outbox = Outbox()
     let agenda = TurnAgenda()
@@ -156,7 +160,7 @@ final class ShardContext {
 
     func tickRoomInvalidator() {
         guard shared.keyCategories.graph.hasRooms, settings.keyPartitions > 0, settings.publishesByItself,
-            featureLevel >= FeatureLevel.cacheInvalidation
+            featureLevel >= FeatureLevel.cacheInvalidation, acceptsWrites
         else { return roomInvalidator = nil }
         if roomInvalidator == nil { roomInvalidator = RoomInvalidator(self) }
         roomInvalidator?.tick()
@@ -184,6 +188,24 @@ final class ShardContext {
         guard let read = reads.remove(token) else { return assertionFailure("nobody requested these entries") }
         if entries == nil { read.replica.markDamaged() }
         read.completion(entries)
+    }
+
+    // MARK: Regions
+
+    /// Writes stop at once, even if the control group cannot record that the cluster has been replaced.
+    func notePeerGeneration(_ heard: UInt64) {
+        guard heard > peerGeneration else { return }
+        peerGeneration = heard
+        followRegion()
+    }
+
+    func followRegion() {
+        guard let region = control.region else { return }
+        acceptsWrites = region.role == .primary && peerGeneration <= region.generation
+        hub.writeRefusal = acceptsWrites ? nil : .standby(primary: region.peerAddress)
+        guard generation != region.generation else { return }
+        generation = region.generation
+        for relay in relays.all { relay.primaryChanged() }
     }
 
     // MARK: The cluster

@@ -30,7 +30,7 @@ struct BackupCut {
             let entry: [UInt8]
             if let owner = replica.owner {
                 guard owner.isServing else { continue }
-                entry = owner.emptyEntry()
+                entry = owner.acceptsWrites ? owner.emptyEntry() : CopyCommand.nothing.encoded
             } else {
                 entry = ControlCommand.mark(context.wall).encoded()
             }

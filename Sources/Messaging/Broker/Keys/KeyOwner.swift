@@ -90,7 +90,25 @@ final class KeyOwner: Owner {
         }
     }
 
-    override func began() { if answersAhead { ahead = state } }
+    override func began() { if answersAhead, acceptsWrites { ahead = state } else { answersAhead = false } }
+
+    override var copy: CopyState { state.copy }
+    override var historySeed: UInt64 { state.seed }
+    override var fingerprint: UInt64 { withState { SplitMix64.mix(SplitMix64.mix($0.now) ^ $0.keyspace.version) | 1 } }
+
+    override func finishWrites() -> Bool {
+        guard super.finishWrites(), unwritten.isEmpty, !slow.isBusy else { return false }
+        for stream in early.streams { streams.interrupt(stream.relay) }
+        (ahead, answersAhead, invalidator, early.streams) = (nil, false, nil, [])
+        state.gathersChanges = !trackers.isEmpty
+        return true
+    }
+
+    override func historyWasReset() {
+        readClock.forgetHorizon()
+        let doubt = KeysChanged(partition: partition, changes: .everything)
+        for node in trackers { context.send(.keysChanged(doubt), to: node) }
+    }
 
     override func ended() {
         context.counters.keyEntriesUnconfirmed += unconfirmed
@@ -101,8 +119,7 @@ final class KeyOwner: Owner {
         forgotten = []
         longReplies = LongReplies()
         // Until these nodes know the next owner, nobody tells them what changes.
-        let doubt = KeysChanged(partition: partition, changes: .everything)
-        for node in trackers { context.send(.keysChanged(doubt), to: node) }
+        historyWasReset()
         trackers = []
         state.gathersChanges = false
         let waiting = reads.all + early.reads + readClock.waiting + slow.endOwnership()
@@ -136,6 +153,7 @@ final class KeyOwner: Owner {
 
     /// Adds commands to the entry that this turn proposes. It gets its time in `finish`.
     func gather(_ add: (inout KeyEntryWriter) -> Void) {
+        guard acceptsWrites else { return }
         if openEntry == nil { openEntry = newEntry(withKeys { $0.takeUses() }) }
         add(&openEntry!)
         if openEntry!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
@@ -201,7 +219,8 @@ final class KeyOwner: Owner {
     /// it, if anything is in flight that this batch would have to wait for or could share a write with.
     func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
         guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
-            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused
+            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused,
+            acceptsWrites
         else { return nil }
         // The reply may have to wait for invalidations in other partitions.
         if invalidator != nil, context.settings.keyPartitions > 1 { return nil }
@@ -244,6 +263,7 @@ final class KeyOwner: Owner {
     /// False if the committed entry cannot be applied within this turn.
     func admit(_ entry: Entry) -> Bool {
         guard !slow.isBusy, entry.kind == .command else { return !slow.isBusy }
+        if entry.data.first == CopyCommand.marker { return entry.data != CopyCommand.endLoad.encoded }
         let limit = context.settings.slowElements
         let effort =
             estimate.index == entry.index ? estimate.effort : withState { $0.effort(ofEntry: entry.data, limit: limit) }
@@ -315,6 +335,8 @@ final class KeyOwner: Owner {
 
     private func report(_ effects: [KeyPartition.Effect]) {
         isExpiring = false
+        // The primary has already published the messages of its scripts.
+        guard acceptsWrites || state.copy.mode == .active else { return }
         let ready = publisher.publish(notingFlushes(effects))
         guard let invalidator = neededInvalidator() else { return send(ready) }
         send(invalidator.hold(ready))
@@ -322,7 +344,9 @@ final class KeyOwner: Owner {
     }
 
     private func neededInvalidator() -> DependentInvalidator? {
-        if invalidator == nil, withKeys({ $0.hasDependencies }), isServing { invalidator = DependentInvalidator(self) }
+        if invalidator == nil, withKeys({ $0.hasDependencies }), acceptsWrites {
+            invalidator = DependentInvalidator(self)
+        }
         return invalidator
     }
 
@@ -444,6 +468,7 @@ final class KeyOwner: Owner {
         guard isServing else { return }
         send(publisher.takeOverdue())
         neededInvalidator()?.advance()
+        guard acceptsWrites else { return }
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
         if !readClock.waiting.isEmpty { advanceLogTime() }
         if hasOpenEntry { replica.mark() }
@@ -590,14 +615,15 @@ final class KeyOwner: Owner {
     }
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
-        if let outcome = answerAsOwner(read, confirmedAt: index) { return reply(outcome, to: read.requester) }
-        run(read)
+        guard let outcome = ReplicationQuery.answer(read.batch, confirmedAt: index, by: self) else { return run(read) }
+        reply(outcome, to: read.requester)
     }
 
     /// Returns the time at which the read runs, or nil if it has to wait for the log.
     func admit(_ read: Read) -> Timestamp? {
         let (time, deadline) = (time, now + context.settings.requestTimeout)
-        if context.settings.planted == .readAheadOfLog { return time }
+        // A standby cannot advance its log. Like a Redis replica, it hides expired keys by its own clock.
+        if !acceptsWrites || context.settings.planted == .readAheadOfLog { return time }
         if let time = withKeys({ readClock.admit(read, at: time, until: deadline, &$0) }) { return time }
         advanceLogTime()
         return nil
@@ -667,29 +693,4 @@ final class KeyOwner: Owner {
         let part = longReplies.part(of: name, from: Int(clamping: tickets[2]), isSized: tickets.count > 3, at: now)
         return part.map { .replied($0) } ?? .unknown
     }
-
-    /// Answers the requests that need the owner's Raft state rather than the keys. Never inlined: otherwise every read
-    /// would copy that state.
-    @inline(never)
-    private func answerAsOwner(_ read: Read, confirmedAt index: LogIndex) -> KeyOutcome? {
-        switch read.batch.first {
-        case KeyBatch.Kind.replicas.rawValue:
-            // With early answers, other replicas may lack writes that were already answered, so the owner reports none.
-            guard ahead == nil else { return KeyOwner.number(0) }
-            // The client asks again, and has to wait no longer than necessary.
-            if replica.raft.releaseDeferred() { replica.mark() }
-            // Compares with the index at the time of the request. Under load, no replica has the entries committed
-            // since.
-            let peers = replica.raft.status().peers
-            return KeyOwner.number(peers.count { $0.id != context.settings.node && $0.match >= index })
-        case KeyBatch.Kind.handOver.rawValue:
-            guard let target = context.successor(of: replica)?.id else { return KeyOwner.number(0) }
-            replica.raft.transferLeadership(to: target)
-            replica.mark()
-            return KeyOwner.number(1)
-        default: return nil
-        }
-    }
-
-    private static func number(_ value: Int) -> KeyOutcome { .replied(Array(":\(value)\r\n".utf8)) }
 }

@@ -53,18 +53,27 @@ final class KeyRelay: Relay {
             notifyTrackingHubs(.everything)
         }
         // An owner that answers before a majority has the batch may have lost the `hello` batch.
-        if !hasSaidHello || context.settings.keyAck == .owner {
-            hasSaidHello = true
-            var batch = KeyBatch(kind: .hello)
-            batch.node = context.settings.node.rawValue
-            batch.shard = UInt32(context.settings.shard)
-            append(batch)
-        }
+        if !hasSaidHello || context.settings.keyAck == .owner && context.acceptsWrites { sayHello() }
         nextPoll = now
         for token in requests.tokens {
             prepareForNextOwner(token)
             send(request: token)
         }
+    }
+
+    private func sayHello() {
+        hasSaidHello = true
+        var batch = KeyBatch(kind: .hello)
+        batch.node = context.settings.node.rawValue
+        batch.shard = UInt32(context.settings.shard)
+        append(batch)
+    }
+
+    override func primaryChanged() {
+        super.primaryChanged()
+        for ticket in waits.keys.sorted() { end(ticket, nil) }
+        (served, cancelled) = ([], [])
+        sayHello()
     }
 
     override func ownerLost() {
@@ -293,6 +302,8 @@ final class KeyRelay: Relay {
 
     /// The connection of the blocked command is closed.
     func cancel(ticket: UInt64) {
+        // On a standby, nothing blocks and the stream does not drain.
+        guard context.control.region?.isSource != false else { return }
         if waits.removeValue(forKey: ticket) == nil { cancelled.insert(ticket) }
         // Sent after the batch that may block, so that the command ends in either case.
         append(KeyBatch(kind: .cancel, tickets: [ticket]))

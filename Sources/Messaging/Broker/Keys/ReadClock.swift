@@ -28,6 +28,9 @@ struct ReadClock {
         return nil
     }
 
+    /// The keys have been replaced.
+    mutating func forgetHorizon() { horizon = ExpiryHorizon() }
+
     mutating func takeReady(logTime: Timestamp) -> [KeyOwner.Read] { take { $0.awaitedTime ?? 0 <= logTime } }
 
     mutating func takeOverdue(at now: Instant) -> [KeyOwner.Read] { take { $0.deadline <= now } }

@@ -7,6 +7,7 @@ import Raft
 /// This node's dealings with the control leader: it forwards operators' requests and reports the node's settings. While
 /// this node is the leader itself, the agent runs its `ControlLeader`.
 final class ControlAgent {
+    let regionPeer: RegionPeer
     private let seen = NodesSeen()
     private let departure: NodeDeparture
     /// What this node's file says.
@@ -26,6 +27,7 @@ final class ControlAgent {
         self.context = context
         self.memberships = memberships
         self.leaderships = leaderships
+        regionPeer = RegionPeer(context)
         departure = NodeDeparture(context)
         proposal = context.settings.shared
     }
@@ -34,7 +36,7 @@ final class ControlAgent {
     func roleChanged(_ replica: Replica) {
         controlLeader = nil
         guard replica.raft.role == .leader else { return }
-        let leader = ControlLeader(context, replica, memberships, leaderships, seen: seen)
+        let leader = ControlLeader(context, replica, memberships, leaderships, seen: seen, regionPeer: regionPeer)
         controlLeader = leader
         leader.useOwn(proposal)
         leader.begin()
@@ -76,6 +78,10 @@ final class ControlAgent {
 
     func submit(_ request: ControlRequest, token: UInt64) {
         guard let replica = context.replicas.control else { return }
+        if case .region = request, context.featureLevel < FeatureLevel.standby {
+            let reply = ControlReply.refused("all nodes need a newer version first (feature level 4)")
+            return context.outbox.controlReplies.append((token, reply))
+        }
         guard replica.raft.role != .leader else {
             context.outbox.controlReplies.append((token, decide(request)))
             return

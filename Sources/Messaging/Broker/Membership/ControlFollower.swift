@@ -69,7 +69,7 @@ final class ControlFollower {
             let lost = context.control.members.filter { recovery.lost.contains($0.id) }.map(\.name)
             context.outbox.events.append(.recovered(recovery, lost: lost))
         }
-        guard context.control.apply(command) else { return }
+        guard context.control.apply(command), command != .foundStandby else { return }
         // Only this shard needs the records.
         if case .write = command { return context.outbox.decisions.append(.records(context.control.records)) }
         for (setting, made, wanted) in [
@@ -156,6 +156,7 @@ final class ControlFollower {
     }
 
     private func install() {
+        context.followRegion()
         followSettings()
         guard let table = context.control.placement, table.replicas.count == context.settings.allPartitions else {
             return

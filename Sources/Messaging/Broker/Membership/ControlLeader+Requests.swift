@@ -65,7 +65,14 @@ extension ControlLeader {
             // before it had finished leaving, so the flag is cleared first.
             if !isThere(node), member.isLeaving { propose(.setLeaving(node, false)) }
             return answer(.remove(node))
+        case .region(let request): return region.decide(request, change: answer)
         case .write(let change):
+            if !context.acceptsWrites, change.rows.contains(where: { RegionLeader.isCopied($0.name) }) {
+                let address = control.region?.peerAddress ?? ""
+                return .refused(
+                    "this cluster is a standby: write to the primary\(address.isEmpty ? "" : " at ")\(address)"
+                )
+            }
             guard control.featureLevel >= FeatureLevel.clusterRecords else {
                 return .refused("all nodes need a newer version first (feature level 2)")
             }

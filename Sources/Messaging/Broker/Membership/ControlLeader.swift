@@ -11,6 +11,7 @@ import Raft
 final class ControlLeader {
     let context: ShardContext
     let replica: Replica
+    let region: RegionLeader
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
     private let seen: NodesSeen
@@ -38,8 +39,10 @@ final class ControlLeader {
         _ replica: Replica,
         _ memberships: MembershipChanges,
         _ leaderships: LeadershipTransfers,
-        seen: NodesSeen
+        seen: NodesSeen,
+        regionPeer: RegionPeer
     ) {
+        region = RegionLeader(context, replica, peer: regionPeer)
         self.context = context
         self.replica = replica
         self.memberships = memberships
@@ -62,6 +65,7 @@ final class ControlLeader {
     func begin() {
         guard control.placement == nil else { return }
         guard let table = plan(previous: nil, ControlState.placementNodes(settings.nodes)) else { return }
+        if settings.region.startsAsStandby { propose(.foundStandby) }
         propose(
             .initialize(
                 nodes: settings.nodes,

@@ -27,6 +27,8 @@ package struct ControlState: Equatable, Sendable {
     package private(set) var agreed: AgreedSettings?
     /// The members whose weight an operator has set, sorted. The others have the weight of their files.
     package private(set) var weighted: [NodeID] = []
+    /// Nil unless the cluster was founded as a standby, or has had one.
+    package private(set) var region: RegionState?
     /// Incremented by every change.
     package private(set) var version: UInt64 = 0
 
@@ -102,6 +104,7 @@ package struct ControlState: Equatable, Sendable {
             weighted.removeAll { recovery.lost.contains($0) }
             records.skipRevisions()
             agreed?.revision += 1 << 32
+            region?.revision += 1 << 32
         case .setFeatureLevel(let level):
             guard placement != nil, level > featureLevel else { return false }
             featureLevel = level
@@ -109,6 +112,10 @@ package struct ControlState: Equatable, Sendable {
             guard let changed = records.changed(by: change) else { return false }
             records = changed
         case .mark: return false
+        case .foundStandby:
+            guard placement == nil, region == nil else { return false }
+            region = RegionState(role: .standby)
+        case .setRegion(let state): region = state
         case .agree(let settings, let weighted):
             guard featureLevel >= FeatureLevel.sharedSettings, agreed?.settings != settings else { return false }
             if agreed == nil { self.weighted = weighted.filter { member($0) != nil }.sorted() }
@@ -125,6 +132,9 @@ package struct ControlState: Equatable, Sendable {
         guard let old = placement else { return }
         giveUp(members)
         members = [node]
+        region = region?.forced.detached
+        // The partitions of a backup may be ahead of its control group.
+        region?.revision += 1 << 32
         // The identity of a cluster comes from its first table.
         let replicas = old.replicas.map { _ in [node.id] }
         genesis = PlacementTable(version: 1, replicas: replicas)
@@ -153,6 +163,7 @@ package struct ControlState: Equatable, Sendable {
     private enum Part: UInt8 {
         case agreed = 1
         case weighted = 2
+        case region = 3
     }
 
     /// The state without records has format 2, which every release reads. There are no records before feature level 2,
@@ -201,6 +212,7 @@ package struct ControlState: Equatable, Sendable {
         var parts: [(Part, [UInt8])] = []
         if let agreed { parts.append((.agreed, encoded { agreed.encode(into: &$0) })) }
         if !weighted.isEmpty { parts.append((.weighted, encoded { $0.write(nodeIDs: weighted) })) }
+        if let region { parts.append((.region, encoded { region.encode(into: &$0) })) }
         return parts
     }
 
@@ -208,6 +220,7 @@ package struct ControlState: Equatable, Sendable {
         switch Part(rawValue: number) {
         case .agreed: agreed = try bytes.decoded { reader throws(DecodeError) in try AgreedSettings(from: &reader) }
         case .weighted: weighted = try bytes.decoded { reader throws(DecodeError) in try reader.readNodeIDs() }
+        case .region: region = try bytes.decoded { reader throws(DecodeError) in try RegionState(from: &reader) }
         case nil: throw .unknown(field: "part of the control state", value: UInt64(number))
         }
     }
@@ -302,6 +315,10 @@ package enum ControlCommand: Equatable, Sendable {
     /// All nodes follow these settings from now on. `weighted` counts only the first time: the members that keep their
     /// weight, because an operator may have set it at a time when that was not recorded. Since feature level 3.
     case agree(SharedSettings, weighted: [NodeID])
+    /// Makes a new cluster a standby. Has no effect after `initialize`.
+    case foundStandby
+    /// Since feature level 4.
+    case setRegion(RegionState)
 
     /// Numbers are never reused.
     private enum Tag: UInt8 {
@@ -316,6 +333,8 @@ package enum ControlCommand: Equatable, Sendable {
         case write = 10
         case mark = 14
         case agree = 11
+        case foundStandby = 15
+        case setRegion = 16
     }
 
     func encoded() -> [UInt8] {
@@ -360,6 +379,10 @@ package enum ControlCommand: Equatable, Sendable {
         case .write(let change):
             writer.write(Tag.write.rawValue)
             change.encode(into: &writer)
+        case .foundStandby: writer.write(Tag.foundStandby.rawValue)
+        case .setRegion(let state):
+            writer.write(Tag.setRegion.rawValue)
+            state.encode(into: &writer)
         case .mark(let time):
             writer.write(Tag.mark.rawValue)
             writer.writeVarint(time)
@@ -404,6 +427,8 @@ package enum ControlCommand: Equatable, Sendable {
                 return .recover(recovery)
             case .setFeatureLevel: return .setFeatureLevel(try reader.read(UInt16.self))
             case .write: return .write(try ClusterRecords.Change(from: &reader))
+            case .foundStandby: return .foundStandby
+            case .setRegion: return .setRegion(try RegionState(from: &reader))
             case .mark: return .mark(try reader.readVarint())
             case .agree:
                 let settings = try SharedSettings(from: &reader)

@@ -130,7 +130,8 @@ final class MembershipChanges {
         let settled = rows[replica.row].settledIndex
         guard replica.raft.appliedIndex > settled else {
             // An idle partition writes no entries by itself.
-            if replica.raft.lastIndex == settled { owner.writeEntry() }
+            guard replica.raft.lastIndex == settled else { return }
+            if owner.acceptsWrites { owner.writeEntry() } else { _ = owner.propose(.nothing) }
             return
         }
         context.send(.retire(replica.group, version: table.version, term: owner.term), to: node)

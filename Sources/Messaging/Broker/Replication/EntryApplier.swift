@@ -43,6 +43,7 @@ final class EntryApplier {
                 return replica.fail(at: entry.index, "\(entry.kind): \(error)")
             }
             replica.saver.noteApplied(bytes: entry.data.count)
+            replica.region?.sender?.feed.applied(entry)
             count += 1
         }
         if count > 0 { applied(upTo: entries[count - 1], replica) }

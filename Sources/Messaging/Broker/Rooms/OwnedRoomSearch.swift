@@ -5,16 +5,16 @@ import Rooms
 struct OwnedRoomSearch {
     private static let step = 1024
 
-    private var searchedTerms: [PartitionID: Term] = [:]
+    private var searched: [PartitionID: Owner.Tenure] = [:]
     private var unsearched: [RoomName] = []
 
     /// Call it at every tick. The shard may no longer own the rooms that it returns.
     mutating func next(in context: ShardContext) -> [RoomName] {
         for replica in context.replicas.all where unsearched.count < OwnedRoomSearch.step {
-            guard let owner = replica.roomOwner, owner.isServing, searchedTerms[owner.partition] != owner.term else {
+            guard let owner = replica.roomOwner, owner.acceptsWrites, searched[owner.partition] != owner.tenure else {
                 continue
             }
-            searchedTerms[owner.partition] = owner.term
+            searched[owner.partition] = owner.tenure
             unsearched = owner.withState { $0.roomNames } + unsearched
         }
         let rooms = Array(unsearched.suffix(OwnedRoomSearch.step))

@@ -66,7 +66,7 @@ package final class PrefixWatch {
 
     private func owner(of room: RoomName) -> RoomOwner? {
         let owner = context.replicas.roomOwner(serving: context.settings.hub.map.partition(of: room))
-        return owner?.withState { $0.stores(room) } == true ? owner : nil
+        return owner?.acceptsWrites == true && owner?.withState { $0.stores(room) } == true ? owner : nil
     }
 
     private func search() {

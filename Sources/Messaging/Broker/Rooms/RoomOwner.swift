@@ -83,7 +83,7 @@ final class RoomOwner: Owner {
 
     override func settingsChanged() {
         // A former change may still be on its way through the log.
-        guard (configured ?? state.namespaces) != context.shared.namespaces else { return }
+        guard acceptsWrites, (configured ?? state.namespaces) != context.shared.namespaces else { return }
         configured = context.shared.namespaces
         gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
     }
@@ -94,17 +94,39 @@ final class RoomOwner: Owner {
     }
 
     override func ended() {
+        writesStopped()
         presence = nil
-        tables.take()?.end()
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
-        failures = RecentFailures()
         expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
+    }
+
+    override func writesStopped() {
+        tables.take()?.end()
+        failures = RecentFailures()
         sweep.finish(isWhole: false)
         adopting = 0
         configured = nil
         state.forgetReleases()
+    }
+
+    override var copy: CopyState { state.copy }
+    override var historySeed: UInt64 { state.epochSeed }
+
+    override var fingerprint: UInt64 {
+        withState {
+            SplitMix64.mix(SplitMix64.mix($0.now ^ UInt64($0.roomCount) << 44) &+ UInt64(clamping: $0.retainedBytes))
+                | 1
+        }
+    }
+
+    override func historyWasReset() {
+        // An empty list makes a relay register again.
+        for room in audience.roomNames.sorted(by: RoomName.precedes) {
+            let message = PeerMessage.publications(partition, room, epoch: state.head(of: room).epoch, [])
+            for node in audience.listeners(to: room).nodes { context.send(message, to: node) }
+        }
     }
 
     /// The node is down, so its subscribers are removed.
@@ -133,6 +155,7 @@ final class RoomOwner: Owner {
 
     /// Adds commands to the entry that this turn will propose.
     func gather(_ add: (inout RoomEntryWriter) -> Void) {
+        guard acceptsWrites else { return }
         closeOldEntry()
         if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
         add(&batch!)
@@ -229,7 +252,7 @@ final class RoomOwner: Owner {
             }
         }
         tables?.note(effects)
-        for watch in context.prefixWatches { watch.note(effects) }
+        for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
         if let invalidator = context.roomInvalidator { for row in rooms { invalidator.check(row.name) } }
         for result in results {
             if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
@@ -368,6 +391,7 @@ final class RoomOwner: Owner {
     // MARK: Cursors
 
     func receive(_ updates: [CursorUpdate]) {
+        guard acceptsWrites else { return }
         failures.note(updates, at: now)
         gather { $0.cursors(updates) }
     }
@@ -435,11 +459,18 @@ final class RoomOwner: Owner {
         let time = max(state.now, context.wall)
         let readsHeld = !request.consumer.isEmpty && state.cursorDetails(request.consumer, in: room).backlogLimit > 0
         let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        if !acceptsWrites, request.linearizable, request.epoch == head.epoch, request.from > head.next {
+            // The client comes from the primary, and is ahead of this copy. Its relay asks again.
+            return context.send(request.reply(.notOwner(nil)), to: node)
+        }
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
         reply.stream = state.stream(of: room, at: time)
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
-        if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        if request.register {
+            audience.register(node, in: room, subscribers: request.subscribers)
+            reply.continuedEpochs = withState { $0.continuedEpochs(of: room) }
+        }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         guard request.from > 0, request.from < head.next, request.limit > 0,
             request.epoch == 0 || request.epoch == head.epoch
@@ -468,7 +499,7 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
-        guard isServing, context.settings.publishesByItself else { return }
+        guard acceptsWrites, context.settings.publishesByItself else { return }
         let time = timeOfEntry()
         if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
         keepTables()
@@ -553,8 +584,8 @@ final class RoomOwner: Owner {
     }
 
     private func read(_ next: LogSweep, upTo end: LogIndex) {
-        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, term] entries in
-            if self.term == term { perform(.cleanup) { [self] in proceed(next, entries?[...]) } }
+        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, tenure] entries in
+            perform(.cleanup) { [self] in self.tenure == tenure ? proceed(next, entries?[...]) : 0 }
         }
     }
 
@@ -589,7 +620,7 @@ final class RoomOwner: Owner {
         } else if entries.isEmpty {
             read(part, upTo: end)
         } else {
-            perform(.cleanup) { [self, part, entries] in proceed(part, entries) }
+            perform(.cleanup) { [self, part, entries, tenure] in self.tenure == tenure ? proceed(part, entries) : 0 }
         }
         return units
     }

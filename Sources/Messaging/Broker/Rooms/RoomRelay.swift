@@ -32,6 +32,7 @@ final class RoomRelay: Relay {
         var epoch: UInt64 = 0
         /// The offset of the next message.
         var next: UInt64 = 0
+        var formerEpochs: [HubMessage.FormerEpoch] = []
     }
 
     private enum Question {
@@ -334,7 +335,7 @@ final class RoomRelay: Relay {
         guard let room = rooms[name], !room.waiting.isEmpty else { return }
         rooms[name]?.waiting = ShardSet()
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        notify(.registered(name, head: head, live: true), hubs: room.waiting)
+        notify(.registered(name, head: head, live: true, former: room.formerEpochs), hubs: room.waiting)
     }
 
     private func notify(_ message: HubMessage, hubs: ShardSet) {
@@ -372,6 +373,9 @@ final class RoomRelay: Relay {
 
     private func registered(_ reply: FetchReply, _ room: Room) {
         let name = reply.room
+        rooms[name]?.formerEpochs = reply.continuedEpochs.map {
+            HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
+        }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
             // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
             rooms[name]?.epoch = reply.head.epoch

@@ -63,6 +63,8 @@ struct CommandStream {
         sent = 0
     }
 
+    var undecided: [Command] { commands.filter { !$0.isDecided } }
+
     /// Marks all undecided commands to be sent again.
     mutating func restart() {
         attempt += 1

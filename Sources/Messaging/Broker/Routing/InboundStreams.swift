@@ -39,5 +39,14 @@ struct InboundStreams {
         return stream.isBroken ? .refused : .taken
     }
 
+    /// The owner has dropped the commands that it was last sent by this relay.
+    mutating func interrupt(_ relay: RelayID) { streams[relay]?.isBroken = true }
+
+    /// The attempts whose relays have to start again.
+    var broken: [(relay: RelayID, attempt: UInt32, node: NodeID)] {
+        streams.filter(\.value.isBroken).sorted { $0.key.rawValue < $1.key.rawValue }
+            .map { ($0.key, $0.value.attempt, $0.value.node) }
+    }
+
     mutating func remove(_ node: NodeID) { streams = streams.filter { $0.value.node != node } }
 }

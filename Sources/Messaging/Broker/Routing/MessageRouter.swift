@@ -234,7 +234,7 @@ final class MessageRouter {
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
-        if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room),
+        if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room), context.acceptsWrites,
             let owner = ownerHere(context.settings.hub.map.partition(of: room))
         {
             context.hub.observer?.willPublish(body, to: room, token, isAnswered: false)

@@ -21,12 +21,16 @@ package struct Outbox {
     package var events: [BrokerEvent] = []
     /// Answers to `requestControl`.
     package var controlReplies: [(token: UInt64, reply: ControlReply)] = []
+    /// To the cluster in the other region.
+    package var region: [RegionEnvelope] = []
+    /// To be saved durably. Then call `onTailSaved`.
+    package var tails: [DivergedTail] = []
 
     package init() {}
 
     package var isEmpty: Bool {
         peers.isEmpty && storage.isEmpty && edge.isEmpty && shards.isEmpty && events.isEmpty
-            && decisions.isEmpty && controlReplies.isEmpty
+            && decisions.isEmpty && controlReplies.isEmpty && region.isEmpty && tails.isEmpty
     }
 
     /// Removes all elements. The capacity is kept for the next turn, unless it is unusually large.
@@ -42,6 +46,8 @@ package struct Outbox {
         if !events.isEmpty { events.removeAll(keepingCapacity: true) }
         if !decisions.isEmpty { decisions.removeAll(keepingCapacity: true) }
         if !controlReplies.isEmpty { controlReplies.removeAll(keepingCapacity: true) }
+        if !region.isEmpty { region.removeAll(keepingCapacity: true) }
+        if !tails.isEmpty { tails = [] }
     }
 }
 

@@ -19,6 +19,18 @@ class Owner {
     final private(set) var isServing = false
     /// The last term in which this owner served, or was configuring the partition in order to serve.
     final private(set) var term: Term = 0
+    /// False on a standby, whose owners serve reads but add no commands of their own to the log.
+    final private(set) var acceptsWrites = false
+    private final var resumptions = 0
+
+    /// Identifies a period in which this owner accepts writes.
+    struct Tenure: Equatable {
+        var term: Term
+        var resumptions: Int
+    }
+
+    final var tenure: Tenure { Tenure(term: term, resumptions: resumptions) }
+
     /// Entries that Raft could not accept yet, in order.
     private final var queued: Deque<[UInt8]> = []
     final var streams = InboundStreams()
@@ -49,6 +61,19 @@ class Owner {
     func settingsChanged() {}
     func began() {}
     func ended() {}
+
+    var copy: CopyState { CopyState() }
+    /// Differs between unrelated histories of the partition. 0 while it has no state.
+    var historySeed: UInt64 { 0 }
+    /// A cheap summary of the state that is the same in both regions. Never 0.
+    var fingerprint: UInt64 { 1 }
+    /// The owner still serves, but no longer accepts writes.
+    func writesStopped() {}
+    /// Returns true once all accepted writes are proposed, so that the partition may be sealed.
+    func finishWrites() -> Bool { !hasOpenEntry && !hasQueued }
+    /// The primary's snapshot has replaced the state, or a promotion has begun new epochs.
+    func historyWasReset() {}
+
     /// Returns the commands gathered for the next entry, and removes them.
     func takeOpenEntry() -> [UInt8]? { nil }
     var hasOpenEntry: Bool { false }
@@ -86,14 +111,16 @@ class Owner {
     /// partition cannot be served yet.
     final func begin() -> Bool {
         precondition(replica.raft.role == .leader, "only a leader becomes an owner")
-        if queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
+        let isOwnLog = copy.mode == .active && (context.acceptsWrites || historySeed != 0)
+        if isOwnLog, queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
             term = replica.raft.term
             queued.append(command)
             replica.mark()
         }
-        guard isBegun else { return false }
+        guard isOwnLog ? isBegun : historySeed != 0 else { return false }
         term = replica.raft.term
         isServing = true
+        acceptsWrites = isOwnLog && context.acceptsWrites
         lastHousekeeping = now
         began()
         return true
@@ -103,11 +130,44 @@ class Owner {
     final func end() {
         precondition(isServing, "an ownership ends once")
         isServing = false
+        acceptsWrites = false
         queued.removeAll()
         _ = takeOpenEntry()
         streams = InboundStreams()
         meter = LoadMeter()
         ended()
+    }
+
+    // MARK: Regions
+
+    final var hasAppliedAll: Bool { replica.raft.appliedIndex == replica.raft.lastIndex }
+
+    /// Stops or resumes writes after a change of the cluster's role or the partition's mode.
+    final func updateWrites() {
+        if acceptsWrites, !context.acceptsWrites {
+            acceptsWrites = false
+            return writesStopped()
+        }
+        guard !acceptsWrites, isServing, context.acceptsWrites, copy.mode == .active, hasAppliedAll else { return }
+        acceptsWrites = true
+        resumptions += 1
+        settingsChanged()
+        for (relay, attempt, node) in streams.broken {
+            let refusal = PublishRefusal(
+                partition: partition,
+                relay: relay,
+                attempt: attempt,
+                owner: context.settings.node
+            )
+            context.send(.publishRefused(refusal), to: node)
+        }
+    }
+
+    /// Returns the entry's index, or nil if Raft does not accept it now.
+    final func propose(_ command: CopyCommand) -> LogIndex? {
+        guard case .accepted(_, let index) = replica.raft.propose(command.encoded) else { return nil }
+        replica.mark()
+        return index
     }
 
     // MARK: Time
@@ -143,6 +203,8 @@ class Owner {
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
     final func propose() {
         guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
+        // A configuration left from a former term is outdated: the partition may have become a copy since.
+        if !isServing, term != replica.raft.term { return queued.removeAll() }
         if queued.isEmpty, entriesInFlight >= context.settings.entriesInFlight { return }
         if let batch = takeOpenEntry() { queued.append(batch) }
         while !isPaused, var data = queued.popFirst() {
@@ -163,6 +225,8 @@ class Owner {
         assert(isServing, "only a serving owner accepts commands")
         switch streams.receive(message, from: node, isOwn: node == context.settings.node) {
         case .outdated: break
+        // The relay keeps its commands until writes resume, or it learns of the new primary.
+        case _ where !acceptsWrites: streams.interrupt(message.relay)
         case .refused: context.send(message.refusal(owner: context.settings.node), to: node)
         case .taken:
             meter.count(message.commands.count, bytes: message.commands.reduce(0) { $0 + $1.count })

@@ -21,7 +21,7 @@ final class PacedTask {
             assert(isWaiting, "a task has at most one step in the queue")
             assert(units > 0, "every step may make progress")
             isWaiting = false
-            guard !replica.isRemoved, owner.isServing else { return 0 }
+            guard !replica.isRemoved, owner.acceptsWrites else { return 0 }
             defer { end = (owner.term, owner.lastGatheredIndex) }
             return step(units)
         }

@@ -163,6 +163,7 @@ class Relay {
     ///   not expect refusals. The limits only hold for them when the stream is stuck, because clients that reconnect
     ///   after a timeout would let it grow forever.
     final func refusal(of command: ArraySlice<UInt8>, isPaced: Bool = false) -> RequestError? {
+        if !context.acceptsWrites { return context.hub.writeRefusal }
         if context.lacksDiskSpace(partition), !freesSpace(command) { return .diskFull }
         if isDegraded { return .noQuorum }
         if isPaced, !isStuck { return nil }
@@ -190,6 +191,18 @@ class Relay {
 
     final func renameStream() { stream.rename(RelayID(rawValue: context.random.next())) }
 
+    /// Starts a new stream, because the partition may continue from the other region's state. Commands of clients are
+    /// given up, or they would run whenever this cluster next becomes the primary.
+    func primaryChanged() {
+        let open = stream.undecided.filter { !$0.isAnswered }
+        stream = CommandStream(relay: RelayID(rawValue: context.random.next()))
+        _ = takeHeld()
+        noteProgress()
+        for command in open {
+            if command.deadline == .distantFuture { append(command) } else { fail(command, .timeout) }
+        }
+    }
+
     private final func restartStream() {
         stream.restart()
         context.counters.streamsRestarted += 1
@@ -213,7 +226,7 @@ class Relay {
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
-        while hasUnsent, let owner {
+        while hasUnsent, context.acceptsWrites, let owner {
             guard !isLinkFull else { return trickle(to: owner) }
             let commands = stream.next(for: partition, window: window)
             if let commands { context.send(.publish(commands), to: owner) }

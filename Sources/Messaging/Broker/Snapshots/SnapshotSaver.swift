@@ -30,6 +30,10 @@ final class SnapshotSaver {
     private var lastSizes = (snapshot: 0, keys: 0)
     /// The size of a leader's snapshot that is being decoded.
     var incomingBytes = 0
+    /// The first entry that is kept for the other region.
+    var heldForStandby: LogIndex?
+    /// Bytes of all entries that this process has applied.
+    private(set) var appliedBytes = 0
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
     /// A snapshot of rooms contains their tables and scheduled messages, too.
@@ -46,7 +50,10 @@ final class SnapshotSaver {
     }
 
     /// Counts applied rather than appended entries, so that a restart counts those that it applies again.
-    func noteApplied(bytes: Int) { bytesSince += bytes }
+    func noteApplied(bytes: Int) {
+        bytesSince += bytes
+        appliedBytes += bytes
+    }
 
     func noteApplied(effort: Int) { effortSince += effort }
 
@@ -81,6 +88,8 @@ final class SnapshotSaver {
     /// Saves the state machine if enough has changed since the last snapshot.
     func consider() {
         guard !isSaving, let applied = replica.applied else { return }
+        // Each snapshot would contain all chunks that have arrived from the primary so far.
+        if !context.acceptsWrites, replica.owner?.copy.loadStart != nil { return }
         let behind = applied - min(applied, lastIndex)
         if behind > 0, context.now - savedAt >= context.settings.cleanup, mayDrop {
             isSavedToDrop = true
@@ -184,6 +193,6 @@ final class SnapshotSaver {
         for peer in replica.raft.status().peers where peer.isRecentlyActive && peer.state == .replicate {
             below = min(below, max(peer.match, longest) + 1)
         }
-        return min(below, replica.sender.firstEntry ?? below)
+        return min(below, replica.sender.firstEntry ?? below, heldForStandby ?? below)
     }
 }

@@ -32,6 +32,7 @@ package struct LogScan: Sendable {
     private var leg: Leg
     private var legs: Deque<Leg>
     private let rejected: [PartitionState.Rejected]
+    private let copy: CopyState
     private var bytes = 0
     private var clock: Timestamp
     package private(set) var publications: [Publication] = []
@@ -43,7 +44,8 @@ package struct LogScan: Sendable {
         horizon: Timestamp,
         limit: Int,
         maxBytes: Int,
-        rejected: Deque<PartitionState.Rejected>
+        rejected: Deque<PartitionState.Rejected>,
+        copy: CopyState
     ) {
         let anchors = room.anchors
         var low = 0
@@ -83,6 +85,7 @@ package struct LogScan: Sendable {
         self.limit = limit
         self.maxBytes = maxBytes
         self.legs = legs
+        self.copy = copy
         leg = first
         index = first.index
         nextOffset = first.offset
@@ -119,7 +122,7 @@ package struct LogScan: Sendable {
     /// Reads the entry at `index`.
     package mutating func consume(_ entry: Entry) throws(DecodeError) {
         guard entry.index == index else { throw .malformed("entry index in a log scan") }
-        if entry.kind == .command, !entry.data.isEmpty {
+        if copy.isData(entry) {
             let data = entry.data
             var scan = self
             let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in

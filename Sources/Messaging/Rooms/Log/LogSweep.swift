@@ -49,7 +49,7 @@ package struct LogSweep: Sendable {
     package mutating func consume(_ entry: Entry, _ state: PartitionState) throws(DecodeError) {
         guard entry.index == index else { throw .malformed("entry index in a log sweep") }
         index += 1
-        guard entry.kind == .command, !entry.data.isEmpty else { return }
+        guard state.copy.isData(entry) else { return }
         let data = entry.data
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {

@@ -10,7 +10,7 @@ package struct EpochLineage: Equatable, Sendable {
     private static let limit = 128
 
     /// The last surviving message of each epoch, oldest first.
-    private var ends: [Position] = []
+    private(set) var ends: [Position] = []
 
     package init() {}
 

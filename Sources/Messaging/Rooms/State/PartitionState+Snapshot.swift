@@ -19,6 +19,7 @@ extension PartitionState {
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     package func encodeSnapshot() -> [UInt8] {
         var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
+        copy.encode(into: &writer)
         writer.write(format)
         writer.writeVarint(UInt64(partition.rawValue))
         writer.writeVarint(applied)
@@ -127,6 +128,7 @@ extension PartitionState {
 
     private mutating func restore(_ raw: UnsafeRawBufferPointer) throws(DecodeError) {
         var reader = ByteReader(raw)
+        copy = try CopyState(from: &reader)
         let version = try reader.readByte()
         guard (1...PartitionState.newestFormat).contains(version) else {
             throw .unknown(field: "partition snapshot version", value: UInt64(version))

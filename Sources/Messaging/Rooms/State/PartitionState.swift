@@ -51,6 +51,7 @@ package struct PartitionState: Sendable {
     /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
     /// running different versions agree.
     package internal(set) var format = PartitionState.firstFormat
+    package internal(set) var copy = CopyState()
     var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
     /// True if messages of the room go through the log.
     package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
@@ -98,7 +99,7 @@ package struct PartitionState: Sendable {
     package internal(set) var forgottenBytes = 0
     /// How many times entries have visited a room without publishing to it. This measures the cost of commands that are
     /// small but touch many rooms.
-    package private(set) var roomVisits = 0
+    package internal(set) var roomVisits = 0
 
     struct Rejected: Equatable, Sendable {
         var index: LogIndex
@@ -159,7 +160,7 @@ package struct PartitionState: Sendable {
     ) throws(DecodeError) {
         precondition(index > applied, "entries are applied once, in order")
         applied = index
-        guard !data.isEmpty else { return }
+        guard !data.isEmpty, try admit(index: index, data: data) else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
                 try applyCommands(raw, of: data, index: index, into: &effects)
@@ -255,7 +256,8 @@ package struct PartitionState: Sendable {
             case .end:
                 try applyDeletion(&reader, into: &effects)
             case .move:
-                let (upTo, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+                let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+                let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end
                 noteWritten(bytes: 0, at: index, isMove: true)
                 for room in rooms {
                     applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
@@ -451,14 +453,14 @@ package struct PartitionState: Sendable {
         forgottenBytes += max(0, before + added - after)
     }
 
-    private mutating func beginEpochs(_ seed: UInt64) {
+    mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {
         epochSeed = seed
         for slot in rooms.indices where rooms[slot].epoch != 0 {
             if format >= PartitionState.identityFormat {
                 let head = head(of: rooms[slot].name)
                 rooms[slot].lineage.close(
                     at: Position(epoch: head.epoch, offset: head.next - 1),
-                    retainingFrom: head.first
+                    retainingFrom: isPromotion ? head.first - 1 : head.first
                 )
             }
             rooms[slot].epoch = epoch(of: rooms[slot].name)
@@ -490,6 +492,7 @@ package struct PartitionState: Sendable {
 
     private mutating func dropBelowFloor() {
         let floor = logFloor
+        copy.trim(below: floor)
         while let oldest = rejected.first, oldest.index < floor { rejected.removeFirst() }
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
@@ -517,14 +520,14 @@ package struct PartitionState: Sendable {
     package var roomLimit: Int { limits.roomsPerPartition }
 
     /// The oldest log entry that contains a retained message, or `applied + 1` if there is none.
-    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, applied + 1) }
+    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, copy.loadStart ?? applied + 1) }
 
     /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
     /// the era in which the room is created.
     private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room)) }
 
-    private func epoch(of room: RoomName, in era: UInt64) -> UInt64 {
-        var mix = SplitMix64.mix(epochSeed)
+    func epoch(of room: RoomName, in era: UInt64, seed: UInt64? = nil) -> UInt64 {
+        var mix = SplitMix64.mix(seed ?? epochSeed)
         for byte in room.bytes { mix = SplitMix64.mix(mix ^ UInt64(byte)) }
         if era > 0 { mix = SplitMix64.mix(mix ^ era) }
         return mix | 1
@@ -603,7 +606,8 @@ package struct PartitionState: Sendable {
             horizon: horizon,
             limit: limit,
             maxBytes: maxBytes,
-            rejected: rejected
+            rejected: rejected,
+            copy: copy
         )
         return scan.map { TailRead.log($0) } ?? .publications([])
     }

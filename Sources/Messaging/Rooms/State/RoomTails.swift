@@ -59,7 +59,7 @@ struct RoomTails: Sendable {
     private static let recentLimit = 32 << 10
     private static let overheadPerMessage = 72
 
-    private let limit: Int
+    let limit: Int
     /// By slot.
     private var tails: [Tail] = []
     private var recent = Queue()

@@ -138,6 +138,7 @@ extension KeyEntryWriter {
         in entry: UnsafeRawBufferPointer,
         _ visit: (UnsafeRawBufferPointer, _ end: Int) -> Void
     ) throws(DecodeError) {
+        guard entry.first != CopyCommand.marker else { return }
         var reader = ByteReader(entry)
         func readBytes() throws(DecodeError) -> UnsafeRawBufferPointer {
             try reader.readRaw(count: try reader.readCount(limit: .max, "bytes"))

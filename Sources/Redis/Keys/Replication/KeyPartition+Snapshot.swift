@@ -32,6 +32,7 @@ extension KeyPartition {
     }
 
     private func encode(into writer: inout ByteWriter, wrote: (inout ByteWriter) -> Void) {
+        copy.encode(into: &writer)
         writer.write(KeyPartition.snapshotVersion)
         writer.writeVarint(applied)
         writer.writeVarint(now)
@@ -76,6 +77,7 @@ extension KeyPartition {
     }
 
     private mutating func read(_ reader: inout ByteReader) throws(DecodeError) {
+        copy = try CopyState(from: &reader)
         let version = try reader.readByte()
         guard version == KeyPartition.snapshotVersion else {
             throw .unknown(field: "key snapshot version", value: UInt64(version))

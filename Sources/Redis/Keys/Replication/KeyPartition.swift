@@ -18,6 +18,7 @@ package struct KeyPartition: Sendable {
     /// 0 until the first owner has begun.
     package internal(set) var seed: UInt64 = 0
     package internal(set) var keyspace: Keyspace
+    package internal(set) var copy = CopyState()
     var relays = RelayStreams<KeyOutcome>()
     /// Replies to waits. They are kept until the relays confirm that they have them.
     var served: [WaiterID: [UInt8]] = [:]
@@ -81,7 +82,7 @@ package struct KeyPartition: Sendable {
         precondition(index > applied, "entries are applied once, in order")
         applied = index
         _ = takeGarbage()
-        guard !data.isEmpty else { return }
+        guard !data.isEmpty, try admit(index: index, data: data) else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
                 try applyCommands(raw, &effects)
@@ -91,6 +92,25 @@ package struct KeyPartition: Sendable {
             }
         }
         try outcome.get()
+    }
+
+    /// Passes an entry to `copy`. Returns true if it contains commands that must be applied.
+    private mutating func admit(index: LogIndex, data: [UInt8]) throws(DecodeError) -> Bool {
+        switch try copy.step(index: index, data: data) {
+        case .apply: return true
+        // Keys never refer to old entries.
+        case .ignore: copy.trim(below: index)
+        case .install(let snapshot):
+            let (share, commands) = (keyspace.share, keyspace.commands)
+            var state = try KeyPartition(partition: partition, snapshot: snapshot, share: share, commands: commands)
+            (state.copy, state.applied) = (copy, applied)
+            self = state
+        case .changePrimary(let seed):
+            // Blocked commands of the former primary's clients must not pop any more elements.
+            for home in homes { forget(home.relay) }
+            if seed != 0 { keyspace.skipVersions() }
+        }
+        return false
     }
 
     /// Returns the large values that the last entry has removed, if there are any.

@@ -1,0 +1,161 @@
+import PeerProtocol
+import Primitives
+import Raft
+
+/// The control leader's dealings with the other cluster: pairing, copying users and revocations, and changing roles.
+///
+/// Each step follows from the two clusters' committed states, so either leader may be replaced at any time.
+final class RegionLeader {
+    private static let copiedPrefixes = [RecordPrefix.users, RecordPrefix.revoked]
+
+    private let context: ShardContext
+    private let replica: Replica
+    private let peer: RegionPeer
+    /// The revision that this leader last saw, and since when.
+    private var seen: (revision: UInt64, since: Instant) = (0, .zero)
+    /// The last hand-over for which the standby has copied each group.
+    private var drained: [GroupID: UInt64] = [:]
+    private var announced: (state: RegionState, isDrained: Bool)?
+    private var nextHello = Instant.zero
+    private var nextRecords = Instant.zero
+
+    init(_ context: ShardContext, _ replica: Replica, peer: RegionPeer) {
+        self.context = context
+        self.replica = replica
+        self.peer = peer
+    }
+
+    private var state: RegionState { context.control.region ?? RegionState() }
+
+    /// A change replaces the whole state, so it must be based on all entries before it.
+    private var isIdle: Bool {
+        replica.raft.hasCommittedInTerm && replica.raft.appliedIndex == replica.raft.lastIndex
+            && context.control.placement != nil
+    }
+
+    func tick() {
+        guard isIdle, context.control.region != nil || peer.isCalling else { return }
+        let state = state
+        if seen.revision != state.revision { seen = (state.revision, context.now) }
+        announce(state)
+        if let next = nextState(after: state), next != state { propose(.setRegion(next)) }
+    }
+
+    private func propose(_ command: ControlCommand) {
+        _ = replica.raft.propose(command.encoded())
+        replica.mark()
+    }
+
+    private func announce(_ state: RegionState) {
+        let isDrained =
+            state.role == .handingOver
+            && drained.values.count { $0 == state.revision } == context.settings.allPartitions
+        guard context.now >= nextHello || announced?.state != state || announced?.isDrained != isDrained else { return }
+        announced = (state, isDrained)
+        nextHello = context.now + context.settings.region.heartbeat
+        peer.send(.hello(peer.makeHello(isDrained: isDrained)), from: replica)
+    }
+
+    // MARK: Roles
+
+    private func nextState(after state: RegionState) -> RegionState? {
+        // A newer generation wins even if the clusters do not fit together in other respects.
+        if let last = peer.last, last.cluster == state.peer, last.hello.state.generation > state.generation {
+            let other = last.hello.state
+            let keepsData = state.role == .fenced || state.role == .primary || state.isSource && other.wasForced
+            return state.becoming(keepsData ? .fenced : .standby, in: other.generation, isForced: other.wasForced)
+        }
+        if state.role == .promoting, context.now - seen.since >= context.settings.region.switchOverTimeout {
+            return state.becoming(.standby)
+        }
+        guard let greeting = peer.current else { return nil }
+        let (hello, other) = (greeting.hello, greeting.hello.state)
+        var next = state
+        (next.peer, next.peerAddress) = (greeting.cluster, hello.address)
+        guard state.peer != nil else {
+            // The primary commits first, so that a standby that it refuses stays free.
+            let fits =
+                state.isSource ? other.role == .standby && other.generation <= state.generation : other.peer != nil
+            return fits ? next : nil
+        }
+        guard other.generation == state.generation else { return next }
+        if state.isSource, other.revision > state.peerRevision, other.role == .promoting || state.role == .handingOver {
+            next.peerRevision = other.revision
+            return next.becoming(other.role == .promoting ? .handingOver : .primary)
+        }
+        if state.role == .promoting, hello.isDrained, other.peerRevision == state.revision,
+            state.recordsRevision == hello.recordsRevision
+        {
+            return next.becoming(.primary, in: state.generation + 1, isForced: false)
+        }
+        return next
+    }
+
+    func noteDrained(_ group: GroupID, for handOver: UInt64) {
+        guard let partition = group.partition, partition.rawValue < context.settings.allPartitions else { return }
+        if handOver == state.revision { drained[group] = handOver }
+    }
+
+    /// Answers an operator, through `change` if the request is valid.
+    func decide(_ request: RegionRequest, change: (ControlCommand) -> ControlReply) -> ControlReply {
+        let state = state
+        switch (request, state.role) {
+        case (.promote, .primary), (.forcePromote, .primary): return .refused("this cluster is already the primary")
+        case (.promote, .promoting), (.follow, .standby): return .accepted
+        case _ where state.peer == nil:
+            return .refused(peer.problem ?? "this cluster is not paired with another one")
+        case (.promote, .standby):
+            guard peer.current != nil else {
+                return .refused(peer.problem ?? "the primary does not answer: if it is lost, force the promotion")
+            }
+            return change(.setRegion(state.becoming(.promoting)))
+        case (.promote, .fenced): return .refused("this cluster was replaced by force: let it follow first")
+        case (.promote, .handingOver):
+            return .refused("this cluster is handing over: if its standby is lost, force the promotion")
+        case (.forcePromote, _): return change(.setRegion(state.forced))
+        case (.follow, .fenced): return change(.setRegion(state.becoming(.standby)))
+        case (.follow, _): return .refused("only a former primary that has learned of its successor can follow it")
+        case (.detach, .primary): return change(.setRegion(state.detached))
+        case (.detach, _): return .refused("only a primary can detach its standby")
+        }
+    }
+
+    // MARK: Records
+
+    static func isCopied(_ name: [UInt8]) -> Bool { copiedPrefixes.contains { name.starts(with: $0) } }
+
+    private var copiedRows: [ClusterRecords.Change.Row] {
+        context.control.records.rows().filter { RegionLeader.isCopied($0.key) }
+            .sorted { $0.key.lexicographicallyPrecedes($1.key) }
+            .map { ClusterRecords.Change.Row(name: $0.key, value: $0.value) }
+    }
+
+    /// Sends the records to the standby's control leader if it has others.
+    func offerRecords(to node: NodeID, whose other: RegionState) {
+        let revision = context.control.records.revision
+        guard isIdle, state.isSource, other.role == .standby || other.role == .promoting,
+            other.recordsRevision != revision, context.now >= nextRecords
+        else { return }
+        nextRecords = context.now + context.settings.region.heartbeat * 2
+        peer.send(.records(ClusterRecords.Change(revision: revision, rows: copiedRows)), from: replica, to: node)
+    }
+
+    func copy(_ source: ClusterRecords.Change, sentIn term: Term) {
+        var next = state
+        guard isIdle, next.role == .standby || next.role == .promoting, term == peer.current?.term,
+            next.recordsRevision != source.revision
+        else { return }
+        let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
+        let removed = copiedRows.filter { !names.contains($0.name) }
+        let rows =
+            removed.map { ClusterRecords.Change.Row(name: $0.name, value: nil) }
+            + source.rows.filter { RegionLeader.isCopied($0.name) && records[$0.name] != $0.value }
+        if !rows.isEmpty {
+            let change = ClusterRecords.Change(revision: records.revision, rows: rows)
+            guard records.accepts(change), case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
+            else { return }
+        }
+        next.recordsRevision = source.revision
+        propose(.setRegion(next))
+    }
+}

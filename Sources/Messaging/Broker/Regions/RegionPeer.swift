@@ -1,0 +1,122 @@
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// A shard's view of the other cluster: what it last said about itself, and whether the two fit together.
+final class RegionPeer {
+    struct Greeting {
+        var cluster: ClusterID
+        var term: Term
+        var hello: RegionMessage.Hello
+        var time: Instant
+    }
+
+    /// The last hello of the cluster that this one is paired with, or could be.
+    private(set) var last: Greeting?
+    private var refusal: (reason: String, time: Instant)?
+    private let context: ShardContext
+
+    init(_ context: ShardContext) { self.context = context }
+
+    private var state: RegionState { context.control.region ?? RegionState() }
+    private func isRecent(_ time: Instant) -> Bool { context.now - time <= context.settings.region.silenceLimit }
+
+    var problem: String? { refusal.flatMap { isRecent($0.time) ? $0.reason : nil } }
+    /// The other cluster's hello, if it is recent and acceptable.
+    var current: Greeting? { last.flatMap { isRecent($0.time) && mismatch(with: $0) == nil ? $0 : nil } }
+    /// Whether any cluster, even a refused one, waits for an answer.
+    var isCalling: Bool { problem != nil || current != nil }
+
+    func hear(_ hello: RegionMessage.Hello, in message: RegionMessage) {
+        let greeting = Greeting(cluster: message.cluster, term: message.term, hello: hello, time: context.now)
+        // A deposed leader keeps talking for a moment.
+        if let last, last.cluster == message.cluster, message.term < last.term, isRecent(last.time) { return }
+        let reason = mismatch(with: greeting)
+        if let reason { refusal = (reason, context.now) }
+        guard reason == nil || message.cluster == state.peer else { return }
+        if reason == nil, last == nil { refusal = nil }
+        last = greeting
+        if message.cluster == state.peer { context.notePeerGeneration(hello.state.generation) }
+    }
+
+    private func mismatch(with greeting: Greeting) -> String? {
+        let (hello, settings, state) = (greeting.hello, context.settings, state)
+        for expected in [state.peer, settings.region.expectedPeer] {
+            guard let expected, expected != greeting.cluster else { continue }
+            return "the other cluster has the id \(greeting.cluster), but this one expects \(expected)"
+        }
+        if let expected = hello.expectedPeer, let own = ownID, expected != own {
+            return "this cluster has the id \(own), but the other one expects \(expected)"
+        }
+        for (name, own, other) in [
+            ("cluster.partitions", settings.partitions, hello.partitions),
+            ("keys.partitions", settings.keyPartitions, hello.keyPartitions),
+        ] where own != other {
+            return "\(name) is \(own) here and \(other) in the other cluster: create the standby with the same number"
+        }
+        let own = UInt64(context.control.featureLevel)
+        let (primary, standby) = state.isSource ? (own, hello.featureLevel) : (hello.featureLevel, own)
+        if primary < FeatureLevel.standby {
+            return "the primary is at feature level \(primary), and needs \(FeatureLevel.standby): upgrade it"
+        }
+        if standby < primary {
+            return "the standby is at feature level \(standby), and the primary at \(primary): upgrade the standby"
+        }
+        if state.isSource == hello.state.isSource, state.peer == nil || state.generation == hello.state.generation {
+            return state.isSource
+                ? "both clusters are primaries: a standby must be created as one, with empty data directories"
+                : "neither cluster is a primary"
+        }
+        return nil
+    }
+
+    // MARK: Sending
+
+    private var knownID: ClusterID?
+
+    private var ownID: ClusterID? {
+        if knownID == nil { knownID = context.control.cluster }
+        return knownID
+    }
+
+    var namespacesDigest: UInt64 {
+        var writer = ByteWriter()
+        context.shared.namespaces.encode(into: &writer)
+        return UInt64(CRC32C.checksum(writer.bytes))
+    }
+
+    func makeHello(isDrained: Bool) -> RegionMessage.Hello {
+        RegionMessage.Hello(
+            state: state,
+            featureLevel: UInt64(context.control.featureLevel),
+            partitions: UInt64(context.settings.partitions),
+            keyPartitions: UInt64(context.settings.keyPartitions),
+            namespacesDigest: namespacesDigest,
+            recordsRevision: context.control.records.revision,
+            isDrained: isDrained,
+            address: context.settings.region.address,
+            expectedPeer: context.settings.region.expectedPeer ?? state.peer
+        )
+    }
+
+    /// - Parameter node: nil for all nodes of the other cluster.
+    func send(_ body: RegionMessage.Body, from replica: Replica, to node: NodeID? = nil) {
+        guard let cluster = ownID else { return }
+        let message = RegionMessage(
+            cluster: cluster,
+            generation: state.generation,
+            group: replica.group,
+            term: replica.raft.term,
+            body: body
+        )
+        context.outbox.region.append(RegionEnvelope(to: node, message: message))
+    }
+
+    /// Whether a message other than a hello comes from the paired cluster, in the current generation.
+    func admits(_ message: RegionMessage) -> Bool {
+        guard message.cluster == state.peer, message.generation == state.generation else { return false }
+        if let expected = context.settings.region.expectedPeer, expected != message.cluster { return false }
+        return problem == nil || last.map { mismatch(with: $0) == nil } ?? true
+    }
+}
