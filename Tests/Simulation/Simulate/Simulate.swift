@@ -57,7 +57,11 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Run every seed twice and compare.")
     var twice = false
 
+    @Option(help: "Instead of random faults, measure the traffic and a failover of this many nodes.")
+    var scale: Int?
+
     func validate() throws {
+        guard (3...200).contains(scale ?? 3) else { throw ValidationError("--scale must be 3 to 200") }
         if presence || schedule || tables || locks || restoreMajority, liveness {
             throw ValidationError(
                 "--presence, --schedule, --tables, --locks and --restore-majority need runs in which all faults end"
@@ -67,6 +71,7 @@ struct Simulate: ParsableCommand {
     }
 
     func run() throws {
+        if let scale { return try measure(nodes: scale) }
         let options = SimulationOptions(
             isLiveness: liveness,
             planted: plant.flatMap { PlantedBug(rawValue: $0) },
@@ -119,6 +124,13 @@ struct Simulate: ParsableCommand {
         if liveness { print("  nodes left broken: \(abandoned), with membership changes in progress: \(changing)") }
         for event in Sometimes.allCases { print("  \(event.rawValue): \(total[event])") }
         if failed > 0 { throw ExitCode(1) }
+    }
+
+    private func measure(nodes: Int) throws {
+        let run = ScaleRun(nodes: nodes, seed: seed ?? from)
+        for (name, value) in run.figures { print("\(name) = \(value)") }
+        for failure in run.failures { print(failure) }
+        if !run.failures.isEmpty { throw ExitCode(1) }
     }
 
     private func summary(_ result: SimulationResult) -> String {

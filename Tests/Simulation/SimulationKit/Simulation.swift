@@ -83,8 +83,8 @@ package final class Simulation {
         core = Array(nodes.indices)
     }
 
-    /// Ten times what the busiest seeds need.
-    static let mostEvents: UInt64 = 2_000_000
+    /// Ten times what the busiest seeds need, for every ten nodes.
+    private var mostEvents: UInt64 { 2_000_000 * UInt64((swarm.nodes + 9) / 10) }
 
     // MARK: Time
 
@@ -100,8 +100,8 @@ package final class Simulation {
     func run(until end: Instant) {
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
-            if trace.events > Simulation.mostEvents {
-                return fail("more than \(Simulation.mostEvents) events: probably a livelock")
+            if trace.events > mostEvents {
+                return fail("more than \(mostEvents) events: probably a livelock")
             }
             switch event {
             case .call(let body):

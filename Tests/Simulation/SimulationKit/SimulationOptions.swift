@@ -52,6 +52,8 @@ package struct SimulationOptions: Sendable {
     package var isTraced = false
     /// The length of the fault phase in virtual time, or nil for a random length.
     package var faultPhase: Interval?
+    /// Replaces the drawn cluster with one of this size that has the default settings.
+    var productionNodes: Int?
 
     package init(
         isLiveness: Bool = false,

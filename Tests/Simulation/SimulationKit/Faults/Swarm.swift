@@ -98,7 +98,7 @@ struct Swarm {
         publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = random.pick([8, 40, 300])
         log = Swarm.drawLog(&random)
-        broker = Swarm.drawBroker(&random, self: nodes, partitions, replicationFactor, namespaces)
+        broker = Swarm.drawBroker(&random, from: Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces))
         if operations.contains(.keys) { keyPartitions = 1 }
         broker.keyPartitions = keyPartitions
         broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
@@ -126,6 +126,19 @@ struct Swarm {
         broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
         broker.link.smallPayload = 1
         if options.hasLocks { prepareForLocks(&random) }
+        if let count = options.productionNodes { useProductionSettings(nodes: count) }
+    }
+
+    private mutating func useProductionSettings(nodes count: Int) {
+        (nodes, spares, shards, replicationFactor, agreesOnTime) = (count, 0, [1], 3, true)
+        // About ten for each node, as `cluster.partitions` advises.
+        (partitions, keyPartitions) = (1, 0)
+        while partitions < 8 * count { partitions *= 2 }
+        (faults, operations, rooms) = ([], [.stampedPublish, .subscribe], ["room-0"])
+        (tick, latency, syncTime) = (.milliseconds(20), .microseconds(500), .milliseconds(1))
+        (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
+        broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
+        broker.keyPartitions = 0
     }
 
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
@@ -183,15 +196,14 @@ struct Swarm {
         return log
     }
 
-    private static func drawBroker(
-        _ random: inout Xoshiro256,
-        self nodes: Int,
+    private static func defaultBroker(
+        _ nodes: Int,
         _ partitions: Int,
         _ replicationFactor: Int,
         _ namespaces: NamespaceTable
     ) -> BrokerSettings {
         let ids = (1...nodes).map { NodeID(UInt64($0)) }
-        var settings = BrokerSettings(
+        return BrokerSettings(
             node: ids[0],
             nodes: ids.map { ClusterNode(id: $0, name: "n\($0)") },
             controlVoters: Array(ids.prefix(5)),
@@ -199,6 +211,11 @@ struct Swarm {
             replicationFactor: replicationFactor,
             seed: 0
         )
+    }
+
+    private static func drawBroker(_ random: inout Xoshiro256, from defaults: BrokerSettings) -> BrokerSettings {
+        var settings = defaults
+        let partitions = settings.hub.map.partitions
         // All timers are a third of the production ones or less, so that more happens in a virtual second.
         var raft = RaftSettings(electionTicks: random.pick([6, 10]), heartbeatTicks: 2)
         raft.maxEntriesBytesPerMessage = random.pick([1, 200, 4 << 10, 256 << 10])

@@ -47,6 +47,8 @@ struct Network {
     var pairs: [Pair]
     /// `believesUp[a * count + b]`: a's process was told that its link to b is up, and not yet that it is down.
     var believesUp: [Bool]
+    /// Nil unless messages are being counted.
+    var traffic: MeshTraffic?
 
     init(count: Int) {
         self.count = count

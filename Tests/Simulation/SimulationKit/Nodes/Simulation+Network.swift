@@ -14,6 +14,7 @@ extension Simulation {
         guard pair.isConnected, network.believesUp[network.link(node.index, to)] else { return }
         var writer = ByteWriter()
         message.encode(into: &writer)
+        network.traffic?.count(message, frame: writer.bytes, from: node.id)
         let row = network.link(node.index, to)
         let lane = lane(of: message, row)
         var delay = networkRandom.around(swarm.latency * network.directions[row].slowness)

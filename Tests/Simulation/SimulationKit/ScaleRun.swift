@@ -1,0 +1,106 @@
+import Broker
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Counts the messages between nodes.
+struct MeshTraffic {
+    private(set) var messages = 0
+    private(set) var bytesByNode: [NodeID: Int] = [:]
+    /// By the frame's tag.
+    private(set) var kinds: [UInt8: (name: Substring, bytes: Int)] = [:]
+
+    var bytes: Int { bytesByNode.values.reduce(0, +) }
+
+    mutating func count(_ message: PeerMessage, frame: [UInt8], from node: NodeID) {
+        messages += 1
+        bytesByNode[node, default: 0] += frame.count
+        kinds[frame[PeerFrame.prefixBytes], default: ("\(message)".prefix { $0 != "(" }, 0)].bytes += frame.count
+    }
+}
+
+/// Measures what a cluster's size costs. With production timers, the cluster forms, idles, serves one room, and loses
+/// that room's owner. It then passes the checks of every other run.
+package struct ScaleRun {
+    package private(set) var figures: [(name: String, value: String)] = []
+    private let simulation: Simulation
+
+    package var failures: [String] { simulation.failures }
+
+    package init(nodes: Int, seed: UInt64) {
+        var options = SimulationOptions()
+        options.productionNodes = nodes
+        simulation = Simulation(seed: seed, options: options)
+        note("partitions", simulation.swarm.partitions)
+        form()
+        idle()
+        publish()
+        failOver()
+        simulation.isFaultPhase = false
+        if failures.isEmpty { simulation.finish() }
+    }
+
+    private mutating func form() {
+        for node in simulation.nodes {
+            node.supportedLevel = FeatureLevel.newest
+            simulation.start(node)
+        }
+        let (traffic, seconds) = measure { _ = simulation.wait(.seconds(30), "formation") { simulation.isQuiet } }
+        note("formation: ms", Int(seconds * 1000))
+        note("formation: bytes per node", traffic.bytes / simulation.nodes.count)
+        let owners = (0..<simulation.swarm.partitions).map { simulation.owner(of: $0)?.id }
+        note("most partitions of one owner", Dictionary(grouping: owners) { $0 }.values.map(\.count).max() ?? 0)
+    }
+
+    private mutating func idle() {
+        pass(.seconds(3))
+        let (traffic, seconds) = measure { pass(.seconds(2)) }
+        noteRates("idle", traffic, seconds)
+    }
+
+    private mutating func publish() {
+        let room = simulation.swarm.rooms[0]
+        for _ in simulation.nodes { simulation.clients.append(Subscriber(simulation, room: room, isConsumer: false)) }
+        simulation.clients.append(Publisher(simulation, .stamped, room: room))
+        for client in simulation.clients { client.begin() }
+        pass(.milliseconds(500))
+        let before = simulation.oracle.acknowledged
+        let (traffic, seconds) = measure { pass(.seconds(1)) }
+        note("one room: publishes/s", simulation.oracle.acknowledged - before)
+        noteRates("one room", traffic, seconds)
+    }
+
+    private mutating func failOver() {
+        guard let partition = simulation.nodes[0].brokers.first?.partition(of: RoomName(simulation.swarm.rooms[0])),
+            let victim = simulation.owner(of: Int(partition.rawValue))
+        else { return simulation.fail("the room has no owner") }
+        let orphans = (0..<simulation.swarm.partitions).filter { simulation.owner(of: $0) === victim }
+        simulation.crash(victim, .kill)
+        let (_, seconds) = measure {
+            _ = simulation.wait(.seconds(10), "failover") { orphans.allSatisfy { simulation.owner(of: $0) != nil } }
+        }
+        note("new owners within, ms", Int(seconds * 1000))
+    }
+
+    private func pass(_ interval: Interval) { simulation.run(until: simulation.now + interval) }
+
+    private func measure(_ body: () -> Void) -> (MeshTraffic, seconds: Double) {
+        let start = simulation.now
+        simulation.network.traffic = MeshTraffic()
+        body()
+        return (simulation.network.traffic.take() ?? MeshTraffic(), (simulation.now - start).seconds)
+    }
+
+    private mutating func noteRates(_ phase: String, _ traffic: MeshTraffic, _ seconds: Double) {
+        guard failures.isEmpty, let largest = traffic.kinds.values.max(by: { $0.bytes < $1.bytes }) else { return }
+        func rate(_ count: Int) -> Int { Int(Double(count) / seconds) }
+        note("\(phase): messages/s per node", rate(traffic.messages) / simulation.nodes.count)
+        note("\(phase): bytes/s per node", rate(traffic.bytes) / simulation.nodes.count)
+        note("\(phase): bytes/s of the busiest node", rate(traffic.bytesByNode.values.max() ?? 0))
+        note("\(phase): largest share", "\(largest.name), \(100 * largest.bytes / traffic.bytes)%")
+    }
+
+    private mutating func note(_ name: String, _ value: some CustomStringConvertible) {
+        figures.append((name, value.description))
+    }
+}
