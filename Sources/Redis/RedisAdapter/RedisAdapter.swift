@@ -1,14 +1,11 @@
 import EventLoops
 import Hubs
-import NIOCore
 import Primitives
 import RESP
 import RedisBackplane
 
-/// The shell of Redis mode. It gives the backplane its connections and clocks, and finds the server to connect to. All
-/// other decisions are the backplane's.
+/// The shell of Redis mode. It gives the router its clocks, and a `RedisLink` for each server.
 ///
-/// The backplane's own connections are opened and closed together. Those of the pool are opened when they are needed.
 /// Confined to the shard's loop, except for `init`.
 package final class RedisAdapter: @unchecked Sendable {
     private let settings: RedisAdapterSettings
@@ -18,20 +15,12 @@ package final class RedisAdapter: @unchecked Sendable {
     /// Handles other nodes' requests about client connections.
     package var onCall: (([UInt8], _ isScoped: Bool) -> Void)?
 
-    private var core: Backplane
+    private let router: BackplaneRouter
     private var flushers: RedisFlush!
-    private var pool: RedisPool!
-    private var sentinel: SentinelClient?
-    private var search: MasterSearch!
-    /// The address of the master, as far as it is known from a Sentinel or the server itself.
-    private var server: RedisAdapterSettings.Address
-    /// The last server that the backplane was connected to.
-    private var lastServer: RedisAdapterSettings.Address?
-    private var dedicated: [BackplaneConnection: RedisConnection] = [:]
-    /// Counts the attempts to connect, so that events of earlier attempts can be ignored.
-    private var generation: UInt64 = 0
-    private var opening: [RedisConnection] = []
-    private var switches: UInt64 = 0
+    private var dialer: RedisDialer!
+    private var links: [(server: BackplaneServer, link: RedisLink)] = []
+    /// The totals of servers that are no longer used.
+    private var retired = RedisAdapterStatus()
     private var isStopped = false
 
     /// - Parameters:
@@ -47,347 +36,200 @@ package final class RedisAdapter: @unchecked Sendable {
         self.settings = settings
         self.hub = hub
         self.note = note
-        server = settings.server
-        core = Backplane(settings: settings.backplane, now: MonotonicClock.now(), wall: WallClock.now())
+        router = BackplaneRouter(
+            [settings.server] + settings.otherServers,
+            settings: settings.backplane,
+            now: MonotonicClock.now(),
+            wall: WallClock.now()
+        )
     }
+
+    private var isSingle: Bool { settings.backplane.topology == .single }
 
     /// Starts the adapter. Call it once, on the loop. The shard must be ticking.
     package func start() {
         flushers = RedisFlush(shard: shard)
-        pool = RedisPool(settings: settings) { [unowned self] ready in dial(.pool, ready) }
-        search = MasterSearch { [unowned self] address, verifiesRole, ready in
-            dial(.pool, at: address, verifiesRole: verifiesRole, isBrief: !verifiesRole, ready)
-        }
-        pool.refusal = { [unowned self] in
-            settings.isPubSubEnabled && core.link.breaker.state == .open ? core.link.reason : nil
-        }
-        if !settings.sentinels.isEmpty {
-            let client = SentinelClient(settings: settings, flushers: flushers, name: name(.sentinel))
-            client.onSwitch = { [unowned self] address in switched(to: address) }
-            client.onRefusal = { [unowned self] reason in note(.refused(reason)) }
-            sentinel = client
-        }
+        dialer = RedisDialer(settings: settings, flushers: flushers)
+        runRouter()
         shard.atEndOfTurn(.step) { [unowned self] in step() }
         shard.atEveryTick { [unowned self] now, wall in
             guard !isStopped else { return }
-            core.advance(now: now, wall: wall)
-            if settings.isPubSubEnabled { core.tick() }
-            pool.tick(now)
-            sentinel?.tick(now)
-            search.tick(now)
-            // `check` may close a connection, which changes these collections.
-            for connection in opening { connection.check(now) }
-            for connection in Array(dedicated.values) { connection.check(now) }
+            advance(now: now, wall: wall)
+            for (_, link) in links { link.tick(now) }
+            dialer.tick(now)
+            router.tick()
+            runRouter()
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
-    }
-
-    /// Handles requests of hubs. Call it on the loop. The resulting commands are sent in the same turn.
-    package func receive(_ requests: [RoomRequest]) {
-        for request in requests { core.receive(request) }
-        step()
-    }
-
-    /// See `Backplane.settleStreams`. Call it on the loop.
-    package func settleStreams() -> Bool {
-        shard.setNeeds(.step)
-        return core.settleStreams()
-    }
-
-    // MARK: Step
-
-    private func step() {
-        core.advance(now: MonotonicClock.now(), wall: WallClock.now())
-        core.settle()
-        var rounds = 0
-        while !core.outbox.isEmpty, rounds < 64 {
-            var directives: [BackplaneDirective] = []
-            swap(&directives, &core.outbox)
-            for directive in directives { perform(directive) }
-            core.settle()
-            rounds += 1
-        }
-        if !core.outbox.isEmpty { shard.setNeeds(.step) }
-    }
-
-    private func perform(_ directive: BackplaneDirective) {
-        switch directive {
-        case .connect: connect()
-        case .disconnect(let reason): disconnect(.closed(reason))
-        case .send(let key, let command, let extraTimeout):
-            guard let connection = dedicated[key] else { return }
-            if key == .subscriber { return connection.subscribe(command) }
-            connection.send(command, extraTimeout: extraTimeout) { [unowned self] value in core.onReply(key, value) }
-        case .pool(let id, let commands):
-            pool.request(commands) { [weak self] result in
-                guard let self else { return }
-                core.onPoolReply(id, try? result.get())
-                shard.setNeeds(.step)
-            }
-        case .transact(let id, let commands):
-            pool.transact(commands) { [unowned self] values in
-                core.onTransaction(id, values)
-            } completion: { [weak self] result in
-                guard let self else { return }
-                core.onPoolReply(id, try? result.get())
-                shard.setNeeds(.step)
-            }
-        case .hub(let index, let message): hub(index, message)
-        case .probePeer(let peer): probe(peer)
-        case .call(let question, let isScoped): onCall?(question, isScoped)
-        case .event(let event): note(event)
-        }
-    }
-
-    private func probe(_ peer: String) {
-        guard let address = settings.peers[peer] else { return }
-        Dialer.connect(from: shard, host: address.host, port: address.port, timeout: .seconds(2)) { [weak self] _ in
-            self?.core.onPeerProbed(peer, answers: true)
-            self?.shard.setNeeds(.step)
-            return nil
-        } failed: { [weak self] _ in
-            self?.core.onPeerProbed(peer, answers: false)
-        }
-    }
-
-    // MARK: Link
-
-    private func name(_ role: RedisConnection.Role) -> String {
-        // CLIENT SETNAME allows neither spaces nor line breaks. Node names contain none.
-        "vencejo:\(settings.backplane.node):\(role.rawValue)"
-    }
-
-    private func dial(
-        _ role: RedisConnection.Role,
-        _ ready: @escaping (Result<RedisConnection, RedisError>) -> Void
-    ) {
-        // A message that is published at a replica only reaches subscribers of that replica, so the link needs a
-        // master. Without Pub/Sub, any server will do.
-        dial(role, at: server, verifiesRole: settings.isPubSubEnabled || sentinel != nil, isBrief: false, ready)
-    }
-
-    /// - Parameter isBrief: uses short timeouts, to give up quickly on an unresponsive server.
-    private func dial(
-        _ role: RedisConnection.Role,
-        at address: RedisAdapterSettings.Address,
-        verifiesRole: Bool,
-        isBrief: Bool,
-        _ ready: @escaping (Result<RedisConnection, RedisError>) -> Void
-    ) {
-        let brief = Interval.milliseconds(250)
-        var connection: RedisConnection?
-        connection = RedisConnection.open(
-            address,
-            role: role,
-            name: name(role),
-            credentials: RedisConnection.Credentials(
-                user: settings.user,
-                password: settings.password,
-                database: settings.database
-            ),
-            verifiesRole: verifiesRole,
-            tls: settings.tls,
-            connectTimeout: isBrief ? min(brief, settings.connectTimeout) : settings.connectTimeout,
-            timeout: isBrief ? min(brief, settings.socketTimeout) : settings.socketTimeout,
-            flushers: flushers
-        ) { [weak self] result in
-            self?.opening.removeAll { $0 === connection }
-            connection = nil
-            ready(result)
-        }
-        if let connection { opening.append(connection) }
-    }
-
-    private func connect() {
-        generation += 1
-        let own = generation
-        let found: (Result<RedisAdapterSettings.Address, RedisError>) -> Void = { [weak self] result in
-            guard let self, own == generation else { return }
-            switch result {
-            case .success(let address):
-                if address != server { pool.reset("the master has changed") }
-                server = address
-                queryPreviousMaster { [weak self] witness in
-                    guard let self, own == generation else { return }
-                    connect(own, witness)
-                }
-            case .failure(let error): disconnect(error)
-            }
-        }
-        if let sentinel {
-            sentinel.resolve(found)
-        } else if settings.replicas.isEmpty {
-            found(.success(server))
-        } else {
-            // The last known master is asked first.
-            let others = ([settings.server] + settings.replicas).filter { $0 != server }
-            search.find(among: ([server] + others)[...], found)
-        }
-    }
-
-    /// Asks the former master about its history, if the server has changed.
-    private func queryPreviousMaster(_ done: @escaping (ServerHistory?) -> Void) {
-        guard let last = lastServer, last != server else { return done(nil) }
-        search.ask(last, done)
-    }
-
-    private func connect(_ own: UInt64, _ witness: ServerHistory?) {
-        var wanted: [(BackplaneConnection, RedisConnection.Role)] = [
-            (.publisher, .publisher), (.subscriber, .subscriber),
-        ]
-        if settings.backplane.waitReplicas > 0 { wanted.append((.writer, .writer)) }
-        for index in 0..<settings.backplane.readers { wanted.append((.reader(index), .reader)) }
-        for (key, role) in wanted {
-            dial(role) { [weak self] result in
-                guard let self else { return }
-                guard own == generation else {
-                    if case .success(let connection) = result { connection.close(.closed("too late")) }
-                    return
-                }
-                switch result {
-                case .failure(let error): disconnect(error)
-                case .success(let connection):
-                    dedicated[key] = connection
-                    connection.onClosed = { [weak self] reason in
-                        guard let self, own == generation else { return }
-                        disconnect(reason)
-                    }
-                    if key == .subscriber {
-                        connection.onPush = { [weak self] value in self?.core.onSubscriber(value) }
-                    }
-                    guard dedicated.count == wanted.count else { return }
-                    lastServer = server
-                    core.onConnected(server: "\(server.host):\(server.port)", witness: witness)
-                    shard.setNeeds(.step)
-                }
-            }
-        }
-    }
-
-    /// Closes all connections of the backplane.
-    private func disconnect(_ reason: RedisError) {
-        generation += 1
-        let ended = dedicated
-        dedicated.removeAll()
-        for connection in ended.values {
-            connection.onClosed = nil
-            connection.close(reason, discardsOutput: true)
-        }
-        for connection in opening where connection.role != .pool { connection.close(reason) }
-        // The same host name may now resolve to another server.
-        if !ended.isEmpty { pool.reset(reason.description) }
-        core.advance(now: MonotonicClock.now(), wall: WallClock.now())
-        core.onLinkLost(reason.description)
-        shard.setNeeds(.step)
-    }
-
-    private func switched(to address: RedisAdapterSettings.Address) {
-        guard address != server else { return }
-        switches += 1
-        pool.reset("the master has changed")
-        disconnect(.closed("failover to \(address.host):\(address.port)"))
-        core.onSuccessor()
     }
 
     /// Stops the adapter. Call it on the loop. There are no more events afterwards.
     package func stop() {
         guard !isStopped else { return }
         isStopped = true
-        generation += 1
-        for connection in Array(dedicated.values) + opening { connection.close(.closed("this node is stopping")) }
-        dedicated.removeAll()
-        sentinel?.stop()
-        search.stop()
-        pool.stop()
+        for (_, link) in links { link.stop("this node is stopping") }
+        dialer.stop("this node is stopping")
+        router.stop()
+    }
+
+    /// Handles requests of hubs. Call it on the loop. The resulting commands are sent in the same turn.
+    package func receive(_ requests: [RoomRequest]) {
+        for request in requests { router.receive(request) }
+        step()
+    }
+
+    /// See `Backplane.settleStreams`. Call it on the loop.
+    package func settleStreams() -> Bool {
+        shard.setNeeds(.step)
+        return router.settleStreams()
+    }
+
+    // MARK: Step
+
+    private func advance(now: Instant, wall: Timestamp) {
+        router.advance(now: now, wall: wall)
+        for (_, link) in links { link.advance(now: now, wall: wall) }
+    }
+
+    private func step() {
+        advance(now: MonotonicClock.now(), wall: WallClock.now())
+        for _ in 0..<64 {
+            runRouter()
+            var isBusy = false
+            for (_, link) in links where link.step() { isBusy = true }
+            guard isBusy else { return }
+        }
+        shard.setNeeds(.step)
+    }
+
+    private func runRouter() {
+        router.settle()
+        while !router.outbox.isEmpty {
+            var directives: [BackplaneRouter.Directive] = []
+            swap(&directives, &router.outbox)
+            for directive in directives { perform(directive) }
+        }
+    }
+
+    private func perform(_ directive: BackplaneRouter.Directive) {
+        switch directive {
+        case .open(let server): if !isStopped { open(server) }
+        case .close(let server):
+            guard let link = link(of: server) else { return }
+            link.retire()
+            router.onClosed(server)
+            retired.add(link.status)
+            links.removeAll { $0.server === server }
+        case .request(let server, let commands, let completion):
+            guard let link = link(of: server) else { return completion(.failure(.closed("the master has changed"))) }
+            link.request(commands, completion)
+        case .query(let address, let commands, let completion): dialer.query(address, commands, completion)
+        }
+    }
+
+    private func link(of server: BackplaneServer) -> RedisLink? { links.first { $0.server === server }?.link }
+
+    private func open(_ server: BackplaneServer) {
+        let listener = RedisLink.Listener(hub: hub) { [unowned self] event in
+            switch event {
+            case .lost(let reason): note(.lost(attribute(reason, to: server)))
+            case .fallback(let reason): note(.fallback(attribute(reason, to: server)))
+            case .refused(let reason): note(.refused(attribute(reason, to: server)))
+            // These announce that all rooms work.
+            case .up, .recovered: if router.masters.allSatisfy({ $0.core.link.phase == .up }) { note(event) }
+            default: note(event)
+            }
+        } call: { [unowned self] question, isScoped in
+            if router.acceptsCalls(from: server) { onCall?(question, isScoped) }
+        }
+        let connects = router.needsConnections(server)
+        let link = RedisLink(server, connects: connects, settings: settings, flushers: flushers, listener: listener)
+        links.append((server, link))
+    }
+
+    private func attribute(_ text: String, to server: BackplaneServer) -> String {
+        isSingle || !router.needsConnections(server) ? text : "\(server.address): \(text)"
     }
 
     // MARK: Requests
 
-    /// Sends a request through the pool. Call it on the loop. The completion runs there, too.
+    /// The servers that have rooms.
+    package var masters: [RedisAddress] { router.masters.map(\.address) }
+
+    /// Sends a request through the pools. Call it on the loop. The completion runs there, too.
+    ///
+    /// - Parameter master: one of `masters`, or nil to send each command to the server of its key.
     package func request(
         _ commands: [RESPCommand],
-        _ completion: @escaping (Result<[RESPValue], RedisError>) -> Void
+        at master: RedisAddress? = nil,
+        _ completion: @escaping (RedisResult) -> Void
     ) {
-        pool.request(commands, completion: completion)
         shard.setNeeds(.step)
+        guard let master = isSingle ? settings.server : master else { return router.request(commands, completion) }
+        guard let link = router.masters.first(where: { $0.address == master }).flatMap(link) else {
+            return completion(.failure(.closed("\(master) is no longer a master")))
+        }
+        link.request(commands, completion)
     }
 
-    /// The timeout for health checks and statistics.
-    private static let statusTimeout = Interval.milliseconds(500)
-
-    /// Sends a command with a shorter timeout than clients' requests have.
-    private func inquire(_ command: RESPCommand, _ completion: @escaping (Result<[RESPValue], RedisError>) -> Void) {
-        let inquiry = Inquiry(completion)
-        request([command]) { inquiry.answer($0) }
-        shard.loop.scheduleTask(in: .nanoseconds(Int64(RedisAdapter.statusTimeout.nanoseconds))) {
-            inquiry.answer(.failure(.timeout))
+    /// Asks all masters at once, and returns the answers that are not nil.
+    private func gather<Answer>(
+        _ ask: (BackplaneServer, RedisLink, @escaping (Answer?) -> Void) -> Void,
+        then completion: @escaping ([Answer]) -> Void
+    ) {
+        runRouter()
+        let masters = links.filter { $0.server.slotCount > 0 }
+        var answers = [Answer?](repeating: nil, count: masters.count)
+        var missing = masters.count
+        if masters.isEmpty { completion([]) }
+        for (index, (server, link)) in masters.enumerated() {
+            ask(server, link) { answer in
+                answers[index] = answer
+                missing -= 1
+                if missing == 0 { completion(answers.compactMap { $0 }) }
+            }
         }
     }
 
-    /// Completes with the reply or the timeout, whichever comes first. Confined to the shard's loop.
-    private final class Inquiry: @unchecked Sendable {
-        private var completion: ((Result<[RESPValue], RedisError>) -> Void)?
-
-        init(_ completion: @escaping (Result<[RESPValue], RedisError>) -> Void) { self.completion = completion }
-
-        func answer(_ result: Result<[RESPValue], RedisError>) {
-            let completion = completion
-            self.completion = nil
-            completion?(result)
-        }
-    }
-
-    /// Checks Redis with a PING through the pool, the state of the Pub/Sub link if it is enabled, and whether Redis
-    /// accepts messages. The result is a description of the problem, or nil if there is none.
+    /// Checks every master and the topology. The result describes the problems, and is nil if there are none.
     package func health(_ completion: @escaping (String?) -> Void) {
-        inquire(RESPCommand("PING")) { [weak self] result in
-            guard let self else { return }
-            switch result {
-            case .failure(let error): completion(error.description)
-            case .success(let values):
-                if let error = values.first?.errorText { return completion(error) }
-                let isConnected = !settings.isPubSubEnabled || core.link.phase == .up
-                guard isConnected else { return completion("Pub/Sub is not connected: \(core.link.reason)") }
-                completion(core.refusal.map { "guaranteed messages are refused: \($0)" })
-            }
+        gather { [self] server, link, answer in
+            link.health { [self] problem in answer(problem.map { attribute($0, to: server) }) }
+        } then: { [self] (problems: [String]) in
+            completion(problems.isEmpty ? router.problem : problems.joined(separator: "; "))
         }
     }
 
-    /// Returns the fields of INFO, for `get_redis_stats`.
+    /// Returns the fields of INFO, for `get_redis_stats`. Numbers are summed over the masters that answer.
     package func info(_ completion: @escaping ([String: String]?) -> Void) {
-        inquire(RESPCommand("INFO")) { result in
-            guard let text = (try? result.get())?.first?.text else { return completion(nil) }
-            var fields: [String: String] = [:]
-            for line in text.split(whereSeparator: \.isNewline) where !line.hasPrefix("#") {
-                guard let colon = line.firstIndex(of: ":") else { continue }
-                fields[String(line[..<colon])] = String(line[line.index(after: colon)...])
-            }
+        gather { _, link, answer in
+            link.info(answer)
+        } then: { (all: [[String: String]]) in
+            guard all.count > 1 else { return completion(all.first) }
+            var sums: [String: Int] = [:]
+            for fields in all { sums.merge(fields.compactMapValues { Int($0) }, uniquingKeysWith: &+) }
+            var fields = sums.mapValues { String($0) }
+            fields["used_memory_human"] = sums["used_memory"].map { "\((Double($0) / 10_485.76).rounded() / 100)M" }
             completion(fields)
         }
     }
 
     package var status: RedisAdapterStatus {
-        var status = RedisAdapterStatus()
-        status.isUp = settings.isPubSubEnabled && core.link.phase == .up
-        status.isFallback = !settings.isPubSubEnabled || core.link.isFallback
-        status.breaker = core.link.breaker.state
-        status.breakerOpenings = core.link.breaker.openings
-        status.attempts = core.link.attempts
-        status.reason = settings.isPubSubEnabled ? core.link.reason : "Pub/Sub is switched off"
-        status.server = "\(server.host):\(server.port)"
-        status.connections["pool"] = pool.count
-        for connection in dedicated.values { status.connections[connection.role.rawValue, default: 0] += 1 }
-        if let sentinel { status.connections["sentinel"] = sentinel.count }
-        status.poolRequests = pool.requests
-        status.poolWaiting = pool.waitingCount
-        status.poolRetries = pool.retried
-        status.probeLatency = core.probeLatency
-        status.switches = switches
-        status.foreignPeers = core.foreignPeers
-        status.otherDeployments = core.otherDeployments
-        status.isCallChannelDenied = core.isCallChannelDenied
-        status.counters = core.counters
-        return status
+        guard !isSingle else { return links[0].link.status }
+        runRouter()
+        var total = retired
+        for (server, link) in links {
+            let status = link.status
+            total.add(status)
+            if server.slotCount > 0 { total.masters.append((server.slotCount, status)) }
+        }
+        total.summarizeMasters()
+        // Without a slot map, no master is known.
+        if !router.masters.allSatisfy(router.needsConnections) {
+            (total.reason, total.masters) = (router.masters[0].core.link.reason, [])
+        }
+        total.switches = router.replacedMasters
+        return total
     }
 }

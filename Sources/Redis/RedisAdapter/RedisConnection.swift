@@ -2,6 +2,7 @@ import EventLoops
 import NIOCore
 import Primitives
 import RESP
+import RedisBackplane
 import SystemOpenSSL
 
 /// A connection to a Redis server or a Sentinel. After the handshake, it sends commands and returns their replies in
@@ -237,6 +238,13 @@ final class RedisConnection: ByteStreamHandler {
     /// Queues a command. `reply` is called unless the connection ends first.
     func send(_ command: RESPCommand, extraTimeout: Interval = .zero, reply: @escaping (RESPValue) -> Void) {
         guard failure == nil else { return }
+        if let command = command.afterAsking {
+            send(RESPCommand("ASKING"), extraTimeout: extraTimeout) { [unowned self] reply in
+                guard let error = reply.errorText, error.hasPrefix("NOPERM") else { return }
+                close(.refused("\(error) (ACL rule +asking)"))
+            }
+            return send(command, extraTimeout: extraTimeout, reply: reply)
+        }
         pending.append(Pending(deadline: MonotonicClock.now() + timeout + extraTimeout, reply: reply))
         write(command)
     }
@@ -245,7 +253,8 @@ final class RedisConnection: ByteStreamHandler {
     func subscribe(_ command: RESPCommand) {
         guard failure == nil else { return }
         isSubscribed = true
-        write(command)
+        if command.afterAsking != nil { write(RESPCommand("ASKING")) }
+        write(command.afterAsking ?? command)
     }
 
     private func write(_ command: RESPCommand) {

@@ -2,6 +2,7 @@ import DequeModule
 import EventLoops
 import Primitives
 import RESP
+import RedisBackplane
 
 /// Connections for requests that do not use the backplane's own connections: health checks, statistics and reads of
 /// streams.
@@ -219,10 +220,12 @@ final class RedisPool {
         for connection in idle + busy.values.map(\.connection) { connection.close(.closed(reason)) }
     }
 
-    func stop() {
+    /// Fails all requests before it returns.
+    func stop(_ reason: String) {
         isStopped = true
-        reset("this node is stopping")
-        for request in waiting { request.completion(.failure(.closed("this node is stopping"))) }
-        waiting.removeAll()
+        reset(reason)
+        let requests = busy.values.map(\.request) + waiting
+        (idle, busy, waiting) = ([], [:], [])
+        for request in requests { request.completion(.failure(.closed(reason))) }
     }
 }

@@ -4,19 +4,12 @@ import SystemOpenSSL
 
 /// The settings for the connections to Redis.
 package struct RedisAdapterSettings: Sendable {
-    /// The address of a server or a peer.
-    package struct Address: Hashable, Sendable {
-        package var host: String
-        package var port: Int
-
-        package init(host: String, port: Int) {
-            self.host = host
-            self.port = port
-        }
-    }
+    package typealias Address = RedisAddress
 
     /// The server to use if there are no Sentinels.
     package var server = Address(host: "localhost", port: 6379)
+    /// More nodes of a Redis Cluster, or the other independent servers. See `backplane.topology`.
+    package var otherServers: [Address] = []
     /// Empty for the default user.
     package var user = ""
     /// Empty to send no AUTH.
@@ -58,34 +51,6 @@ package struct RedisAdapterSettings: Sendable {
     }
 }
 
-/// Why Redis has not executed a command.
-package enum RedisError: Error, Equatable, Sendable, CustomStringConvertible {
-    case connect(String)
-    /// There was no answer in time. The command may have been executed.
-    case timeout
-    case closed(String)
-    /// The server's error message during the handshake.
-    case refused(String)
-    /// No connection became free in time, or too many requests were waiting.
-    case exhausted
-    /// The command could block a connection that is shared with others.
-    case blocking(String)
-    /// The command was not sent, because the circuit breaker is open.
-    case unavailable(String)
-
-    package var description: String {
-        switch self {
-        case .connect(let reason): "cannot connect to Redis: \(reason)"
-        case .timeout: "Redis did not answer in time"
-        case .closed(let reason): "the connection to Redis ended: \(reason)"
-        case .refused(let reason): "Redis refused: \(reason)"
-        case .exhausted: "no connection to Redis became free in time"
-        case .blocking(let name): "\(name) would block a shared pool connection"
-        case .unavailable(let reason): "Redis is not available: \(reason)"
-        }
-    }
-}
-
 /// The state of the adapter, for status and metrics.
 package struct RedisAdapterStatus: Sendable {
     package var isUp = false
@@ -108,6 +73,33 @@ package struct RedisAdapterStatus: Sendable {
     package var otherDeployments: [String] = []
     package var isCallChannelDenied = false
     package var counters = BackplaneCounters()
+    /// The state of each master, unless the topology is `single`.
+    package var masters: [(slots: Int, status: RedisAdapterStatus)] = []
 
     package init() {}
+
+    /// Adds the numbers of another server.
+    mutating func add(_ other: RedisAdapterStatus) {
+        breakerOpenings += other.breakerOpenings
+        attempts += other.attempts
+        connections.merge(other.connections, uniquingKeysWith: +)
+        poolRequests += other.poolRequests
+        poolWaiting += other.poolWaiting
+        poolRetries += other.poolRetries
+        counters.add(other.counters)
+    }
+
+    /// Reports the worst state among `masters` as that of the whole backplane.
+    mutating func summarizeMasters() {
+        let all = masters.map(\.status)
+        isUp = all.allSatisfy(\.isUp)
+        isFallback = all.contains(where: \.isFallback)
+        breaker = all.map(\.breaker).first { $0 != .closed } ?? .closed
+        reason = all.filter { !$0.isUp }.map { "\($0.server): \($0.reason)" }.joined(separator: "; ")
+        server = all.map(\.server).joined(separator: ", ")
+        probeLatency = all.compactMap(\.probeLatency).max()
+        foreignPeers = Set(all.flatMap(\.foreignPeers)).sorted()
+        otherDeployments = Set(all.flatMap(\.otherDeployments)).sorted()
+        isCallChannelDenied = all.contains(where: \.isCallChannelDenied)
+    }
 }

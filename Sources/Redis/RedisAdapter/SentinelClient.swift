@@ -1,6 +1,7 @@
 import EventLoops
 import Primitives
 import RESP
+import RedisBackplane
 
 /// Asks Sentinels for the master, and subscribes to one of them to learn about failovers. If that one refuses the
 /// subscription, it is polled instead. Confined to the shard's loop.

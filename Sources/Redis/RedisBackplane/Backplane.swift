@@ -3,8 +3,8 @@ import Primitives
 import RESP
 import Rooms
 
-/// The backplane of a node in Redis mode, without I/O. To the hubs of the node's shards it acts as the owner of every
-/// room, and it keeps the rooms in Redis.
+/// A node's backplane on one Redis master, without I/O. To the hubs of the node's shards it acts as the owner of the
+/// rooms that `BackplaneRouter` gives it, and it keeps them in Redis.
 ///
 /// Best-effort rooms are Pub/Sub channels. Guaranteed and retained rooms are streams (see `StreamPosition`). Hubs send
 /// the same `RoomRequest`s as to the relays of a cluster, so the code for subscriptions, windows, named consumers,
@@ -17,10 +17,12 @@ package final class Backplane {
     private let context: BackplaneContext
     private let linkMonitor: LinkMonitor
     private let peers: PeerRegistry
+    private let shardSubscriptions: ShardSubscriptions
     private let pubSub: PubSubRooms
     private let history: HistoryMonitor
     private let renewal: EpochRenewal
     private let streams: StreamRegistry
+    private let tail: any StreamTail
     private let readers: StreamReaders
     private let retention: StreamRetention
     private let appender: StreamAppender
@@ -35,11 +37,16 @@ package final class Backplane {
         linkMonitor = LinkMonitor(context)
         calls = CallChannel(context)
         peers = PeerRegistry(context, calls: calls)
-        pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel)
+        shardSubscriptions = ShardSubscriptions(context)
+        pubSub = PubSubRooms(context, probeChannel: linkMonitor.probeChannel, shardSubscriptions: shardSubscriptions)
         history = HistoryMonitor(context)
         renewal = EpochRenewal(context, history: history)
         streams = StreamRegistry(context)
-        readers = StreamReaders(context, rooms: streams)
+        tail =
+            context.isCluster
+            ? SignalledTail(context, rooms: streams, subscriptions: shardSubscriptions)
+            : BlockingTail(context, rooms: streams)
+        readers = StreamReaders(context, rooms: streams, tail: tail)
         retention = StreamRetention(context, rooms: streams)
         appender = StreamAppender(context, rooms: streams, retention: retention)
         fetcher = StreamFetcher(context, rooms: streams, renewal: renewal)
@@ -75,6 +82,7 @@ package final class Backplane {
     package func tick() {
         linkMonitor.tick()
         pubSub.tick()
+        shardSubscriptions.tick()
         if context.isUp {
             linkMonitor.probeIfDue()
             history.pollIfDue()
@@ -82,7 +90,7 @@ package final class Backplane {
             peers.listChannelsIfDue()
         }
         cursors.flushIfDue()
-        readers.tick()
+        tail.tick()
         if context.now >= nextSweep { sweepStreams() }
     }
 
@@ -97,8 +105,11 @@ package final class Backplane {
         }
     }
 
-    /// Sends one WAIT for all appends since the last one. Call it at the end of each turn.
-    package func settle() { appender.waitForReplicas() }
+    /// Sends the signals and the WAIT for all recent appends. Call it at the end of each turn.
+    package func settle() {
+        appender.signalReaders()
+        appender.waitForReplicas()
+    }
 
     /// Flushes the consumers' cursors. Returns true once Redis has replied to everything that concerns stored rooms.
     package func settleStreams() -> Bool {
@@ -118,11 +129,13 @@ package final class Backplane {
         linkMonitor.onConnected()
         calls.subscribe()
         pubSub.onConnected()
+        shardSubscriptions.restore()
         history.onConnected(to: server, witness: witness)
     }
 
     private func finishRestoringIfReady() {
-        guard context.link.phase == .restoring, pubSub.isSubscribed, history.isKnown else { return }
+        guard context.link.phase == .restoring, pubSub.isSubscribed, shardSubscriptions.isSettled, history.isKnown
+        else { return }
         linkMonitor.onRestored()
         peers.onRestored()
         pubSub.flush()
@@ -135,7 +148,8 @@ package final class Backplane {
         pubSub.onLinkLost()
         streams.closeAll()
         appender.onLinkLost(inFlight: context.abandonCommandsInFlight())
-        readers.onLinkLost()
+        tail.onLinkLost()
+        shardSubscriptions.onLinkLost()
         history.onLinkLost()
         pubSub.confirmAllRegistrations()
     }
@@ -175,6 +189,52 @@ package final class Backplane {
 
     private func isStored(_ room: RoomName) -> Bool { context.policy(for: room).deliveryClass.isLogged }
 
+    // MARK: Router
+
+    var roomCount: UInt64 { UInt64(streams.count + pubSub.count) }
+
+    func holds(_ room: RoomName) -> Bool { streams[room] != nil || pubSub.holds(room) }
+    func publish(_ body: ArraySlice<UInt8>, to room: RoomName) { pubSub.publish(body, to: room) }
+    func resume(_ attempt: StreamFetcher.Attempt) { fetcher.start(attempt) }
+    func takeReferrals() -> [Referral] { context.takeReferrals() }
+    func use(localTag: String?) { context.localTag = localTag }
+
+    func setImporting(_ room: RoomName, _ isImporting: Bool) {
+        let key = context.names.stream(of: room)
+        if isImporting { context.importedStreams.insert(key) } else { context.importedStreams.remove(key) }
+    }
+
+    /// Gives up the rooms that belong on other servers, unless they are waiting for replies.
+    func release(_ placement: (RoomName) -> Handover.Placement) -> Handover {
+        var handover = Handover()
+        for case let room? in streams.slots where placement(room.name) != .here {
+            guard !room.appends.isAwaitingReply else {
+                handover.isComplete = false
+                continue
+            }
+            tail.forget(room)
+            appender.onReleased(room)
+            streams.remove(room)
+            handover.streams.append(room)
+        }
+        pubSub.release(into: &handover, placement)
+        cursors.release(into: &handover, placement)
+        finishRestoringIfReady()
+        return handover
+    }
+
+    func adopt(_ room: StreamRoom) {
+        room.close(until: .zero)
+        room.retention.invalidateExpiry()
+        room.appends.onServerChanged()
+        streams.insert(room)
+        appender.onAdopted(room)
+        if room.isNeeded { streams.open(room) }
+    }
+
+    func adopt(_ channel: Handover.Channel) { pubSub.adopt(channel) }
+    func adopt(_ update: CursorUpdate) { cursors.record(update, isUrgent: true) }
+
     // MARK: Replies
 
     /// Handles a message on the subscriber connection: a publication, or the confirmation of a subscription. The format
@@ -182,7 +242,12 @@ package final class Backplane {
     package func onSubscriber(_ value: RESPValue) {
         guard let parts = value.elements, let kind = parts.first?.text else {
             guard let error = value.errorText, !calls.takeDenial(error) else { return }
-            if pubSub.onSubscriberError(error) { finishRestoringIfReady() }
+            if context.isCluster, pubSub.isSubscribed {
+                shardSubscriptions.onError(value)
+                finishRestoringIfReady()
+            } else if pubSub.onSubscriberError(error) {
+                finishRestoringIfReady()
+            }
             return
         }
         switch kind {
@@ -192,6 +257,20 @@ package final class Backplane {
             guard parts.count == 3, let name = parts[1].bytes else { return }
             if name == calls.name { return calls.onSubscribed() }
             if pubSub.onSubscribed(kind == "subscribe" ? .channel : .pattern, name) { finishRestoringIfReady() }
+        case "smessage" where parts.count == 3:
+            let (channel, payload) = (parts[1].bytes ?? [], parts[2].bytes ?? [])
+            // A signal can arrive after its stream has lost its last subscriber.
+            guard !tail.onSignal(channel), !payload.isEmpty || context.names.room(ofStream: channel) == nil else {
+                return
+            }
+            pubSub.onMessage(channel: channel, payload: payload)
+        case "ssubscribe" where parts.count == 3:
+            guard let channel = parts[1].bytes, shardSubscriptions.onSubscribed(channel) else { return }
+            // Signals may have been missed until now.
+            _ = tail.onSignal(channel)
+            pubSub.confirmRegistrations(on: channel)
+            finishRestoringIfReady()
+        case "sunsubscribe" where parts.count == 3: shardSubscriptions.onUnsubscribed(parts[1].bytes ?? [])
         default: break
         }
     }
@@ -222,6 +301,7 @@ package final class Backplane {
             case .historyPoll: history.onPollReply(value)
             case .append(let append): appender.onAppendReply(value, for: append)
             case .idempotencyCheck(let append): appender.onCheckReply(value, for: append)
+            case .redirectable(let command): if value.isRedirect { context.sendByKey([command], for: .ignored) }
             case .ignored, nil: break
             }
         case .writer:
@@ -229,7 +309,7 @@ package final class Backplane {
             case .append(let append): appender.onAppendReply(value, for: append)
             case .barrier(let append): appender.onBarrierReply(value, for: append)
             case .wait: appender.onWaitReply(value)
-            case nil: break
+            case .ignored, nil: break
             }
         case .reader(let index): readers.onReply(reader: index, value)
         case .subscriber: onSubscriber(value)
@@ -242,16 +322,26 @@ package final class Backplane {
         if let error = values?.lazy.compactMap(\.errorText).first(where: Backplane.isFatal), context.isUp {
             context.disconnect(error)
         }
+        onReply(for: purpose, values)
+    }
+
+    /// The same for `Referral.request`. Its errors may come from any server, so they say nothing about the link.
+    func onRoutedReply(_ id: UInt64, _ values: [RESPValue]?) {
+        if let purpose = context.takePoolPurpose(of: id) { onReply(for: purpose, values) }
+    }
+
+    private func onReply(for purpose: PoolPurpose, _ values: [RESPValue]?) {
         switch purpose {
+        case .idempotencyCheck(let append): appender.onCheckReply(values?.first, for: append)
         case .open(let room): onOpened(room, values)
         case .duplicateSearch(let append): appender.onSearchReply(values, for: append)
         case .fetch(let attempt, let lineage): fetcher.onReply(to: attempt, lineage: lineage, values)
         case .renewal(let room, .open): onRenewed(room, values)
-        case .renewal(_, .fetch(let attempt)): fetcher.onRenewed(attempt, result: values?.last)
+        case .renewal(_, .fetch(let attempt)): fetcher.onRenewed(attempt, values)
         case .oldest(let rooms): retention.onOldestEntries(of: rooms, values)
         case .expired(let rooms): retention.onPage(ofFirst: rooms, values)
         case .scan(let step): scan.onReply(to: step, values)
-        case .cursors: cursors.onReply(values)
+        case .cursors(let rooms): cursors.onReply(for: rooms, values)
         case .channelListing: peers.onChannelsListed(values?.first)
         case .registration:
             linkMonitor.checkEvictionPolicyOnce()
@@ -263,12 +353,14 @@ package final class Backplane {
 
     /// Returns the remaining commands of a transaction, to be sent on the same connection.
     package func onTransaction(_ id: UInt64, _ values: [RESPValue]) -> [RESPCommand] {
-        if case .cursors? = context.poolPurpose(of: id) { return cursors.transaction(values) }
+        if case .cursors(let rooms)? = context.poolPurpose(of: id) { return cursors.transaction(for: rooms, values) }
         guard case .renewal(let name, let continuation)? = context.poolPurpose(of: id), values.count == 3 else {
             return [RESPCommand("UNWATCH")]
         }
         let room: StreamRoom? = if case .open = continuation { streams[name] } else { nil }
-        return renewal.transaction(for: name, stream: StreamHead(groups: values[1], stream: values[2]), room: room)
+        let isWatched = !values[0].isRedirect && !values[0].isTransient
+        let stream = isWatched ? StreamHead(groups: values[1], stream: values[2]) : nil
+        return context.prepared(transaction: renewal.transaction(for: name, stream: stream, room: room))
     }
 
     /// Whether the error makes the server unusable: it is not a master, is still loading, or requires a login.

@@ -9,7 +9,7 @@ import Rooms
 /// The parts send their commands through the context, which records the purpose of each one so that `Backplane` can
 /// route the reply.
 final class BackplaneContext {
-    /// How long to back off after a `BUSY` reply, which means that a script is blocking the server.
+    /// How long to back off after a transient error or a redirect.
     static let busyPause = Interval.milliseconds(50)
 
     let settings: BackplaneSettings
@@ -19,6 +19,10 @@ final class BackplaneContext {
     var health = WriteHealth()
     /// Only `LinkMonitor` changes it.
     var link: LinkState
+    /// The hash tag that puts a key on this server. Empty if any key will do, and nil if no tag is known.
+    var localTag: String?
+    /// The streams that are on this server although their slots are not yet. Commands for them need `ASKING`.
+    var importedStreams: Set<[UInt8]> = []
     private(set) var now: Instant
     private(set) var wall: Timestamp
 
@@ -27,13 +31,15 @@ final class BackplaneContext {
     private var writerReplies: Deque<WriterPurpose> = []
     private var poolRequests: [UInt64: PoolPurpose] = [:]
     private var nextPoolRequest: UInt64 = 1
+    private var referrals: [Referral] = []
     private var nextRefusalEvent = Instant.zero
 
     init(settings: BackplaneSettings, now: Instant, wall: Timestamp) {
         self.settings = settings
         self.now = now
         self.wall = wall
-        names = RedisNames(prefix: settings.prefix, broadcastRoom: settings.broadcastRoom)
+        names = RedisNames(settings)
+        localTag = settings.topology == .cluster ? nil : ""
         link = LinkState(
             retries: settings.retryAttempts,
             base: settings.retryBase,
@@ -43,6 +49,9 @@ final class BackplaneContext {
     }
 
     var isUp: Bool { link.phase == .up }
+    var isConnected: Bool { link.phase == .restoring || isUp }
+    var isCluster: Bool { settings.topology == .cluster }
+    var storesMessages: Bool { settings.namespaces.policies.contains { $0.deliveryClass.isLogged } }
 
     func policy(for room: RoomName) -> NamespacePolicy { settings.namespaces.policy(for: room) }
 
@@ -78,26 +87,66 @@ final class BackplaneContext {
         )
     }
 
+    // MARK: Redis Cluster
+
+    func refer(_ referral: Referral) { referrals.append(referral) }
+
+    func takeReferrals() -> [Referral] {
+        defer { referrals = [] }
+        return referrals
+    }
+
+    /// Reports the first redirect among the replies to the router. Returns false if there is none.
+    ///
+    /// - Parameter room: given if all the commands were for its stream.
+    func followRedirect(in replies: [RESPValue]?, for room: RoomName? = nil) -> Bool {
+        guard isCluster, let reply = replies?.first(where: \.isRedirect) else { return false }
+        refer(.redirect(reply, room))
+        return true
+    }
+
+    private func needsAsking(_ command: RESPCommand) -> Bool {
+        !importedStreams.isEmpty && command.routingKey.map { importedStreams.contains(Array($0)) } == true
+    }
+
+    private func prepared(_ command: RESPCommand) -> RESPCommand { needsAsking(command) ? command.asking : command }
+
+    /// An `ASKING` before `MULTI` covers the whole transaction.
+    func prepared(transaction commands: [RESPCommand]) -> [RESPCommand] {
+        commands.contains(where: needsAsking) ? [commands[0].asking] + commands.dropFirst() : commands
+    }
+
     // MARK: Commands
 
     func sendOnPublisher(_ command: RESPCommand, for purpose: PublisherPurpose) {
         publisherReplies.append(purpose)
-        outbox.append(.send(.publisher, command, extraTimeout: .zero))
+        outbox.append(.send(.publisher, prepared(command), extraTimeout: .zero))
     }
 
     func sendOnWriter(_ command: RESPCommand, for purpose: WriterPurpose, extraTimeout: Interval = .zero) {
         writerReplies.append(purpose)
-        outbox.append(.send(.writer, command, extraTimeout: extraTimeout))
+        outbox.append(.send(.writer, prepared(command), extraTimeout: extraTimeout))
     }
 
-    func sendOnSubscriber(_ command: RESPCommand) { outbox.append(.send(.subscriber, command, extraTimeout: .zero)) }
+    func sendOnSubscriber(_ command: RESPCommand) {
+        outbox.append(.send(.subscriber, prepared(command), extraTimeout: .zero))
+    }
+
+    func sendOnReader(_ index: Int, _ command: RESPCommand, extraTimeout: Interval = .zero) {
+        outbox.append(.send(.reader(index), prepared(command), extraTimeout: extraTimeout))
+    }
+
+    /// Like `sendOnPool`, but each command follows its key to whichever server of a cluster has it.
+    func sendByKey(_ commands: [RESPCommand], for purpose: PoolPurpose) {
+        if isCluster { refer(.request(addPoolRequest(purpose), commands)) } else { sendOnPool(commands, for: purpose) }
+    }
 
     func sendOnPool(_ commands: [RESPCommand], for purpose: PoolPurpose) {
-        outbox.append(.pool(addPoolRequest(purpose), commands))
+        outbox.append(.pool(addPoolRequest(purpose), commands.map(prepared)))
     }
 
     func startTransaction(_ commands: [RESPCommand], for purpose: PoolPurpose) {
-        outbox.append(.transact(addPoolRequest(purpose), commands))
+        outbox.append(.transact(addPoolRequest(purpose), commands.map(prepared)))
     }
 
     private func addPoolRequest(_ purpose: PoolPurpose) -> UInt64 {
@@ -138,6 +187,8 @@ enum PublisherPurpose {
     case idempotencyCheck(Append)
     case history(HistoryMonitor.Query)
     case historyPoll
+    /// The reply only matters if it is a redirect.
+    case redirectable(RESPCommand)
     case ignored
 }
 
@@ -147,11 +198,13 @@ enum WriterPurpose {
     /// A write that makes the next WAIT cover the original of this duplicate.
     case barrier(Append)
     case wait
+    case ignored
 }
 
 /// Why commands were sent on a pooled connection.
 enum PoolPurpose {
     case open(RoomName)
+    case idempotencyCheck(Append)
     case duplicateSearch(Append)
     case fetch(StreamFetcher.Attempt, StreamLineage?)
     case renewal(RoomName, EpochRenewal.Continuation)
@@ -160,7 +213,7 @@ enum PoolPurpose {
     /// Reads a page of the oldest messages of the first of these rooms. The others are trimmed afterwards.
     case expired(ArraySlice<RoomName>)
     case scan(ExpiryScan.Step)
-    case cursors
+    case cursors([RoomName])
     case registration
     case channelListing
     case evictionPolicy
@@ -168,8 +221,11 @@ enum PoolPurpose {
 }
 
 extension RESPValue {
-    /// A script has blocked the server for longer than `busy-reply-threshold`, so the command was not executed.
-    var isBusy: Bool { errorText?.hasPrefix("BUSY ") == true }
+    /// The command was not executed, but may be soon: a script is blocking the server, a cluster is failing over, or
+    /// the keys are migrating.
+    var isTransient: Bool {
+        errorText.map { ["BUSY ", "CLUSTERDOWN ", "TRYAGAIN "].contains(where: $0.hasPrefix) } ?? false
+    }
 }
 
 extension RequestError {

@@ -9,7 +9,9 @@ package struct BackplaneSettings: Sendable {
     package var node = "n1"
     package var peers: [String] = []
     /// The database number, which Pub/Sub ignores. It tells this deployment from others with the same prefix.
+    /// With independent servers, `/` and their fingerprint follow.
     package var deployment = "0"
+    package var topology = RedisTopology.single
     /// The prefix of channels and keys.
     package var prefix = "chat_system"
     /// The room for broadcasts. Its channel is `prefix` itself.
@@ -115,4 +117,16 @@ package struct BackplaneCounters: Equatable, Sendable {
     package var resets: UInt64 = 0
 
     package init() {}
+
+    package mutating func add(_ other: BackplaneCounters) {
+        published += other.published
+        received += other.received
+        broadcasts += other.broadcasts
+        appended += other.appended
+        read += other.read
+        localBroadcasts += other.localBroadcasts
+        retried += other.retried
+        unplaced += other.unplaced
+        resets += other.resets
+    }
 }

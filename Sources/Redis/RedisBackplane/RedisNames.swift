@@ -2,13 +2,34 @@ import Rooms
 
 /// The names of rooms in Redis. The channel of the global room is `prefix`, that of any other room is `prefix:room`.
 /// Keys have the form `prefix:<kind>:…`. They cannot collide with channels, which have a separate namespace.
+/// On Redis Cluster, keys name a room as `{room:<name>}`, a hash tag that puts all its keys in one slot.
 package struct RedisNames: Sendable {
     private let channels: ChannelNames
+    private let usesHashTags: Bool
     package var prefix: [UInt8] { channels.prefix }
     private var start: [UInt8] { channels.start }
 
-    package init(prefix: String, broadcastRoom: String) {
+    /// The word keeps the tag from being empty, and thus ignored, if a name starts with `}`.
+    private static let tagStart = Array("{room:".utf8)
+
+    package init(prefix: String, broadcastRoom: String, topology: RedisTopology = .single) {
         channels = ChannelNames(prefix: prefix, broadcastRoom: broadcastRoom)
+        usesHashTags = topology == .cluster
+    }
+
+    init(_ settings: BackplaneSettings) {
+        self.init(prefix: settings.prefix, broadcastRoom: settings.broadcastRoom, topology: settings.topology)
+    }
+
+    private func label(_ room: RoomName) -> [UInt8] {
+        usesHashTags ? Self.tagStart + room.bytes + [UInt8(ascii: "}")] : Array(room.bytes)
+    }
+
+    private func room(labelled label: ArraySlice<UInt8>) -> RoomName? {
+        guard usesHashTags else { return RoomName(label) }
+        let name = label.dropFirst(Self.tagStart.count).dropLast()
+        return label.starts(with: Self.tagStart) && label.last == UInt8(ascii: "}") && !name.isEmpty
+            ? RoomName(name) : nil
     }
 
     package func channel(of room: RoomName) -> [UInt8] { Array(channels.channel(of: room)) }
@@ -62,13 +83,13 @@ package struct RedisNames: Sendable {
     /// The stream with the answers to a call.
     package func answers(to call: UInt64) -> [UInt8] { start + Array("answers:\(call)".utf8) }
 
-    package func stream(of room: RoomName) -> [UInt8] { start + Array("stream:".utf8) + room.bytes }
+    package func stream(of room: RoomName) -> [UInt8] { start + Array("stream:".utf8) + label(room) }
 
     /// A key that changes with the epoch of a room's stream.
-    func renewal(of room: RoomName) -> [UInt8] { start + Array("epoch:".utf8) + room.bytes }
+    func renewal(of room: RoomName) -> [UInt8] { start + Array("epoch:".utf8) + label(room) }
 
     /// A key that changes with the cursors of a room.
-    func cursorGuard(of room: RoomName) -> [UInt8] { start + Array("cursors:".utf8) + room.bytes }
+    func cursorGuard(of room: RoomName) -> [UInt8] { start + Array("cursors:".utf8) + label(room) }
 
     /// A stream whose entries interrupt one reader's XREAD. Like `barrier`, it is among the nodes' keys, which even
     /// an ACL that lists each kind of key of version 0.3.0 allows.
@@ -82,18 +103,23 @@ package struct RedisNames: Sendable {
     package func room(ofStream key: [UInt8]) -> RoomName? {
         let head = start + Array("stream:".utf8)
         guard key.count > head.count, key.starts(with: head) else { return nil }
-        return RoomName(key[head.count...])
+        return room(labelled: key[head.count...])
     }
 
     /// The Redis key for an idempotency key. It includes the length of the room's name, so that different pairs never
     /// collide.
     package func message(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
-        start + Array("message:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
+        key("message", id, in: room)
     }
 
     /// A lock that a node holds while it takes over the abandoned reservation of an idempotency key.
     package func claim(_ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
-        start + Array("claim:\(room.count):".utf8) + room.bytes + [UInt8(ascii: ":")] + id
+        key("claim", id, in: room)
+    }
+
+    private func key(_ kind: String, _ id: some Sequence<UInt8>, in room: RoomName) -> [UInt8] {
+        let label = label(room)
+        return start + Array("\(kind):\(label.count):".utf8) + label + [UInt8(ascii: ":")] + id
     }
 
     package var messagePattern: [UInt8] { glob("message:") }
@@ -105,7 +131,7 @@ package struct RedisNames: Sendable {
             let count = Int(String(decoding: key[head.count..<end], as: UTF8.self)), count > 0,
             end + 1 + count < key.count, key[end + 1 + count] == UInt8(ascii: ":")
         else { return nil }
-        return (RoomName(key[(end + 1)...].prefix(count)), Array(key[(end + 2 + count)...]))
+        return room(labelled: key[(end + 1)...].prefix(count)).map { ($0, Array(key[(end + 2 + count)...])) }
     }
 
     package func node(_ name: String) -> [UInt8] { start + Array("node:\(name)".utf8) }

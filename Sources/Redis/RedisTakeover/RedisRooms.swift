@@ -18,12 +18,15 @@ final class RedisRooms {
 
     private let redis: any TakeoverSource
     private let node: any TakeoverHost
+    private let topology: RedisTopology
     private let names: RedisNames
     private let report: ((inout TakeoverReport) -> Void) -> Void
 
     // The state of the current pass.
-    /// Identifies the server's write history, to detect a failover.
-    private var history = ""
+    /// The master that is being copied.
+    private var master: SourceLayout.Master?
+    /// With independent servers, where each room belongs. Others may have stale copies from before the list changed.
+    private var owners: SlotMap?
     private var epochs: [RoomName: UInt64] = [:]
     private var copied = 0
     /// Some messages were gone before they could be copied.
@@ -37,34 +40,52 @@ final class RedisRooms {
         self.redis = redis
         self.node = node
         self.report = report
+        topology = redis.topology
         names = RedisNames(
             prefix: redis.configuration.redis.channelPrefix,
-            broadcastRoom: redis.configuration.gateway.broadcastRoom
+            broadcastRoom: redis.configuration.gateway.broadcastRoom,
+            topology: topology
         )
     }
 
     /// The nodes that are connected. Others may share the server under another prefix.
     func users() async throws -> [String] {
+        var users: Set<String> = []
+        for master in await redis.masters() { users.formUnion(try await self.users(of: master)) }
+        return users.sorted()
+    }
+
+    private func users(of master: RedisAddress) async throws -> [String] {
+        if topology == .cluster {
+            // A cluster has only one database, so everybody on the nodes' channels belongs to this deployment.
+            let channels = try RedisRooms.checked(try await redis.ask([CallAudience.listing(names)], at: master)[0])
+            return (channels.elements ?? []).compactMap { $0.bytes.flatMap(names.listener)?.node }
+        }
         // If the ACL forbids CLIENT LIST, only the nodes in the configuration are known.
-        let list = try await redis.ask([RESPCommand("CLIENT", "LIST")])[0].text ?? ""
+        let list = try await redis.ask([RESPCommand("CLIENT", "LIST")], at: master)[0].text ?? ""
         var nodes: Set<String> = []
         for field in list.split(whereSeparator: { $0 == " " || $0 == "\n" }) where field.hasPrefix("name=vencejo:") {
             let parts = field.split(separator: ":")
             if parts.count == 3 { nodes.insert(String(parts[1])) }
         }
         let sorted = nodes.sorted()
-        let replies = try await redis.ask(sorted.map { RESPCommand("MGET", RESPArgument(names.node($0))) })
+        let replies = try await redis.ask(sorted.map { RESPCommand("MGET", RESPArgument(names.node($0))) }, at: master)
         return try zip(sorted, replies).filter { try RedisRooms.checked($1).elements?.first != .null }.map(\.0)
     }
 
     /// Makes one pass over all rooms. Returns how many messages were new.
     func copy() async throws -> Int {
-        (history, epochs, copied, hasGaps) = (try await askHistory(), [:], 0, false)
+        let layout = try await SourceLayout(redis, topology)
+        (epochs, copied) = ([:], 0)
+        if topology == .sharded, owners == nil { owners = SlotMap(hashing: layout.masters.map(\.address)) }
         report { ($0.rooms, $0.consumers) = (0, 0) }
-        try await forEach(names.streamPattern) { try await copy($0) }
-        if hasGaps { try await forEach(names.messagePattern) { try await copyKeys($0) } }
-        guard try await askHistory() == history else {
-            throw TakeoverRefusal("Redis has failed over while the rooms were copied: try again")
+        for next in layout.masters {
+            (master, hasGaps) = (next, false)
+            try await forEach(names.streamPattern) { try await copy($0) }
+            if hasGaps { try await forEach(names.messagePattern) { try await copyKeys($0) } }
+        }
+        guard try await SourceLayout(redis, topology) == layout else {
+            throw TakeoverRefusal("Redis has failed over or moved slots while the rooms were copied: try again")
         }
         return copied
     }
@@ -73,7 +94,7 @@ final class RedisRooms {
         var log = RevocationLog(names)
         var pass = log.startPass(at: WallClock.now())
         while let command = pass.nextPage {
-            let page = try await redis.ask([command])[0]
+            let page = try await redis.ask([command], at: nil)[0]
             // Nodes that may not read this key have never enforced a revocation.
             if page.errorText?.hasPrefix("NOPERM") == true { return }
             pass.take(try RedisRooms.checked(page).elements ?? [])
@@ -90,11 +111,11 @@ final class RedisRooms {
         return reply
     }
 
-    /// Empty if the ACL forbids INFO.
-    private func askHistory() async throws -> String {
-        let info = try await redis.ask([RESPCommand("INFO", "server"), RESPCommand("INFO", "replication")])
-        return ServerHistory(info: info.map { $0.text ?? "" }.joined(separator: "\n")).id
+    private func ask(_ commands: [RESPCommand]) async throws -> [RESPValue] {
+        try await redis.ask(commands, at: master?.address)
     }
+
+    private func belongsHere(_ room: RoomName) -> Bool { owners.map { $0[Int(room.slot)] == master?.address } ?? true }
 
     /// Calls `body` for all keys of the pattern, perhaps more than once.
     private func forEach(_ pattern: [UInt8], _ body: ([[UInt8]]) async throws -> Void) async throws {
@@ -102,7 +123,7 @@ final class RedisRooms {
         var keys: [[UInt8]] = []
         repeat {
             let scan = RESPCommand("SCAN", RESPArgument(cursor), "MATCH", RESPArgument(pattern), "COUNT", "4000")
-            let reply = try RedisRooms.checked(try await redis.ask([scan])[0])
+            let reply = try RedisRooms.checked(try await ask([scan])[0])
             guard let parts = reply.elements, parts.count == 2, let next = parts[0].text else {
                 throw TakeoverRefusal("this Redis does not list its keys")
             }
@@ -128,7 +149,7 @@ final class RedisRooms {
             copies.removeAll { $0.isComplete }
             guard !copies.isEmpty else { return }
             let rows = copies.indices.prefix(RedisRooms.roomsPerRead)
-            let pages = try await redis.ask(rows.map { copies[$0].nextPage })
+            let pages = try await ask(rows.map { copies[$0].nextPage })
             let time = WallClock.now()
             let parts = try rows.flatMap { copies[$0].take(try RedisRooms.checked(pages[$0]), at: time) }
             for (part, position) in zip(parts, try await store(parts))
@@ -143,12 +164,13 @@ final class RedisRooms {
 
     /// Registers these streams with the cluster, and learns how much of each it already has.
     private func begin(_ keys: [[UInt8]]) async throws -> [StreamCopy] {
-        let replies = try await redis.ask(
+        let replies = try await ask(
             keys.flatMap {
                 [RESPCommand("XINFO", "GROUPS", RESPArgument($0)), RESPCommand("XINFO", "STREAM", RESPArgument($0))]
             }
         )
         let featureLevel = await node.featureLevel()
+        let history = master?.history ?? ""
         var waiting: [StreamCopy] = []
         var seen: Set<RoomName> = []
         for (row, key) in keys.enumerated() {
@@ -158,7 +180,8 @@ final class RedisRooms {
             if errors.contains(where: { $0.contains("no such key") || $0.hasPrefix("WRONGTYPE") }) { continue }
             let values = try answers.map(RedisRooms.checked)
             // A stream without an epoch belongs to another application. SCAN may return a key twice.
-            guard let room = names.room(ofStream: key), epochs[room] == nil, seen.insert(room).inserted,
+            guard let room = names.room(ofStream: key), belongsHere(room), epochs[room] == nil,
+                seen.insert(room).inserted,
                 let stream = StreamHead(groups: values[0], stream: values[1]),
                 RoomPart.fits(room: room, head: stream.head)
             else { continue }
@@ -178,14 +201,15 @@ final class RedisRooms {
 
     /// Idempotency keys outlive their messages, so they are stored in separate Redis keys.
     private func copyKeys(_ keys: [[UInt8]]) async throws {
-        let replies = try await redis.ask(
+        let replies = try await ask(
             keys.flatMap { [RESPCommand("MGET", RESPArgument($0)), RESPCommand("PTTL", RESPArgument($0))] }
         )
         let began = WallClock.now() - min(WallClock.now(), redis.configuration.limits.idempotencyWindow.milliseconds)
         var parts: [RoomPart] = []
         for (row, key) in keys.enumerated() {
             // A key that is only reserved belongs to a message that was never acknowledged.
-            guard let (room, id) = names.message(ofKey: key), id.count <= 255, let epoch = epochs[room],
+            guard let (room, id) = names.message(ofKey: key), belongsHere(room), id.count <= 255,
+                let epoch = epochs[room],
                 let place = try RedisRooms.checked(replies[row * 2]).elements?.first.flatMap({ KeyRecord($0).id }),
                 let left = try RedisRooms.checked(replies[row * 2 + 1]).number, left > 0, place.sequence < .max
             else { continue }

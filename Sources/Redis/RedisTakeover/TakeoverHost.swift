@@ -4,6 +4,7 @@ import Hubs
 import PeerProtocol
 import Primitives
 import RESP
+import RedisBackplane
 import Rooms
 
 /// What a takeover needs from the node that runs it. All members can be used from any thread.
@@ -27,11 +28,13 @@ package protocol TakeoverHost: Sendable {
     func logFailure(_ error: any Error)
 }
 
-/// The Redis server whose rooms are taken over.
+/// The Redis servers whose rooms are taken over.
 package protocol TakeoverSource: Sendable {
     /// The configuration as a node in Redis mode would see it.
     var configuration: ClusterConfiguration { get }
+    var topology: RedisTopology { get }
 
-    /// Returns one reply for each command.
-    func ask(_ commands: [RESPCommand]) async throws -> [RESPValue]
+    func masters() async -> [RedisAddress]
+    /// Returns one reply for each command. Without a master, each goes to the server of its key.
+    func ask(_ commands: [RESPCommand], at master: RedisAddress?) async throws -> [RESPValue]
 }

@@ -116,12 +116,29 @@ package struct RedisReport: Codable, Sendable {
         }
     }
 
+    /// A master of a Redis Cluster, or one of several independent servers.
+    package struct Master: Codable, Sendable {
+        package var address: String
+        /// How many of the 16,384 hash slots it serves.
+        package var slots: Int
+        package var isUp: Bool
+        /// Why it is not reachable. Empty if it is.
+        package var reason: String
+
+        package init(address: String, slots: Int, isUp: Bool, reason: String) {
+            (self.address, self.slots, self.isUp, self.reason) = (address, slots, isUp, reason)
+        }
+    }
+
     package var status: Status
     package var stats: Stats
     /// Nil if Redis is not used.
     package var link: Link?
+    /// Nil with a single master, and until a cluster's slot map is known.
+    package var masters: [Master]?
 
-    package init(status: Status, stats: Stats, link: Link? = nil) {
+    package init(status: Status, stats: Stats, link: Link? = nil, masters: [Master]? = nil) {
+        self.masters = masters
         self.status = status
         self.stats = stats
         self.link = link

@@ -44,10 +44,11 @@ struct EpochRenewal {
     /// Redis does not count `XSETID` and `XGROUP` as changes to a watched stream, so a second key is watched and
     /// written too. Otherwise a node could read the old epoch and then the last id of the new one. That looks like a
     /// stream that has run out of ids, and the node would start a new numbering without the surviving messages.
+    /// Redis Cluster refuses two keys while their slot migrates, so there the stream's own TTL is written instead.
     func start(for name: RoomName, then continuation: Continuation) {
         let key = RESPArgument(context.names.stream(of: name))
         let commands = [
-            RESPCommand("WATCH", key, RESPArgument(context.names.renewal(of: name))),
+            RESPCommand(["WATCH", key] + (context.isCluster ? [] : [RESPArgument(context.names.renewal(of: name))])),
             RESPCommand("XINFO", "GROUPS", key), RESPCommand("XINFO", "STREAM", key),
         ]
         context.startTransaction(commands, for: .renewal(name, continuation))
@@ -60,7 +61,11 @@ struct EpochRenewal {
         if let stream, isNeeded(for: stream, room: room) {
             // The key only has to abort concurrent transactions, so it can expire.
             let watched = RESPArgument(context.names.renewal(of: name))
-            commands.append(RESPCommand("SET", watched, RESPArgument(context.settings.node), "PX", "60000"))
+            commands.append(
+                context.isCluster
+                    ? context.lifetime(of: name).touch(hasCursors: stream.hasCursors)
+                    : RESPCommand("SET", watched, RESPArgument(context.settings.node), "PX", "60000")
+            )
             commands += updates(for: stream, room: room, key: key)
         }
         return commands + [

@@ -56,7 +56,7 @@ final class HistoryMonitor {
 
     /// Returns true if this was the last reply and the server is usable. All streams must then be reopened.
     func onReply(to query: Query, _ value: RESPValue) -> Bool {
-        guard !value.isBusy else {
+        guard !value.isTransient else {
             // The server's history must be known before anything is read from it.
             context.disconnect(value.errorText ?? "")
             return false
@@ -69,6 +69,14 @@ final class HistoryMonitor {
         self.replies = nil
         var reported = ServerHistory(info: replies.info)
         reported.isLogged = replies.isLogged
+        let isMismatch = reported.isCluster && !context.isCluster
+        let advice = #"the server is a Redis Cluster node: set redis.topology = "cluster""#
+        if isMismatch, context.settings.topology == .sharded {
+            context.disconnect(advice)
+            return false
+        }
+        // Classic Pub/Sub works through any one node of a cluster, but streams do not.
+        context.health.onTopology(problem: isMismatch && context.storesMessages ? advice : nil)
         if reported.isReplica { disconnect(fromReplica: reported) } else { adopt(reported) }
         return !reported.isReplica
     }

@@ -14,6 +14,8 @@ package struct ServerHistory: Equatable, Sendable {
     package var run = ""
     /// The server is a replica and takes no writes.
     package var isReplica = false
+    /// The server is a node of a Redis Cluster.
+    package var isCluster = false
     /// The address of a replica's master.
     package var source = ""
     /// Every write is on disk before it is answered: `appendonly yes` and `appendfsync always`.
@@ -37,6 +39,7 @@ package struct ServerHistory: Equatable, Sendable {
         replicas = fields["connected_slaves"].flatMap { Int($0) }
         isReplica = fields["role"] == "slave"
         if let host = fields["master_host"], let port = fields["master_port"] { source = "\(host):\(port)" }
+        isCluster = (fields["redis_mode"] ?? fields["server_mode"]) == "cluster" && fields["server_name"] != "vencejo"
         // A Vencejo cluster never loses acknowledged writes, while its reported ids change with the owner of the keys.
         if fields["server_name"] == "vencejo" { (id, former) = ("vencejo", "") }
     }

@@ -20,6 +20,8 @@ final class LinkMonitor {
     init(_ context: BackplaneContext) {
         self.context = context
         probeChannel = context.names.probe(of: context.settings.node)
+        // A cluster delivers each probe through all its masters, so their numbers must differ.
+        if context.isCluster { probeNumber = context.settings.seed >> 2 }
     }
 
     // MARK: Connecting

@@ -20,6 +20,7 @@ package struct LinkState: Sendable {
     package private(set) var breaker: CircuitBreaker
     /// Rooms are served locally.
     package private(set) var isFallback = false
+    package private(set) var hasBeenUp = false
     /// The reason for the last failure.
     package private(set) var reason = "not connected yet"
     /// The number of connection attempts since the start.
@@ -53,6 +54,7 @@ package struct LinkState: Sendable {
     package mutating func restored() {
         guard phase == .restoring else { return }
         phase = .up
+        hasBeenUp = true
         breaker.succeeded()
         backoff.reset()
         isFallback = false

@@ -22,7 +22,7 @@ final class PeerRegistry {
 
     func listChannelsIfDue() {
         guard context.now >= nextListing else { return }
-        nextListing = context.now + .seconds(30)
+        nextListing = context.now + .seconds(context.settings.topology == .sharded ? 5 : 30)
         context.sendOnPool([CallAudience.listing(context.names)], for: .channelListing)
     }
 
@@ -35,10 +35,10 @@ final class PeerRegistry {
 
     /// Renews this node's key and reads the keys of its peers. The replies also show whether Redis accepts writes.
     func registerIfDue() {
-        guard context.now >= nextRegistration else { return }
+        guard context.now >= nextRegistration, let tag = context.localTag else { return }
         nextRegistration = context.now + .seconds(5)
-        let key = RESPArgument(context.names.node(context.settings.node))
-        let peerKeys = context.settings.peers.map { RESPArgument(context.names.node($0)) }
+        let key = RESPArgument(context.names.node(tag + context.settings.node))
+        let peerKeys = context.settings.peers.map { RESPArgument(context.names.node(tag + $0)) }
         // The time marks a node without a call channel (`CallAudience`). Others of the same name leave it alone.
         let write =
             calls.isDenied
@@ -50,8 +50,8 @@ final class PeerRegistry {
     }
 
     func onRegistered(_ values: [RESPValue]?) {
-        let storesMessages = context.settings.namespaces.policies.contains { $0.deliveryClass.isLogged }
-        if storesMessages, let values, values.count >= 3 {
+        guard !context.followRedirect(in: values) else { return }
+        if context.storesMessages, let values, values.count >= 3 {
             context.health.onCheck(write: values[0], conditionalExpiry: values[2])
         }
         guard let rows = values?.last?.elements, rows.count == context.settings.peers.count else { return }

@@ -11,17 +11,20 @@ struct WriteHealth {
     private var writeError: String?
     private var replicaShortage: String?
     private var isTooOld = false
+    private var topologyProblem: String?
 
     /// Whether retrying within a request's timeout is unlikely to help.
     static func isLasting(_ error: String) -> Bool { lastingErrors.contains { error.hasPrefix($0) } }
 
-    /// An old server only reports syntax errors, so this replaces them.
-    var versionProblem: String? { isTooOld ? "stored rooms need Redis 7.0 or newer" : nil }
+    /// The wrong kind of server only reports syntax errors or redirects, so this replaces them.
+    var setupProblem: String? { topologyProblem ?? (isTooOld ? "stored rooms need Redis 7.0 or newer" : nil) }
+
+    mutating func onTopology(problem: String?) { topologyProblem = problem }
 
     /// A failed publish is forgotten after a minute: an unhealthy node may get no more traffic, and would otherwise
     /// never become healthy again.
     func problem(at now: Instant) -> String? {
-        if let known = versionProblem ?? writeError ?? replicaShortage { return known }
+        if let known = setupProblem ?? writeError ?? replicaShortage { return known }
         return lastFailure.flatMap { now - $0.at < .seconds(60) ? $0.reason : nil }
     }
 

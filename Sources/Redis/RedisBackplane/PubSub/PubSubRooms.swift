@@ -7,6 +7,8 @@ import Rooms
 final class PubSubRooms {
     private let context: BackplaneContext
     private var subscriptions = SubscriptionRegistry()
+    /// Used for the rooms on Redis Cluster.
+    private let shardSubscriptions: ShardSubscriptions
     /// One pattern subscription covers all rooms. False if the settings or the server do not allow it.
     private var usesPattern: Bool
     /// The hubs with subscribers, for each room.
@@ -17,11 +19,12 @@ final class PubSubRooms {
     /// Nothing is published before this time, because the server was busy.
     private var pausedUntil = Instant.zero
 
-    init(_ context: BackplaneContext, probeChannel: [UInt8]) {
+    init(_ context: BackplaneContext, probeChannel: [UInt8], shardSubscriptions: ShardSubscriptions) {
         self.context = context
+        self.shardSubscriptions = shardSubscriptions
         let settings = context.settings
         queue = PublishQueue(limit: settings.queueCount, byteLimit: settings.queueBytes, window: settings.window)
-        usesPattern = settings.usesPattern
+        usesPattern = settings.usesPattern && !context.isCluster
         _ = subscriptions.want(.channel, probeChannel)
         if usesPattern {
             _ = subscriptions.want(.channel, context.names.prefix)
@@ -31,8 +34,9 @@ final class PubSubRooms {
 
     /// Redis has confirmed every subscription.
     var isSubscribed: Bool { subscriptions.isComplete }
+    var count: Int { interest.count }
 
-    private var isConnected: Bool { context.link.phase == .restoring || context.isUp }
+    func holds(_ room: RoomName) -> Bool { interest[room] != nil }
 
     // MARK: Time and the link
 
@@ -60,13 +64,24 @@ final class PubSubRooms {
         if interest[owned]?.contains(hub) != true { interest[owned, default: []].append(hub) }
         if !usesPattern {
             let channel = context.names.channel(of: owned)
-            if let command = subscriptions.want(.channel, channel), isConnected { context.sendOnSubscriber(command) }
-            if context.isUp, !subscriptions.isAcknowledged(.channel, channel) {
+            if !subscribe(to: channel), context.isUp {
                 unconfirmed[channel, default: []].append((hub, owned))
                 return
             }
         }
         confirmRegistration(hub: hub, for: owned)
+    }
+
+    /// Returns whether Redis has already confirmed the subscription.
+    private func subscribe(to channel: [UInt8]) -> Bool {
+        if context.isCluster {
+            shardSubscriptions.want(channel)
+            return shardSubscriptions.isConfirmed(channel)
+        }
+        if let command = subscriptions.want(.channel, channel), context.isConnected {
+            context.sendOnSubscriber(command)
+        }
+        return subscriptions.isAcknowledged(.channel, channel)
     }
 
     func unregister(hub: Int, from room: RoomName) {
@@ -76,7 +91,10 @@ final class PubSubRooms {
         guard hubs.isEmpty, !usesPattern else { return }
         let channel = context.names.channel(of: room)
         unconfirmed[channel] = nil
-        if let command = subscriptions.drop(.channel, channel), isConnected { context.sendOnSubscriber(command) }
+        if context.isCluster { return shardSubscriptions.drop(channel) }
+        if let command = subscriptions.drop(.channel, channel), context.isConnected {
+            context.sendOnSubscriber(command)
+        }
     }
 
     /// Handles the confirmation of a subscription. Returns false if none was expected.
@@ -119,12 +137,38 @@ final class PubSubRooms {
         for channel in channels { confirmRegistrations(on: channel) }
     }
 
-    private func confirmRegistrations(on channel: [UInt8]) {
+    func confirmRegistrations(on channel: [UInt8]) {
         for (hub, room) in unconfirmed.removeValue(forKey: channel) ?? [] { confirmRegistration(hub: hub, for: room) }
     }
 
     private func confirmRegistration(hub: Int, for room: RoomName) {
         context.notify(hub, .registered(room, head: RoomHead(epoch: 0, first: 1, next: 1), live: true))
+    }
+
+    // MARK: Moving between servers
+
+    func release(into handover: inout Handover, _ placement: (RoomName) -> Handover.Placement) {
+        let leaving = interest.filter { placement($0.key) != .here }
+        for (room, hubs) in leaving.sorted(by: { $0.key.bytes.lexicographicallyPrecedes($1.key.bytes) }) {
+            let channel = context.names.channel(of: room)
+            // The server cancels the subscription after its last message.
+            guard placement(room) == .elsewhere || !shardSubscriptions.isConfirmed(channel) else {
+                handover.isComplete = false
+                continue
+            }
+            let waiting = (unconfirmed[channel] ?? []).map(\.hub)
+            handover.channels.append(Handover.Channel(room: room, hubs: hubs, unconfirmed: waiting))
+            for hub in hubs { unregister(hub: hub, from: room) }
+        }
+        guard let items = queue.take(where: { placement($0) != .here }) else { return handover.isComplete = false }
+        handover.publishes = items
+        if !items.isEmpty { pausedUntil = .zero }
+    }
+
+    func adopt(_ channel: Handover.Channel) {
+        interest[channel.room] = channel.hubs
+        shardSubscriptions.want(context.names.channel(of: channel.room))
+        for hub in channel.unconfirmed where channel.hubs.contains(hub) { register(hub: hub, for: channel.room) }
     }
 
     // MARK: Publishing
@@ -149,14 +193,16 @@ final class PubSubRooms {
         guard context.isUp, context.now >= pausedUntil else { return }
         while let item = queue.next() {
             context.counters.published += 1
-            let command = RESPCommand("PUBLISH", RESPArgument(item.channel), RESPArgument(item.payload))
+            let verb: RESPArgument = context.isCluster ? "SPUBLISH" : "PUBLISH"
+            let command = RESPCommand(verb, RESPArgument(item.channel), RESPArgument(item.payload))
             context.sendOnPublisher(command, for: .publish)
         }
     }
 
     func onPublishReply(_ value: RESPValue) {
-        queue.answered(again: value.isBusy)
-        if value.isBusy {
+        let isDeferred = value.isTransient || (value.isRedirect && context.followRedirect(in: [value]))
+        queue.answered(again: isDeferred)
+        if isDeferred {
             pausedUntil = context.now + BackplaneContext.busyPause
         } else if let error = value.errorText {
             // No message would reach anybody, including this node's own subscribers.

@@ -128,6 +128,15 @@ package struct PublishQueue: Sendable {
         return late
     }
 
+    /// Removes the messages of some rooms. Returns nil while any of them is unanswered, to keep them in order.
+    mutating func take(where isLeaving: (RoomName) -> Bool) -> [Item]? {
+        guard !sent.contains(where: { isLeaving($0.room) }), returned.isEmpty else { return nil }
+        var (leaving, staying) = ([Item](), [Item]())
+        for item in drain() { if isLeaving(item.room) { leaving.append(item) } else { staying.append(item) } }
+        takeBack(staying)
+        return leaving
+    }
+
     /// Returns all waiting messages, to be delivered locally.
     package mutating func drain() -> [Item] {
         let all = Array(waiting)

@@ -39,6 +39,8 @@ struct AppendQueue {
     private var check = Check.idle
 
     var first: Append? { queued.first }
+    var count: Int { queued.count + rejected.count + inFlight }
+    var isAwaitingReply: Bool { inFlight > 0 || check == .inFlight }
     var hasQueued: Bool { !queued.isEmpty }
     var hasRejected: Bool { !rejected.isEmpty }
     var canSend: Bool { rejected.isEmpty && check == .idle && !queued.isEmpty }
@@ -69,6 +71,9 @@ struct AppendQueue {
         // The next master may not have the reservations.
         for index in queued.indices { queued[index].reservedUntil = .zero }
     }
+
+    /// Reservations migrate with their slot, so they stay valid. A failover ends them through `onLinkLost`.
+    mutating func onServerChanged() { requeueRejected() }
 
     /// Removes the first append if its deadline has passed, unless it is being checked.
     mutating func popExpired(at now: Instant) -> Append? {

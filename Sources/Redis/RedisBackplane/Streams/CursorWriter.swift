@@ -8,18 +8,24 @@ import Rooms
 ///
 /// Consumers on several nodes may share a cursor, which must only move forward. `XGROUP SETID` is unconditional, so a
 /// batch is an optimistic transaction. `WATCH` does not notice `XGROUP`, so each room has a guard key.
+/// On Redis Cluster, each room needs a transaction of its own, which waits while the room's slot is migrating.
 final class CursorWriter {
     private static let batchSize = 2048
+    private static let transactionsAtOnce = 8
 
     private let context: BackplaneContext
     private var pending = CursorBatch()
-    /// The transaction in flight. `writes` is empty until the stored cursors have been read.
-    private var batch: (rooms: [RoomName], updates: [RoomName: [CursorUpdate]], writes: [RESPCommand])?
+    /// The updates that are being written.
+    private var batch: [RoomName: [CursorUpdate]] = [:]
+    /// The rooms of each transaction of the batch that has not started yet.
+    private var unstarted: [[RoomName]] = []
+    /// The writes of the transactions in flight, by their first room. Empty until the stored cursors have been read.
+    private var inFlight: [RoomName: [RESPCommand]] = [:]
     private var nextFlush = Instant.zero
 
     init(_ context: BackplaneContext) { self.context = context }
 
-    var isIdle: Bool { pending.isEmpty && batch == nil }
+    var isIdle: Bool { pending.isEmpty && batch.isEmpty }
 
     func record(_ update: CursorUpdate, isUrgent: Bool) {
         merge(update)
@@ -38,30 +44,48 @@ final class CursorWriter {
     }
 
     func flushIfDue() {
-        guard context.isUp, batch == nil, context.now >= nextFlush, !pending.isEmpty else { return }
+        guard context.isUp, batch.isEmpty, context.now >= nextFlush, !pending.isEmpty else { return }
         let all = pending.take()
         for update in all.dropFirst(Self.batchSize) { pending.note(update) }
         if pending.isEmpty { nextFlush = context.now + .seconds(1) }
-        let updates = Dictionary(grouping: all.prefix(Self.batchSize), by: \.room)
-        let rooms = updates.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
-        batch = (rooms, updates, [])
+        batch = Dictionary(grouping: all.prefix(Self.batchSize), by: \.room)
+        let rooms = batch.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+        unstarted = context.isCluster ? rooms.map { [$0] } : [rooms]
+        startTransactions()
+    }
+
+    private func startTransactions() {
+        while inFlight.count < Self.transactionsAtOnce, let rooms = unstarted.popLast() {
+            if context.isUp { start(rooms) } else { postpone(rooms) }
+        }
+    }
+
+    private func postpone(_ rooms: [RoomName]) {
+        for update in rooms.flatMap({ batch.removeValue(forKey: $0) ?? [] }) { merge(update) }
+    }
+
+    private func start(_ rooms: [RoomName]) {
+        inFlight[rooms[0]] = []
         let watch = RESPCommand(["WATCH"] + rooms.map { RESPArgument(context.names.cursorGuard(of: $0)) })
         let reads = rooms.map { RESPCommand("XINFO", "GROUPS", RESPArgument(context.names.stream(of: $0))) }
-        context.startTransaction([watch] + reads, for: .cursors)
+        context.startTransaction([watch] + reads, for: .cursors(rooms))
     }
 
     /// Returns the `MULTI` … `EXEC` block, given the replies to the reads.
-    func transaction(_ values: [RESPValue]) -> [RESPCommand] {
+    func transaction(for rooms: [RoomName], _ values: [RESPValue]) -> [RESPCommand] {
+        guard !context.followRedirect(in: values), values.first?.isTransient != true else {
+            return [RESPCommand("UNWATCH")]
+        }
         var commands: [RESPCommand] = []
-        for (room, reply) in zip(batch?.rooms ?? [], values.dropFirst()) {
-            let updates = batch?.updates[room] ?? []
+        for (room, reply) in zip(rooms, values.dropFirst()) {
+            let updates = batch[room] ?? []
             if let groups = reply.elements {
                 commands += writes(updates, in: room, groups: groups)
-            } else if reply.isBusy {
+            } else if reply.isTransient {
                 for update in updates { merge(update) }
             }
         }
-        batch?.writes = commands
+        inFlight[rooms[0]] = commands
         return [RESPCommand("MULTI")] + commands + [RESPCommand("EXEC")]
     }
 
@@ -93,18 +117,27 @@ final class CursorWriter {
     }
 
     /// Handles the replies to the `MULTI` … `EXEC` block, or nil if the request has failed.
-    func onReply(_ values: [RESPValue]?) {
-        guard let (rooms, updates, writes) = batch else { return }
-        batch = nil
-        if values?.contains(where: { $0.errorText.map(WriteHealth.isLasting) == true }) == true {
+    func onReply(for rooms: [RoomName], _ values: [RESPValue]?) {
+        guard let writes = inFlight.removeValue(forKey: rooms[0]) else { return }
+        let isRefused = values?.contains { $0.errorText.map(WriteHealth.isLasting) == true } == true
+        if !context.followRedirect(in: values), isRefused {
             // A full server rejects every transaction, but still moves existing cursors. At worst, a race with another
             // node then causes a redelivery.
             if !writes.isEmpty { context.sendOnPool(writes, for: .ignored) }
         } else if values?.last?.elements == nil {
-            for update in rooms.flatMap({ updates[$0] ?? [] }) { merge(update) }
+            postpone(rooms)
             // Null means that another node was faster. Anything else is a failure, so back off.
             nextFlush = context.now + (values?.last == .null ? .zero : StreamRegistry.retryDelay)
         }
+        for room in rooms { batch[room] = nil }
+        startTransactions()
         flushIfDue()
+    }
+
+    func release(into handover: inout Handover, _ placement: (RoomName) -> Handover.Placement) {
+        for update in pending.take() {
+            if placement(update.room) == .here { pending.note(update) } else { handover.cursors.append(update) }
+        }
+        if batch.keys.contains(where: { placement($0) != .here }) { handover.isComplete = false }
     }
 }

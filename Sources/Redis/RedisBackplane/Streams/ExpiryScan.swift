@@ -36,7 +36,7 @@ final class ExpiryScan {
 
     func onReply(to step: Step, _ values: [RESPValue]?) {
         isWaiting = false
-        guard context.isUp, let values, !values.contains(where: \.isBusy) else { return }
+        guard context.isUp, let values, !values.contains(where: \.isTransient) else { return }
         switch step {
         case .list:
             // Without permission for SCAN, a stream's TTL is corrected when its room is next used.

@@ -37,21 +37,30 @@ struct IdempotencyChecker {
     /// Tries to reserve the key of the room's first append.
     func check(_ append: Append, in room: StreamRoom) {
         room.appends.startCheck()
+        context.sendOnPublisher(reservation(for: append), for: .idempotencyCheck(append))
+    }
+
+    private func reservation(for append: Append) -> RESPCommand {
         let window = RESPArgument(context.settings.idempotencyWindow.milliseconds)
         let reservation = KeyRecord(nil, of: append.user).argument
-        let command = RESPCommand("SET", redisKey(of: append), reservation, "NX", "GET", "PX", window)
-        context.sendOnPublisher(command, for: .idempotencyCheck(append))
+        return RESPCommand("SET", redisKey(of: append), reservation, "NX", "GET", "PX", window)
     }
 
     /// Handles the key's previous value. Null means that the key is new and now reserved. A position means that the
     /// message is already in the stream. Any other value is an earlier reservation, so the stream has to be searched.
-    func onCheckReply(_ value: RESPValue, for append: Append, in room: StreamRoom) -> Verdict {
+    func onCheckReply(_ value: RESPValue?, for append: Append, in room: StreamRoom) -> Verdict {
         // The reservation holds even if rejected appends have been requeued ahead of this one in the meantime.
         if value == .null { room.appends.reserve(append, until: context.now + Self.lease) }
         guard room.appends.isChecking(append) else { return .wait }
+        guard let value else { return .timedOut(room.appends.takeChecked()) }
         if value == .null {
             room.appends.endCheck()
             return .proceed
+        }
+        if context.isCluster, value.isRedirect {
+            // While a slot migrates, the key and its stream can be on different servers.
+            context.sendByKey([reservation(for: append)], for: .idempotencyCheck(append))
+            return .wait
         }
         let record = KeyRecord(value)
         if record.user != .unknown, record.user != append.user {
@@ -61,8 +70,11 @@ struct IdempotencyChecker {
             room.appends.endCheck()
             return .proceed
         }
-        if let id = record.id { return .duplicate(room.appends.takeChecked(), room.position(at: id)) }
-        if value.isBusy {
+        // A key that was on another server may have outlived its message in a failover.
+        if let id = record.id, room.lineage?.resolveCursor(at: id)?.isTruncated != true {
+            return .duplicate(room.appends.takeChecked(), room.position(at: id))
+        }
+        if value.isTransient {
             room.appends.endCheck()
             room.close(until: context.now + BackplaneContext.busyPause)
             return .wait
@@ -82,7 +94,7 @@ struct IdempotencyChecker {
             RESPCommand("XREVRANGE", RESPArgument(room.key), "+", "-", "COUNT", "512"),
             RESPCommand("PTTL", redisKey(of: append)),
         ]
-        context.sendOnPool(commands, for: .duplicateSearch(append))
+        context.sendByKey(commands, for: .duplicateSearch(append))
     }
 
     func onSearchReply(_ values: [RESPValue]?, for append: Append, in room: StreamRoom) -> Verdict {
@@ -113,6 +125,7 @@ struct IdempotencyChecker {
     /// Replaces the reservation with the position of the stored message.
     func record(_ id: StreamID, of append: Append) {
         let record = KeyRecord(id, of: append.user).argument
-        context.sendOnPublisher(RESPCommand("SET", redisKey(of: append), record, "XX", "KEEPTTL"), for: .ignored)
+        let command = RESPCommand("SET", redisKey(of: append), record, "XX", "KEEPTTL")
+        context.sendOnPublisher(command, for: context.isCluster ? .redirectable(command) : .ignored)
     }
 }

@@ -15,6 +15,8 @@ final class StreamAppender {
     private var pendingCount = 0
     /// Appends that the master has stored, and that the next reply to a WAIT decides.
     private var awaitingReplicas: [Append] = []
+    /// The streams that were appended to in this turn, for `SignalledTail`.
+    private var unsignalled: Set<[UInt8]> = []
     private var needsWait = false
     private var isWaitInFlight = false
 
@@ -76,6 +78,7 @@ final class StreamAppender {
         if policy.retentionCount > 0 { arguments += ["MAXLEN", "=", RESPArgument(policy.retentionCount)] }
         arguments.append(RESPArgument("\(room.epoch)-*"))
         arguments += StreamEntry.fields(append.body, key: append.key, time: context.wall)
+        if context.isCluster { unsignalled.insert(room.key) }
         if context.settings.waitReplicas > 0 {
             needsWait = true
             context.sendOnWriter(RESPCommand(arguments), for: .append(append))
@@ -91,8 +94,29 @@ final class StreamAppender {
         (append.position, append.isDuplicate) = (position, true)
         guard context.settings.waitReplicas > 0 else { return acknowledge(append) }
         needsWait = true
-        let barrier = RESPCommand("SET", RESPArgument(context.names.barrier), "-", "PX", "60000")
+        var barrier = RESPCommand("SET", RESPArgument(context.names.barrier), "-", "PX", "60000")
+        if context.isCluster {
+            // Only the stream itself is sure to be on the same server, so add a consumer to it and remove it again.
+            let key = RESPArgument(context.names.stream(of: append.room))
+            let consumer = [key, RESPArgument(StreamPosition.epochGroup), RESPArgument(context.settings.seed)]
+            context.sendOnWriter(RESPCommand(["XGROUP", "CREATECONSUMER"] + consumer), for: .ignored)
+            barrier = RESPCommand(["XGROUP", "DELCONSUMER"] + consumer)
+        }
         context.sendOnWriter(barrier, for: .barrier(append))
+    }
+
+    /// Sends one signal per stream, on the connection of the appends so that it follows them.
+    func signalReaders() {
+        guard !unsignalled.isEmpty else { return }
+        for key in unsignalled.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
+            let signal = RESPCommand("SPUBLISH", RESPArgument(key), "")
+            if context.settings.waitReplicas > 0 {
+                context.sendOnWriter(signal, for: .ignored)
+            } else {
+                context.sendOnPublisher(signal, for: .ignored)
+            }
+        }
+        unsignalled.removeAll(keepingCapacity: true)
     }
 
     /// Sends one WAIT for all appends since the last one.
@@ -123,7 +147,7 @@ final class StreamAppender {
         } else if value == .null || value.errorText?.hasPrefix("ERR The ID specified") == true {
             // The stream is gone, or has a newer epoch than this node knows.
             room.appends.retryLater(append)
-        } else if value.isBusy {
+        } else if value.isTransient || context.followRedirect(in: [value], for: room.name) {
             room.appends.retryLater(append)
             room.delayReopening(until: context.now + BackplaneContext.busyPause)
         } else {
@@ -164,7 +188,7 @@ final class StreamAppender {
         awaitingReplicas.removeAll()
     }
 
-    func onCheckReply(_ value: RESPValue, for append: Append) {
+    func onCheckReply(_ value: RESPValue?, for append: Append) {
         guard let room = rooms[append.room] else { return }
         apply(idempotency.onCheckReply(value, for: append, in: room), to: room)
     }
@@ -196,6 +220,7 @@ final class StreamAppender {
     /// Appends that were sent are now in doubt. The others have had no effect, and wait for the next link unless the
     /// node has fallen back to local delivery.
     func onLinkLost(inFlight: [Append]) {
+        unsignalled.removeAll()
         needsWait = false
         isWaitInFlight = false
         for append in awaitingReplicas + inFlight { finish(append, .failure(.timeout)) }
@@ -206,6 +231,9 @@ final class StreamAppender {
             for append in room.appends.takeQueued() { finish(append, .failure(.redisUnavailable)) }
         }
     }
+
+    func onReleased(_ room: StreamRoom) { pendingCount -= room.appends.count }
+    func onAdopted(_ room: StreamRoom) { pendingCount += room.appends.count }
 
     // MARK: Results
 
@@ -219,7 +247,7 @@ final class StreamAppender {
 
     /// Fails an append that Redis has refused, for example because it is out of memory.
     private func refuse(_ append: Append, reason: String) {
-        let reason = context.health.versionProblem ?? reason
+        let reason = context.health.setupProblem ?? reason
         context.health.onFailure(reason, at: context.now)
         context.emit(.refused(reason))
         finish(append, .failure(.refusedByRedis(reason)))

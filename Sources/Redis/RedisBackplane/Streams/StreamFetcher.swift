@@ -11,8 +11,13 @@ struct StreamFetcher {
         fileprivate let hub: Int
         fileprivate let fetch: RoomRequest.Fetch
         fileprivate let number: Int
+        /// Redirects are followed until then.
+        fileprivate let deadline: Instant
 
-        fileprivate var next: Attempt? { number < 4 ? Attempt(hub: hub, fetch: fetch, number: number + 1) : nil }
+        var room: RoomName { fetch.room }
+        fileprivate var next: Attempt? {
+            number < 4 ? Attempt(hub: hub, fetch: fetch, number: number + 1, deadline: deadline) : nil
+        }
     }
 
     private let context: BackplaneContext
@@ -26,10 +31,17 @@ struct StreamFetcher {
     }
 
     func fetch(_ fetch: RoomRequest.Fetch, for hub: Int) {
-        let attempt = Attempt(hub: hub, fetch: fetch, number: 1)
-        guard context.isUp else { return fail(attempt, with: .redisUnavailable) }
+        start(Attempt(hub: hub, fetch: fetch, number: 1, deadline: context.now + context.settings.socketTimeout))
+    }
+
+    func start(_ attempt: Attempt) {
+        guard context.isUp else {
+            // A cluster's new master is used before its connections are ready.
+            let isStarting = context.isCluster && !context.link.hasBeenUp && !context.link.isFallback
+            return isStarting ? refer(attempt) : fail(attempt, with: .redisUnavailable)
+        }
         // Unless the room is open on this node, the first attempt only discovers its epochs.
-        send(attempt, lineage: rooms[fetch.room].flatMap { $0.state == .open ? $0.lineage : nil })
+        send(attempt, lineage: rooms[attempt.room].flatMap { $0.state == .open ? $0.lineage : nil })
     }
 
     /// Requests the stream's state, and also the messages if there is a lineage to compute their ids from.
@@ -55,10 +67,12 @@ struct StreamFetcher {
 
     func onReply(to attempt: Attempt, lineage: StreamLineage?, _ values: [RESPValue]?) {
         let fetch = attempt.fetch
+        guard !context.followRedirect(in: values, for: fetch.room) else { return refer(attempt) }
         guard let values, values.count >= 3, let stream = StreamHead(groups: values[1], stream: values[2]) else {
             let error = values?.compactMap(\.errorText).first(where: WriteHealth.isLasting)
             return fail(attempt, with: error.map(RequestError.refusedByRedis) ?? .busy)
         }
+        guard !values.contains(where: \.isTransient) else { return fail(attempt, with: .busy) }
         if renewal.isNeeded(for: stream, room: nil) {
             guard let next = attempt.next else { return fail(attempt, with: .busy) }
             return renewal.start(for: fetch.room, then: .fetch(next))
@@ -97,10 +111,17 @@ struct StreamFetcher {
         context.notify(attempt.hub, .fetched(token: fetch.token, fetch.room, .success(reply)))
     }
 
-    /// Resumes a fetch after a renewal. `result` is the reply to its EXEC, which is null if another node was faster.
-    func onRenewed(_ attempt: Attempt, result: RESPValue?) {
+    /// Resumes a fetch after a renewal. The reply to its EXEC is null if another node was faster.
+    func onRenewed(_ attempt: Attempt, _ values: [RESPValue]?) {
+        guard !context.followRedirect(in: values, for: attempt.room) else { return refer(attempt) }
+        let result = values?.last
         guard result == .null || result?.elements != nil else { return fail(attempt, with: .busy) }
         send(attempt, lineage: nil)
+    }
+
+    private func refer(_ attempt: Attempt) {
+        guard context.now < attempt.deadline else { return fail(attempt, with: .redisUnavailable) }
+        context.refer(.fetch(Attempt(hub: attempt.hub, fetch: attempt.fetch, number: 1, deadline: attempt.deadline)))
     }
 
     private func fail(_ attempt: Attempt, with error: RequestError) {

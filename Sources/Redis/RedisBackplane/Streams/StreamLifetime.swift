@@ -42,6 +42,11 @@ struct StreamLifetime {
         return RESPCommand("PEXPIRE", key, RESPArgument(duration - min(age, duration - 1)), "GT")
     }
 
+    /// Sets the TTL unconditionally, which `WATCH` counts as a change.
+    func touch(hasCursors: Bool) -> RESPCommand {
+        RESPCommand("PEXPIRE", key, RESPArgument(duration(hasCursors: hasCursors)))
+    }
+
     /// Empties a stream that has outlived all its messages. Returns nil for any other.
     func purge(_ stream: StreamHead, at now: Timestamp) -> RESPCommand? {
         guard retention > 0, let newest = stream.newest, now - min(now, newest.time) >= retention else { return nil }

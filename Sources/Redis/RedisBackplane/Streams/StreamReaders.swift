@@ -3,6 +3,19 @@ import Primitives
 import RESP
 import Rooms
 
+/// Decides when to send which XREAD.
+protocol StreamTail: AnyObject {
+    /// The room has subscribers, and may have entries that they have not received.
+    func read(_ room: StreamRoom)
+    func forget(_ room: StreamRoom)
+    /// Handles activity on a shard channel. Returns false if it does not belong to a stream.
+    func onSignal(_ channel: [UInt8]) -> Bool
+    /// Called after the reply's entries have been delivered.
+    func onReply(reader index: Int, _ value: RESPValue, entryCount: Int)
+    func tick()
+    func onLinkLost()
+}
+
 /// Tails the streams that have subscribers on this node, and delivers their entries to the hubs.
 final class StreamReaders {
     /// The hubs that subscribe to one room.
@@ -12,39 +25,18 @@ final class StreamReaders {
         /// Hubs that are waiting for the room's position.
         fileprivate var waiting: [Int] = []
         /// The next offset to deliver. It only advances while the room is being read.
-        fileprivate var next: UInt64 = 0
+        fileprivate(set) var next: UInt64 = 0
 
         var hasLiveHubs: Bool { !live.isEmpty }
         var isEmpty: Bool { live.isEmpty && waiting.isEmpty }
     }
 
-    /// The state of a dedicated connection that runs one blocking XREAD at a time.
-    private enum Reader {
-        case idle, reading
-        /// The XREAD in flight does not cover all rooms, and has to be interrupted.
-        case stale(nextUnblock: Instant)
-    }
-
     private let context: BackplaneContext
     private let rooms: StreamRegistry
-    private var readers: [Reader]
+    private let tail: any StreamTail
 
-    init(_ context: BackplaneContext, rooms: StreamRegistry) {
-        self.context = context
-        self.rooms = rooms
-        readers = Array(repeating: .idle, count: rooms.readerCount)
-    }
-
-    // MARK: Time and the link
-
-    func tick() {
-        for index in readers.indices {
-            if case .stale(let nextUnblock) = readers[index], context.now >= nextUnblock { unblock(index) }
-        }
-    }
-
-    func onLinkLost() {
-        for index in readers.indices { readers[index] = .idle }
+    init(_ context: BackplaneContext, rooms: StreamRegistry, tail: any StreamTail) {
+        (self.context, self.rooms, self.tail) = (context, rooms, tail)
     }
 
     // MARK: Subscribers
@@ -68,6 +60,7 @@ final class StreamReaders {
         room.subscribers.live.removeAll { $0 == hub }
         room.subscribers.waiting.removeAll { $0 == hub }
         room.lastUsed = context.now
+        if !room.subscribers.hasLiveHubs { tail.forget(room) }
     }
 
     /// Starts or resumes delivery from a stream that has just been opened.
@@ -86,7 +79,7 @@ final class StreamReaders {
         let next = max(room.subscribers.next, min(head.first, head.next))
         room.subscribers.next = next
         for hub in room.subscribers.live { context.notify(hub, .resumed(room.name, epoch: room.epoch, next: next)) }
-        read(room.reader)
+        tail.read(room)
     }
 
     /// The epoch has changed, so an old offset may now belong to a message that the subscriber has not seen.
@@ -95,6 +88,7 @@ final class StreamReaders {
         context.emit(.roomReset(room.name.description))
         for hub in room.subscribers.live { context.notify(hub, .roomReset(room.name)) }
         room.subscribers.live.removeAll()
+        tail.forget(room)
     }
 
     private func admitWaitingHubs(to room: StreamRoom, first: UInt64) {
@@ -105,75 +99,22 @@ final class StreamReaders {
             room.subscribers.live.append(hub)
         }
         room.subscribers.waiting.removeAll()
-        read(room.reader)
+        tail.read(room)
     }
 
     // MARK: Reading
 
-    /// Sends an XREAD for all of a reader's rooms, interrupting the one in flight first if necessary.
-    private func read(_ index: Int) {
-        guard context.isUp else { return }
-        switch readers[index] {
-        case .idle: break
-        case .reading: return unblock(index)
-        case .stale: return
-        }
-        var keys: [RESPArgument] = []
-        var ids: [RESPArgument] = []
-        for case let room? in rooms.slots where room.reader == index && room.isBeingRead {
-            let delivered = Position(epoch: room.epoch, offset: room.subscribers.next - 1)
-            keys.append(RESPArgument(room.key))
-            ids.append(RESPArgument(StreamPosition.id(delivered).description))
-        }
-        guard !keys.isEmpty else { return }
-        keys.append(wakeUpKey(index))
-        ids.append("$")
-        readers[index] = .reading
-        let (count, block) = (context.settings.readCount, context.settings.readBlock)
-        let head: [RESPArgument] = [
-            "XREAD", "COUNT", RESPArgument(count), "BLOCK", RESPArgument(block.milliseconds), "STREAMS",
-        ]
-        context.outbox.append(.send(.reader(index), RESPCommand(head + keys + ids), extraTimeout: block))
-    }
-
-    private func wakeUpKey(_ index: Int) -> RESPArgument {
-        RESPArgument(context.names.wakeUp(process: context.settings.seed, reader: index))
-    }
-
-    /// Interrupts an XREAD by writing to a stream that it includes, because hosted services disable CLIENT UNBLOCK.
-    /// This has no effect if the server has not received the XREAD yet, so `tick` repeats it.
-    private func unblock(_ index: Int) {
-        readers[index] = .stale(nextUnblock: context.now + .milliseconds(100))
-        let key = wakeUpKey(index)
-        let commands = [RESPCommand("XADD", key, "MAXLEN", "1", "*", "-", "-"), RESPCommand("PEXPIRE", key, "60000")]
-        context.sendOnPool(commands, for: .ignored)
-    }
-
     /// Handles the reply to an XREAD: a map of keys to entries in RESP3, an array of pairs in RESP2, or null if there
     /// were no entries.
     func onReply(reader index: Int, _ value: RESPValue) {
-        readers[index] = .idle
-        switch value {
-        case .map(let parts):
-            var row = 0
-            while row + 1 < parts.count {
-                deliver(key: parts[row], entries: parts[row + 1])
-                row += 2
-            }
-        case .array(let pairs):
-            for pair in pairs {
-                guard let parts = pair.elements, parts.count == 2 else { continue }
-                deliver(key: parts[0], entries: parts[1])
-            }
-        case .error(let text):
-            // One bad key, such as one of the wrong type, fails the whole XREAD. Reopening each room isolates it.
-            context.emit(.refused(text))
-            for case let room? in rooms.slots where room.reader == index && room.isBeingRead {
-                room.close(until: context.now + StreamRegistry.retryDelay)
-            }
-        default: break
+        var parts = value.elements ?? []
+        if case .array = value { parts = parts.flatMap { $0.elements ?? [] } }
+        var entryCount = 0
+        for row in stride(from: 1, to: parts.count, by: 2) {
+            deliver(key: parts[row - 1], entries: parts[row])
+            entryCount += parts[row].elements?.count ?? 0
         }
-        read(index)
+        tail.onReply(reader: index, value, entryCount: entryCount)
     }
 
     private func deliver(key: RESPValue, entries: RESPValue) {

@@ -16,6 +16,7 @@ final class StreamRegistry {
 
     init(_ context: BackplaneContext) { self.context = context }
 
+    var count: Int { index.count }
     var readerCount: Int { max(1, context.settings.readers) }
 
     subscript(name: RoomName) -> StreamRoom? {
@@ -34,14 +35,25 @@ final class StreamRegistry {
             reader: Int(owned.slot) % readerCount,
             now: context.now
         )
+        insert(room)
+        return room
+    }
+
+    func insert(_ room: StreamRoom) {
+        precondition(index[room.name] == nil, "a room's state is in one place")
         if let slot = freeSlots.popLast() {
             slots[slot] = room
-            index[owned] = slot
+            index[room.name] = slot
         } else {
-            index[owned] = slots.count
+            index[room.name] = slots.count
             slots.append(room)
         }
-        return room
+    }
+
+    func remove(_ room: StreamRoom) {
+        guard let slot = index.removeValue(forKey: room.name) else { return }
+        slots[slot] = nil
+        freeSlots.append(slot)
     }
 
     /// Calls `body` for each room, and removes those that have been idle for a minute. The delay saves publishers
@@ -50,11 +62,7 @@ final class StreamRegistry {
         for slot in slots.indices {
             guard let room = slots[slot] else { continue }
             body(room)
-            if room.isIdle, context.now - room.lastUsed > .seconds(60), !awaitsTrimming(room) {
-                index[room.name] = nil
-                slots[slot] = nil
-                freeSlots.append(slot)
-            }
+            if room.isIdle, context.now - room.lastUsed > .seconds(60), !awaitsTrimming(room) { remove(room) }
         }
     }
 
@@ -94,6 +102,10 @@ final class StreamRegistry {
 
     /// Returns the server's error, if there is one.
     func failOpening(_ room: StreamRoom, replies: [RESPValue]?) -> String? {
+        guard !context.followRedirect(in: replies, for: room.name) else {
+            room.close(until: context.now + BackplaneContext.busyPause)
+            return nil
+        }
         room.close(until: context.now + Self.retryDelay)
         guard let replies else { return nil }
         // BUSYGROUP only means that the group already exists. The first other error is the cause of those that follow.

@@ -1,4 +1,5 @@
 import Primitives
+import RESP
 import Rooms
 
 /// What this node knows about a stored room and its stream.
@@ -40,6 +41,11 @@ final class StreamRoom {
     /// Subscribers or queued appends need the stream to be open.
     var isNeeded: Bool { !subscribers.isEmpty || appends.hasQueued }
     var isIdle: Bool { !isNeeded && appends.inFlight == 0 && state != .opening }
+
+    /// The id after which an XREAD continues.
+    var lastDelivered: RESPArgument {
+        RESPArgument(StreamPosition.id(Position(epoch: epoch, offset: subscribers.next - 1)).description)
+    }
 
     /// The position of an entry, in the current epoch if the entry belongs to its numbering.
     func position(at id: StreamID) -> Position {

@@ -16,11 +16,18 @@ extension ClusterConfiguration {
         case pattern, channels
     }
 
+    /// How the Redis servers share the rooms.
+    package enum RedisLayout: String, CaseIterable, Sendable {
+        case single, cluster, sharded
+    }
+
     /// `[redis]`: the external Redis of `backplane = "redis"`.
     package struct Redis: Sendable, Equatable {
         package var enabled = true
         package var pubsubEnabled = true
         package var url = Secret(Redis.defaultURL)
+        package var topology = RedisLayout.single
+        package var servers: [String] = []
         package var channelPrefix = "chat_system"
         package var subscribe = RedisSubscription.pattern
         package var poolMinimum = 0
@@ -49,7 +56,7 @@ extension ClusterConfiguration {
 
         package static let defaultURL = "redis://localhost:6379/0"
 
-        /// The hosts and ports in `sentinels` or `replicas`, or nil if one of them is not `host:port`.
+        /// The hosts and ports in a list such as `sentinels`, or nil if one of them is not `host:port`.
         package static func addresses(_ list: [String]) -> [(host: String, port: Int)]? {
             var addresses: [(host: String, port: Int)] = []
             for address in list {
@@ -121,6 +128,22 @@ extension ClusterConfiguration.Redis {
             as in redis-py, and override the other settings. The URL is never printed. Variable: `REDIS_URL`.
             """
         ),
+        .choice(
+            "topology",
+            \.topology,
+            """
+            `single`: one master, with or without Sentinel. `cluster`: Redis Cluster. `sharded`: independent servers \
+            that share the rooms by consistent hashing. Connection limits apply to each master.
+            """
+        ),
+        .list(
+            "servers",
+            \.servers,
+            """
+            Servers besides the one in `url`, as `host:port`, with the same login. For `cluster`, more nodes to ask \
+            for the slot map. For `sharded`, all other servers, spelled identically on every node.
+            """
+        ),
         .text(
             "channel_prefix",
             \.channelPrefix,
@@ -135,7 +158,7 @@ extension ClusterConfiguration.Redis {
             \.subscribe,
             """
             `pattern`: each node receives all rooms through one subscription to `<prefix>:*`. `channels`: each node \
-            subscribes to the rooms that have local subscribers.
+            subscribes to the rooms that have local subscribers, as it always does on Redis Cluster.
             """
         ),
         .integer("pool_min", \.poolMinimum, 0...1000, "Connections that the pool opens in advance."),
@@ -389,9 +412,10 @@ extension ClusterConfiguration {
         } catch {
             problems.add("redis.url", error.reason)
         }
-        for (key, list) in [("redis.sentinels", redis.sentinels), ("redis.replicas", redis.replicas)]
-        where Redis.addresses(list) == nil {
-            problems.add(key, value: .array(list.map(TOMLNode.string)), "must be host:port each")
+        validateRedisTopology(&problems)
+        let lists = [("sentinels", redis.sentinels), ("replicas", redis.replicas), ("servers", redis.servers)]
+        for (key, list) in lists where Redis.addresses(list) == nil {
+            problems.add("redis.\(key)", value: .array(list.map(TOMLNode.string)), "must be host:port each")
         }
         if !redis.sentinels.isEmpty, !redis.replicas.isEmpty {
             problems.add("redis.replicas", "must be empty if redis.sentinels is set")
@@ -426,10 +450,34 @@ extension ClusterConfiguration {
         }
     }
 
+    private func validateRedisTopology(_ problems: inout ProblemList) {
+        guard redis.topology != .single else {
+            if !redis.servers.isEmpty { problems.add("redis.servers", #"needs topology = "cluster" or "sharded""#) }
+            return
+        }
+        for (key, list) in [("redis.sentinels", redis.sentinels), ("redis.replicas", redis.replicas)]
+        where !list.isEmpty {
+            problems.add(key, #"only applies to topology = "single": remove it"#)
+        }
+        if redis.topology == .sharded {
+            if redis.servers.isEmpty { problems.add("redis.servers", "must list the servers besides redis.url") }
+            return
+        }
+        if let url = try? RedisURL(redis.url.text), url.database != 0 {
+            problems.add("redis.url", "must use database 0, the only one in Redis Cluster")
+        }
+        if redis.channelPrefix.contains("{") {
+            problems.add("redis.channel_prefix", "must not contain {, which starts a hash tag in Redis Cluster")
+        }
+    }
+
     /// Valid but questionable settings of Redis mode.
     var redisWarnings: [String] {
         guard redisEnabled else { return [] }
         var warnings: [String] = []
+        if redis.topology == .cluster, redis.servers.isEmpty {
+            warnings.append("redis.servers is empty, so a starting node finds the Redis Cluster only through redis.url")
+        }
         if (1...2).contains(redis.sentinels.count) {
             warnings.append(
                 "redis.sentinels: \(redis.sentinels.count) cannot form a quorum if one fails; list at least 3"

@@ -73,11 +73,15 @@ final class RedisBridge: Sendable {
     /// Whether Redis has answered everything that the hubs have asked of stored rooms. Called on the shard's loop.
     func settle() -> Bool { adapter.settleStreams() }
 
-    /// Returns one reply for each command.
-    func ask(_ commands: [RESPCommand]) async throws -> [RESPValue] {
+    var topology: RedisTopology { RedisBridge.topology(configuration) }
+
+    func masters() async -> [RedisAddress] { await ask { $1.resume(returning: $0.masters) } }
+
+    /// Returns one reply for each command. Without a master, each goes to the server of its key.
+    func ask(_ commands: [RESPCommand], at master: RedisAddress? = nil) async throws -> [RESPValue] {
         guard !commands.isEmpty else { return [] }
         let result: Result<[RESPValue], RedisError> = await ask { adapter, continuation in
-            adapter.request(commands) { continuation.resume(returning: $0) }
+            adapter.request(commands, at: master) { continuation.resume(returning: $0) }
         }
         return try result.get()
     }
@@ -109,6 +113,9 @@ final class RedisBridge: Sendable {
         }
         let ping = info == nil ? nil : await ping()
         let status = await status()
+        let masters = status.masters.map {
+            RedisReport.Master(address: $1.server, slots: $0, isUp: $1.isUp, reason: $1.reason)
+        }
         return RedisReport(
             status: RedisReport.Status(
                 isEnabled: true,
@@ -127,7 +134,8 @@ final class RedisBridge: Sendable {
                 pingMicroseconds: ping,
                 publishToReceiveMicroseconds: status.probeLatency.map { $0.nanoseconds / 1000 },
                 failovers: status.switches
-            )
+            ),
+            masters: masters.isEmpty ? nil : masters.sorted { $0.address < $1.address }
         )
     }
 
@@ -145,6 +153,9 @@ final class RedisBridge: Sendable {
                 ]
             },
             Metric("backplane_up", .gauge, "1 while rooms go through Redis.") { $0.isUp ? 1 : 0 },
+            Metric("backplane_master_up", .gauge, "1 for each connected master, if there are several.", by: "master") {
+                $0.masters.map { ($0.status.server, $0.status.isUp ? 1 : 0) }
+            },
             Metric("backplane_fallback", .gauge, "1 while rooms are served locally.") { $0.isFallback ? 1 : 0 },
             Metric("backplane_breaker", .gauge, "1 for the circuit breaker's state.", by: "state") { status in
                 ["closed", "open", "half-open"].map { ($0, status.breaker.rawValue == $0 ? 1 : 0) }
@@ -165,7 +176,7 @@ final class RedisBridge: Sendable {
                 $0.counters.unplaced
             },
             Metric("backplane_resets_total", .counter, "Rooms whose stream was reset.") { $0.counters.resets },
-            Metric("backplane_failovers_total", .counter, "Masters that a Sentinel replaced.") { $0.switches },
+            Metric("backplane_failovers_total", .counter, "Redis masters that were replaced.") { $0.switches },
             Metric("backplane_latency_seconds", .gauge, "Time from publishing a probe to receiving it.", by: []) {
                 $0.probeLatency.map { [([], $0.seconds)] } ?? []
             },
@@ -179,6 +190,15 @@ final class RedisBridge: Sendable {
     }
 
     // MARK: Settings
+
+    private static func topology(_ configuration: ClusterConfiguration) -> RedisTopology {
+        // Without rooms, only the server in the URL is monitored.
+        switch configuration.redisPubSubEnabled ? configuration.redis.topology : .single {
+        case .single: .single
+        case .cluster: .cluster
+        case .sharded: .sharded
+        }
+    }
 
     static func settings(
         _ configuration: ClusterConfiguration,
@@ -204,6 +224,7 @@ final class RedisBridge: Sendable {
                 RedisAdapterSettings.Address(host: $0.host, port: $0.port)
             }
         }
+        settings.otherServers = addresses(redis.servers)
         settings.replicas = addresses(redis.replicas)
         settings.sentinels = addresses(redis.sentinels)
         settings.sentinelMaster = redis.sentinelMaster
@@ -225,6 +246,10 @@ final class RedisBridge: Sendable {
         backplane.node = own.id
         backplane.peers = peers.map(\.id)
         backplane.deployment = "\(url.database)"
+        backplane.topology = topology(configuration)
+        if backplane.topology == .sharded {
+            backplane.deployment += "/" + SlotMap.fingerprint(of: [settings.server] + settings.otherServers)
+        }
         backplane.prefix = redis.channelPrefix
         backplane.broadcastRoom = configuration.gateway.broadcastRoom
         backplane.namespaces = NamespaceTable(configuration)
