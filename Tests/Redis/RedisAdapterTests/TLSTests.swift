@@ -3,6 +3,7 @@ import OwnThread
 import Primitives
 import RESP
 import RedisAdapter
+import RedisBackplane
 import RedisProcess
 import SystemOpenSSL
 import Testing
