@@ -48,6 +48,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Add locks that expire, and slow commands that take their time.")
     var locks = false
 
+    @Flag(help: "Run two regions, and promote either of them now and then.")
+    var standby = false
+
     @Flag(help: "Continue after a failure.")
     var keepGoing = false
 
@@ -61,6 +64,10 @@ struct Simulate: ParsableCommand {
     var scale: Int?
 
     func validate() throws {
+        if standby, liveness || changeLog || restoreMajority || presence || schedule || tables || locks || plant != nil
+        {
+            throw ValidationError("--standby can only be combined with --restore-disks")
+        }
         guard (3...200).contains(scale ?? 3) else { throw ValidationError("--scale must be 3 to 200") }
         if presence || schedule || tables || locks || restoreMajority, liveness {
             throw ValidationError(
@@ -82,6 +89,7 @@ struct Simulate: ParsableCommand {
             hasSchedule: schedule,
             hasTables: tables,
             hasLocks: locks,
+            hasStandby: standby,
             isTraced: trace
         )
         if let seed {

@@ -60,11 +60,18 @@ package final class Simulation {
     /// Changes of membership were in progress when a liveness run chose its core.
     var wasChanging = false
 
-    package init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
+    /// Sees the output of each shard, in runs with two regions.
+    var onOutbox: ((Outbox, SimulatedNode, _ shard: Int) -> Void)?
+
+    package convenience init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
+        self.init(seed: seed, options: options, standbyOf: nil)
+    }
+
+    init(seed: UInt64, options: SimulationOptions, standbyOf primary: Swarm?) {
         self.seed = seed
         self.options = options
         var random = Xoshiro256(seed: seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
-        swarm = Swarm(random: &random, options: options)
+        swarm = Swarm(random: &random, options: options, standbyOf: primary)
         networkRandom = random.split()
         diskRandom = random.split()
         faultRandom = random.split()
@@ -129,6 +136,10 @@ package final class Simulation {
 
     /// Runs the whole seed.
     package func run() -> SimulationResult {
+        if options.hasStandby {
+            RegionSimulation(primary: self).run()
+            return result()
+        }
         for node in nodes where !node.isOutside { start(node) }
         run(until: now + .milliseconds(400))
         makeClients()

@@ -48,6 +48,8 @@ package struct SimulationOptions: Sendable {
     /// Clients compete for locks with short times to live, among slow commands that take their time. Not for liveness
     /// runs.
     package var hasLocks = false
+    /// A second cluster follows the first, and they swap roles. It can only be combined with `restoresDisks`.
+    package var hasStandby = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the fault phase in virtual time, or nil for a random length.
@@ -65,9 +67,11 @@ package struct SimulationOptions: Sendable {
         hasSchedule: Bool = false,
         hasTables: Bool = false,
         hasLocks: Bool = false,
+        hasStandby: Bool = false,
         isTraced: Bool = false
     ) {
         self.hasLocks = hasLocks || [.readAheadOfLog, .stampOnArrival, .ignoreReplay].contains(planted)
+        self.hasStandby = hasStandby
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
         self.hasTables = hasTables
@@ -90,6 +94,7 @@ package struct SimulationOptions: Sendable {
         if hasSchedule { command += " --schedule" }
         if hasTables { command += " --tables" }
         if hasLocks { command += " --locks" }
+        if hasStandby { command += " --standby" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

@@ -47,9 +47,28 @@ struct SimulationTests {
             .changedLogReplaced, .turnedBack, .caughtUp, .copyRefused, .copyTookOver, .severalTurnedBack,
             .lossToldAtStart, .lossToldLater, .lossReported, .lossAverted, .deadLetter,
         ]
-        for event in seen.missing where !elsewhere.contains(event) {
+        for event in seen.missing where !(elsewhere + SimulationTests.regionEvents).contains(event) {
             Issue.record("never in \(seeds.count) seeds: \(event.rawValue)")
         }
+    }
+
+    private static let regionEvents: [Sometimes] = [
+        .switchedOver, .promotedByForce, .followedWithoutCopy, .copiedAgain, .copyAbandoned, .tailSaved,
+    ]
+
+    @Test("a standby holds a prefix, a switch-over loses nothing, and no position ever names two messages")
+    func regions() async {
+        let seeds = SimulationTests.seeds(2, thorough: 60)
+        let restoring = SimulationOptions(restoresDisks: true, hasStandby: true)
+        var results = await SimulationTests.run(seeds, SimulationOptions(hasStandby: true))
+        results += await SimulationTests.run(Array(seeds.prefix(seeds.count / 6)), restoring)
+        var seen = SometimesCounts()
+        for result in results {
+            #expect(result.isGood, "\(result.report)")
+            seen.merge(result.sometimes)
+        }
+        guard seeds.count >= 60 else { return }
+        for event in SimulationTests.regionEvents { #expect(seen[event] > 0, "never: \(event.rawValue)") }
     }
 
     @Test("a core with a quorum makes progress and completes membership changes while the rest stays broken")

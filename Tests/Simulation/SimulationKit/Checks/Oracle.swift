@@ -63,6 +63,8 @@ final class Oracle {
     var tables = TableCheck()
     /// A majority was rolled back, so terms and indices may be reused. From then on, only the history is checked.
     var isRetired = false
+    /// Takes over the checks of messages, in runs with two regions.
+    var onCommit: ((Entry, _ group: Int, [PartitionState.Effect]) -> Void)?
 
     init(partitions: Int, keyPartitions: Int, nodes: Int) {
         let all = partitions + keyPartitions
@@ -310,6 +312,8 @@ final class Oracle {
 
     private func commitReference(_ entry: Entry, _ group: Int, simulation: Simulation) {
         references[group].log.append(entry)
+        var effects: [PartitionState.Effect] = []
+        defer { onCommit?(entry, group, effects) }
         if references[group].keys != nil {
             commitKeys(entry, group, simulation: simulation)
             return
@@ -318,13 +322,12 @@ final class Oracle {
         switch entry.kind {
         case .noop, .membership: references[group].state?.skip(to: entry.index)
         case .command:
-            var effects: [PartitionState.Effect] = []
             do {
                 try references[group].state?.apply(index: entry.index, data: entry.data, into: &effects)
             } catch {
                 simulation.fail("group \(group), entry \(entry.index): \(error)")
             }
-            for effect in effects { note(effect, group, simulation: simulation) }
+            for effect in effects where onCommit == nil { note(effect, group, simulation: simulation) }
         }
     }
 

@@ -9,8 +9,8 @@ import Rooms
 
 /// The end of a run: heal the faults, wait for the cluster to settle, read everything back and check the history.
 extension Simulation {
-    /// Heals the core (the whole cluster in safety mode), which must then converge.
-    func finish() {
+    /// Heals the core (the whole cluster in safety mode).
+    func healNodes() {
         healEverything()
         if options.isLiveness { chooseCore() }
         trace.line(now) { "healing nodes \(core.map { $0 + 1 })" }
@@ -27,6 +27,11 @@ extension Simulation {
                 abandon(node)
             }
         }
+    }
+
+    /// Heals the core, which must then converge.
+    func finish() {
+        healNodes()
         // Clients of nodes outside the core reconnect elsewhere, and the existing workload stops.
         for client in clients {
             client.windDown()

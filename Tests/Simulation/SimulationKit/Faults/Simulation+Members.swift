@@ -27,7 +27,9 @@ extension Simulation {
     /// Most clusters start on the current version, and the rest on an earlier release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
         let newest = FeatureLevel.newest
-        guard !options.changesLog, !options.rollsBack, !options.restoresMajority else { return newest }
+        guard !options.changesLog, !options.rollsBack, !options.restoresMajority, !options.hasStandby else {
+            return newest
+        }
         // The assertions of later levels would crash the process before the checker finds a planted bug.
         guard options.planted == nil else { return options.hasLocks ? newest : 1 }
         var random = Xoshiro256(seed: SplitMix64.mix(~seed))
@@ -81,7 +83,7 @@ extension Simulation {
     }
 
     /// Sends an operator's request to a random node, and ignores the reply.
-    private func request(_ request: ControlRequest) {
+    func request(_ request: ControlRequest) {
         let able = nodes.filter { $0.isRunning && !$0.isPaused }
         guard !able.isEmpty else { return }
         trace.line(now) { "operator: \(request)" }

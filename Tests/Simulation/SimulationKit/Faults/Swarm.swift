@@ -39,19 +39,20 @@ struct Swarm {
     /// A majority of the clocks is correct at all times, so TTLs are accurate despite clock jumps.
     var agreesOnTime: Bool
 
-    init(random: inout Xoshiro256, options: SimulationOptions) {
+    init(random: inout Xoshiro256, options: SimulationOptions, standbyOf primary: Swarm?) {
         nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
         let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.rollsBack
         if needsThree { nodes = max(nodes, 3) }
         partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
+        if options.hasStandby { partitions = primary?.partitions ?? min(partitions, 4) }
         let isSharded = partitions > 1 && random.chance(1, in: 4)
         // Draw from a copy of the generator, so that the rest of the seed's run is unaffected.
         var aside = random
         shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
         replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
         if needsThree { replicationFactor = 3 }
-        namespaces = Swarm.drawNamespaces(&random)
-        rooms = Swarm.drawRooms(&random)
+        namespaces = primary?.namespaces ?? Swarm.drawNamespaces(&random)
+        rooms = primary?.rooms ?? Swarm.drawRooms(&random)
 
         faults = Fault.allCases.filter { $0 != .rollBack && $0 != .cloneDisk && random.chance(1, in: 2) }
         operations = Operation.allCases.filter { _ in random.chance(2, in: 3) }
@@ -126,6 +127,7 @@ struct Swarm {
         broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
         broker.link.smallPayload = 1
         if options.hasLocks { prepareForLocks(&random) }
+        if options.hasStandby { prepareForRegions(&random, isStandby: primary != nil) }
         if let count = options.productionNodes { useProductionSettings(nodes: count) }
     }
 
@@ -139,6 +141,21 @@ struct Swarm {
         (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
         broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
         broker.keyPartitions = 0
+    }
+
+    private mutating func prepareForRegions(_ random: inout Xoshiro256, isStandby: Bool) {
+        (keyPartitions, broker.keyPartitions) = (1, 1)
+        // A switch-over needs all groups of both clusters to work at the same time.
+        faultSpacing = faultSpacing * random.pick([1, 2, 4])
+        broker.region.startsAsStandby = isStandby
+        broker.region.retainedBytes = random.pick([0, 5000, 1 << 30, 1 << 30])
+        broker.region.batchBytes = random.pick([1000, 256 << 10])
+        broker.region.windowBytes = random.pick([4000, 8 << 20])
+        broker.region.batchInterval = .milliseconds(random.pick([10, 50]))
+        broker.region.heartbeat = .milliseconds(150)
+        broker.region.silenceLimit = .seconds(1)
+        broker.region.streamTimeout = .milliseconds(random.pick([1200, 5000]))
+        broker.region.switchOverTimeout = .milliseconds(random.pick([2000, 4000]))
     }
 
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]

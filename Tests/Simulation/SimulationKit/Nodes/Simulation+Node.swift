@@ -317,6 +317,7 @@ extension Simulation {
                 isBusy = true
                 let box = broker.outbox
                 broker.outbox = Outbox()
+                onOutbox?(box, node, shard)
                 for event in box.events { note(event, at: node) }
                 for decision in box.decisions { execute(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }

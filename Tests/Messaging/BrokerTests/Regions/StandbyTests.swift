@@ -1,0 +1,143 @@
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+import Testing
+
+@testable import Broker
+
+@Suite(.ownThread(nice: 5)) struct StandbyTests {
+    @Test("a standby serves the primary's messages and keys, and refuses writes with its address")
+    func reads() throws {
+        let pair = try RegionPair()
+        let position = try pair.east.publishNow("a")
+        try pair.east.publishNow("b")
+        pair.east.executeNow("SET key 1")
+        pair.east.executeNow("SET brief 1 PX 700")
+        // This client is ahead of the standby.
+        let client = pair.west.subscribeNow(from: position)
+        pair.run(400)
+        MiniClient.deliver(pair.west, [client])
+        #expect(try client.subscribed["room"]?.get().recovered == true)
+        #expect(client.received["room"]?.map(\.text) == ["b"])
+        #expect(pair.west.executeNow("GET brief") == "$1\r\n1\r\n")
+        #expect(throws: RequestError.standby(primary: "east")) { try pair.west.publishNow("c") }
+        #expect(pair.west.executeNow("SET key 2") == "\(RequestError.standby(primary: "east"))")
+        #expect(!pair.west.brokers.values.contains { $0.owns(RoomName("room")) })
+        pair.cut()
+        pair.run(500)
+        #expect(["key", "brief"].map { pair.west.executeNow("GET \($0)") } == ["$1\r\n1\r\n", "$-1\r\n"])
+    }
+
+    @Test("users are copied and removed, and cannot be changed on the standby")
+    func records() throws {
+        let pair = try RegionPair()
+        let name = RecordPrefix.users + [1]
+        func write(_ value: [UInt8]?, to cluster: MiniCluster) -> ControlReply? {
+            let revision = cluster.broker(1).control.records.revision
+            return cluster.request(1, .write(.init(revision: revision, rows: [.init(name: name, value: value)])))
+        }
+        for value: [UInt8]? in [[7], nil] {
+            #expect(write(value, to: pair.east) == .accepted)
+            pair.run(1500)
+            #expect(pair.west.broker(1).control.records[name] == value)
+        }
+        #expect(write([8], to: pair.west) == .refused("this cluster is a standby: write to the primary at east"))
+    }
+
+    @Test("after an outage, the standby resumes from the log if the budget has kept it", arguments: [true, false])
+    func outage(isKept: Bool) throws {
+        let pair = try RegionPair {
+            ($1.snapshotEntries, $1.tailBytesPerPartition) = (20, 0)
+            ($1.region.retainedBytes, $1.region.streamTimeout) = (isKept ? 1 << 20 : 100, .seconds(1))
+        }
+        let loaded = pair.west.roomsCopy?.resetAt
+        pair.cut()
+        for number in 0..<300 {
+            try pair.east.publishNow("\(number)", to: "few:a")
+            pair.run(10)
+        }
+        #expect(pair.west.regionPartitions.map { $0.lag > .seconds(2) } == [true, true])
+        #expect(pair.east.regionPartitions.contains { $0.lagBytes > 5000 && $0.lag > .seconds(2) })
+        pair.heal()
+        pair.run(2500)
+        #expect(pair.west.texts(in: "few:a") == (290..<300).map { "\($0)" })
+        #expect((pair.west.roomsCopy?.resetAt == loaded) == isKept)
+        #expect(pair.west.regionPartitions.allSatisfy { $0.lag < .seconds(1) && $0.lagBytes == 0 && !$0.isCopying })
+    }
+
+    @Test("every write is copied once, through lost batches and failovers on both sides")
+    func failovers() throws {
+        let pair = try RegionPair(eastNodes: 3, westNodes: 3)
+        var random = Xoshiro256(seed: 1)
+        pair.isLost = { _, _ in random.chance(1, in: 5) }
+        for cluster in [pair.east, pair.west] {
+            for _ in 0..<10 {
+                pair.east.executeNow("INCR n")
+                pair.run(50)
+            }
+            cluster.kill(try #require(cluster.keyOwner()))
+            pair.run(1000)
+        }
+        pair.heal()
+        pair.run(2000)
+        #expect(pair.west.executeNow("GET n") == "$2\r\n20\r\n")
+    }
+
+    @Test("a copy that differs from the primary is replaced")
+    func divergence() throws {
+        let pair = try RegionPair(westNodes: 1)
+        var entry = RoomEntryWriter(timestamp: 0)
+        let command = PublishCommand(room: RoomName("room"), body: MessageBody(payload: [120]).encoded()[...])
+        entry.publish(relay: RelayID(rawValue: 1), sequence: 1, acknowledgedBelow: 1, command: command.encoded()[...])
+        let replica = try #require(pair.west.broker(1).context.replicas[GroupID(partition: PartitionID(0))])
+        _ = replica.raft.propose(entry.bytes)
+        replica.mark()
+        try pair.east.publishNow("a")
+        pair.run(2000)
+        #expect(pair.west.texts() == ["a"])
+    }
+
+    @Test(
+        "clusters that do not fit both say why, and neither changes",
+        arguments: ["keys.partitions", "expects", "level"]
+    )
+    func mismatch(reason: String) throws {
+        let pair = try RegionPair { isEast, settings in
+            if reason == "keys.partitions", !isEast { settings.keyPartitions = 2 }
+            if reason == "expects", !isEast { settings.region.expectedPeer = ClusterID(high: 1, low: 2) }
+            if reason == "level", isEast { settings.highestFeatureLevel = 3 }
+        }
+        for cluster in [pair.east, pair.west] {
+            #expect(cluster.broker(1).regionStatus().problem?.contains(reason) == true)
+        }
+        #expect(pair.east.broker(1).control.region == nil)
+        #expect(pair.west.broker(1).control.region == RegionState(role: .standby))
+        #expect(pair.west.request(1, .region(.forcePromote)) != .accepted)
+    }
+
+    @Test("the setting does not turn a cluster that exists into a standby")
+    func existingCluster() throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1)
+        cluster.run(milliseconds: 1000)
+        try cluster.revive(1, cluster.disk(1)) { $0.region.startsAsStandby = true }
+        cluster.run(milliseconds: 1500)
+        var control = cluster.broker(1).control
+        let isChanged = control.apply(.foundStandby)
+        #expect(!isChanged && control.region == nil)
+        #expect(try cluster.publishNow("a") != nil)
+    }
+
+    @Test("indexes translate across the entries that only one log has")
+    func indexMap() {
+        var map = IndexMap()
+        for (source, local): (LogIndex, LogIndex) in [(5, 20), (6, 21), (9, 23)] {
+            map.add(source: source, local: local)
+        }
+        #expect((4...10).map(map.firstCommand) == [20, 20, 21, 23, 23, 23, nil])
+        #expect((4...10).map(map.endOfCommands) == [0, 0, 21, 22, 22, 22, 24])
+        #expect(map.inverse.firstCommand(from: 22) == 9)
+    }
+}
