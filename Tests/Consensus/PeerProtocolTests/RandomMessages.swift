@@ -74,6 +74,7 @@ struct RandomMessages {
             )
             reply.isCursorOfFormerEpoch = reply.cursor != nil && flip()
             reply.failures = cursorDetails().failures
+            if flip() { reply.continuedEpochs = [Position(epoch: random.next(), offset: number())] }
             if flip() { reply.lineage.close(at: Position(epoch: random.next(), offset: number())) }
             return .fetched(reply)
         case 7: return .uninterested(partition(), room())
@@ -187,7 +188,7 @@ struct RandomMessages {
         case 30: return .controlRequest(token: number(), .move(partition(), id(&random)))
         case 31: return .controlRequest(token: number(), .setLeaving(id(&random), flip()))
         case 32: return .controlRequest(token: number(), .setWeight(id(&random), UInt8(truncatingIfNeeded: number())))
-        case 33: return .controlRequest(token: number(), .forget(id(&random)))
+        case 33: return .controlRequest(token: number(), flip() ? .forget(id(&random)) : .region(.follow))
         case 34: return .controlReply(token: number(), .accepted)
         case 35: return .controlReply(token: number(), .refused("no: \(number())"))
         case 36: return .standing(mayLead: flip())

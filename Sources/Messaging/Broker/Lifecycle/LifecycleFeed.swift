@@ -77,6 +77,22 @@ struct LifecycleFeed {
         queue.append(visit)
     }
 
+    /// On a standby, events wait for a promotion. Visits that are over are left out, so that they do not fill the queue.
+    mutating func dropFinishedVisits() {
+        guard batch.isEmpty, queue.count > 2 * (open.count + stored.count) else { return }
+        var starts: [[UInt8]: Int] = [:]
+        var finished: Set<Int> = []
+        for (row, visit) in queue.enumerated() {
+            let key = LifecycleEvents.key(of: visit, at: node)
+            if !visit.isEnd {
+                starts[key] = row
+            } else if let start = starts.removeValue(forKey: key) {
+                finished.formUnion([start, row])
+            }
+        }
+        queue = Deque(queue.enumerated().filter { !finished.contains($0.offset) }.map(\.element))
+    }
+
     /// Returns what to send next. Call it while the stream to the owner takes commands.
     mutating func next(at now: Instant) -> [Request] {
         guard batch.isEmpty, !isReading else { return [] }

@@ -608,6 +608,7 @@ final class RoomRelay: Relay {
     /// These commands never time out, so each of them is decided once however long the owner is away.
     private func feedLifecycle() {
         context.counters.visitsDropped = lifecycle?.dropped ?? 0
+        if context.control.region?.role == .standby { lifecycle?.dropFinishedVisits() }
         guard context.hub.acceptsOperations, refusal(of: []) == nil else { return }
         let hub = RoomRelay.ownHub
         for request in lifecycle?.next(at: now) ?? [] {
