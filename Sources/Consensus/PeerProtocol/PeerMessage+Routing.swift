@@ -98,8 +98,6 @@ extension PeerMessage {
         }
     }
 
-    package func concerns(shard: Int, of count: Int) -> Bool { concerns(shard: shard) { Int($0.rawValue) % count } }
-
     /// Whether a shard of the receiver needs a message that is not about a single partition.
     package func concerns(shard: Int, shardOf: (PartitionID) -> Int) -> Bool {
         switch self {

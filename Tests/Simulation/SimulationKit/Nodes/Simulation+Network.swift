@@ -1,5 +1,6 @@
 import Broker
 import DequeModule
+import Hubs
 import PeerProtocol
 import Primitives
 import Raft
@@ -57,11 +58,11 @@ extension Simulation {
         trace.note(5, now.nanoseconds, UInt64(CRC32C.checksum(first.bytes)) << 16 | UInt64(from << 8 | node.index))
         trace.line(now) { "\(node.id) <- \(from + 1) \(Simulation.summary(message))" }
         let id = nodes[from].id
-        let shards = node.brokers.count
+        let map = node.brokers[0].settings.hub.map
         if let partition = message.partition {
-            return node.brokers[Int(partition.rawValue) % shards].onPeerMessage(from: id, message)
+            return node.brokers[map.shard(of: partition)].onPeerMessage(from: id, message)
         }
-        for (shard, broker) in node.brokers.enumerated() where message.concerns(shard: shard, of: shards) {
+        for (shard, broker) in node.brokers.enumerated() where message.concerns(shard: shard, shardOf: map.shard) {
             broker.onPeerMessage(from: id, message)
         }
     }

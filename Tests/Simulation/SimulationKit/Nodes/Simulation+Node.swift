@@ -71,7 +71,7 @@ extension Simulation {
             var settings = swarm.broker
             settings.node = node.id
             settings.hub.shard = shard
-            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards)
+            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards, hasMesh: true)
             if options.hasTables { TableCheck.configure(&settings) }
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
             if node.isSpare {
