@@ -36,6 +36,13 @@ struct Compare: ParsableCommand {
         help: "When redis mode's Redis syncs: everysec, its default, or always, as cluster mode does before it answers."
     )
     var redisFsync = RedisFsync.everysec
+    @Option(
+        help: """
+            Redis mode's servers: one master with Sentinels, a Redis Cluster of three masters with replicas, or three \
+            independent servers without replicas.
+            """
+    )
+    var redisTopology = BenchTopology.sentinel
     @Flag(help: "In the resume storm clients return to their previous node instead of the next one.")
     var sticky = false
     @OptionGroup var servers: ServerOptions
@@ -61,6 +68,8 @@ struct Compare: ParsableCommand {
         if let clients { amount.storm.clients = clients }
         if let kills { amount.kills = kills }
         if let redisKills { amount.redisKills = redisKills }
+        // Independent servers do not fail over.
+        if redisTopology == .sharded { amount.redisKills = 0 }
         return amount
     }
 
@@ -79,7 +88,7 @@ struct Compare: ParsableCommand {
         let workloads = try chosenWorkloads()
         let vencejo = try servers.findVencejo()
         let redis = servers.redisIsMissing == nil ? findExecutable(servers.redisServer) : nil
-        let scene = try CompareScene(vencejo: vencejo, redis: redis, fsync: redisFsync, workspace: workspace)
+        let scene = try CompareScene(vencejo: vencejo, redis: redis, topology: redisTopology, fsync: redisFsync, workspace: workspace)
         var missing: [CompareTarget: String] = [:]
         for target in CompareTarget.allCases {
             missing[target] = target.needsRedis ? servers.redisIsMissing : OtherServers.absence(of: target)
@@ -120,6 +129,7 @@ struct Compare: ParsableCommand {
                 .init(name: "sticky", value: "\(sticky)"),
                 .init(name: "redis", value: redis.map(redisVersion) ?? "none"),
                 .init(name: "redis fsync", value: redisFsync.rawValue),
+                .init(name: "redis topology", value: redisTopology.rawValue),
                 .init(name: "load average", value: loadAverage()),
                 .init(name: "took", value: "\(Int(Double(Clock.now() - begin) / 1e9))s"),
             ],
@@ -136,4 +146,5 @@ struct Compare: ParsableCommand {
     }
 }
 
+extension BenchTopology: ExpressibleByArgument {}
 extension RedisFsync: ExpressibleByArgument {}

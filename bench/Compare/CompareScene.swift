@@ -3,7 +3,7 @@ import Foundation
 /// The servers of a comparison. Runs single steps of the schedule on them.
 final class CompareScene {
     private let cluster: VencejoCluster
-    private let replication: RedisReplication?
+    private let replication: (any RedisDeployment)?
     private let redisMode: VencejoCluster?
     private let redis: RedisServer?
     private let nats: Deployment?
@@ -11,7 +11,7 @@ final class CompareScene {
     private var hasSecondReplica = false
 
     /// `binary` is the redis-server program. Nil if there is none.
-    init(vencejo: String, redis binary: String?, fsync: RedisFsync, workspace: Workspace) throws {
+    init(vencejo: String, redis binary: String?, topology: BenchTopology, fsync: RedisFsync, workspace: Workspace) throws {
         cluster = try VencejoCluster(name: "cluster", nodeCount: 3, binary: vencejo, workspace: workspace)
         nats = OtherServers.absence(of: .nats) == nil ? try OtherServers.nats(workspace) : nil
         nchan = OtherServers.absence(of: .nchan) == nil ? try OtherServers.nchan(workspace) : nil
@@ -19,18 +19,14 @@ final class CompareScene {
             (replication, redisMode, redis) = (nil, nil, nil)
             return
         }
-        let replication = try RedisReplication(binary: binary, workspace: workspace, fsync: fsync, replicas: 1)
+        let replication: any RedisDeployment = topology == .sentinel ? try RedisReplication(binary: binary, workspace: workspace, fsync: fsync, replicas: 1) : try RedisShards(binary: binary, workspace: workspace, fsync: fsync, isCluster: topology == .cluster)
         try replication.awaitHealth(seconds: 60)
         redisMode = try VencejoCluster(
             name: "redis-mode",
             nodeCount: 3,
             binary: vencejo,
             workspace: workspace,
-            redis: ClusterFile.Redis(
-                port: replication.servers[0].port,
-                sentinels: replication.sentinels.map(\.port),
-                waitReplicas: 1
-            )
+            redis: replication.settings
         )
         self.replication = replication
         redis = try RedisServer(binary: binary, workspace: workspace, name: "redis-alone")

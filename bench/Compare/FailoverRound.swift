@@ -58,39 +58,44 @@ struct FailoverRound {
         return try finish(load, cluster, fault, victim: "n\(fault.node + 1), \(kind)", end: end, raw: nil)
     }
 
-    func killMaster(_ redis: RedisReplication, _ cluster: VencejoCluster) throws -> Result {
+    func killMaster(_ redis: any RedisDeployment, _ cluster: VencejoCluster) throws -> Result {
         try redis.awaitHealth(seconds: 60)
         let load = try makeLoad(cluster)
-        let probe = SentinelProbe(sentinels: redis.sentinels.map(\.port), interval: self.load.interval)
+        let sentinels = redis.settings.sentinels
+        let probe = sentinels.isEmpty ? nil : SentinelProbe(sentinels: sentinels, interval: self.load.interval)
         try load.start()
-        load.run(seconds: 10) { probe.isRunning }
+        load.run(seconds: 10) { probe?.isRunning ?? true }
         load.run(seconds: self.load.settle) { false }
         let victim = try redis.master()
         load.run(seconds: 0.2) { false }
         var fault = FailoverSchedule.Fault(node: 0, wasOwner: true, killed: Clock.instant(), restarted: .zero)
         victim.server.strike()
-        load.run(seconds: 90) { load.isAcknowledged(since: fault.killed) }
+        // Acknowledgements that were already on their way do not show a recovery.
+        load.run(seconds: 90) { load.isAcknowledged(since: fault.killed + .seconds(1)) }
         load.run(seconds: self.load.restartAfter) { false }
         fault.restarted = Clock.instant()
         try victim.server.start()
         try victim.awaitAnswer()
         fault.ready = Clock.instant()
         load.run(seconds: 0.5) { false }
-        let heard = probe.stop()
+        let (heard, end) = (probe?.stop(), Clock.now())
+        let raw = try heard.map { try summarize($0, fault, end: end) }
+        return try finish(load, cluster, fault, victim: victim.server.name, end: end, raw: raw)
+    }
+
+    private func summarize(_ heard: SentinelProbe.Result, _ fault: FailoverSchedule.Fault, end: UInt64) throws -> Raw {
         guard !heard.heard.isEmpty else { throw BenchError("nothing was received from Redis itself") }
-        let end = Clock.now()
         var longest: UInt64 = 0
         var last = heard.heard.last { $0 <= fault.killed.nanoseconds } ?? fault.killed.nanoseconds
         for time in heard.heard + [end] where time > last {
             longest = max(longest, time - last)
             last = time
         }
-        let raw = Raw(
+        return Raw(
             longest: Double(longest) / 1e6,
             delivery: heard.delivery,
             timeline: Timeline.rates(of: heard.heard, around: fault.killed.nanoseconds, until: end)
         )
-        return try finish(load, cluster, fault, victim: victim.server.name, end: end, raw: raw)
     }
 
     private func makeLoad(_ cluster: VencejoCluster) throws -> FailoverLoad {
@@ -123,7 +128,7 @@ struct FailoverRound {
         )
         var logs = try ReadBack(cluster: cluster).read(load.roomNumbers, epochs: &history.epochs)
         // Cluster mode never takes a message back, so there all epochs are checked as they are.
-        let withdrawn = raw == nil ? 0 : RedisFailoverHistory.join(&history, &logs)
+        let withdrawn = cluster.file.redis == nil ? 0 : RedisFailoverHistory.join(&history, &logs)
         var options = CheckOptions()
         options.sessionsReadToEnd = true
         options.gapPolicy = .belowFloor

@@ -1,7 +1,7 @@
 import Glibc
 
 /// A typical highly available Redis: a master and its replicas, with append-only files, and three Sentinels.
-final class RedisReplication {
+final class RedisReplication: RedisDeployment {
     static let masterName = "mymaster"
     private let binary: String
     private let workspace: Workspace
@@ -60,6 +60,10 @@ final class RedisReplication {
         )
     }
 
+    var settings: ClusterFile.Redis {
+        ClusterFile.Redis(port: servers[0].port, sentinels: sentinels.map(\.port), waitReplicas: 1)
+    }
+
     var processes: [ServerProcess] { servers.map(\.server) + sentinels.map(\.process) }
 
     /// Returns the master that the first answering Sentinel names.
@@ -82,20 +86,8 @@ final class RedisReplication {
         return reply.last.flatMap { UInt16($0) }
     }
 
-    /// Waits until all other servers are synchronized replicas of the master, and all Sentinels know this. Before that,
-    /// a failover would not show the behaviour of the settings.
-    func awaitHealth(seconds: Double) throws {
-        let deadline = Clock.now() + UInt64(seconds * 1e9)
-        var missing = ""
-        while Clock.now() < deadline {
-            missing = illness()
-            if missing.isEmpty { return }
-            Clock.sleep(milliseconds: 100)
-        }
-        throw BenchError("Redis and its Sentinels are not ready after \(format(seconds)) s: \(missing)")
-    }
-
-    private func illness() -> String {
+    /// All other servers must be synchronized replicas of the master, and all Sentinels must know this.
+    func illness() -> String {
         guard let master = try? master(), let link = try? RedisLink(port: master.port, timeoutMilliseconds: 1000),
             let info = try? link.call(["INFO", "replication"])
         else { return "no master" }

@@ -8,6 +8,8 @@ enum RedisFsync: String, CaseIterable {
 final class RedisServer {
     let server: ServerProcess
     let port: UInt16
+    /// For the cluster bus, if the server is a cluster node.
+    let busPort: UInt16
 
     init(
         binary: String,
@@ -15,9 +17,11 @@ final class RedisServer {
         name: String = "redis",
         isAppendOnly: Bool = false,
         fsync: RedisFsync = .everysec,
-        replicaOf master: UInt16? = nil
+        replicaOf master: UInt16? = nil,
+        isClusterNode: Bool = false
     ) throws {
-        port = try freePorts(count: 1)[0]
+        let ports = try freePorts(count: 2)
+        (port, busPort) = (ports[0], ports[1])
         let directory = try workspace.subdirectory(name)
         var arguments = [
             binary, "--port", "\(port)", "--bind", "127.0.0.1", "--save", "", "--appendonly",
@@ -26,6 +30,10 @@ final class RedisServer {
             // The initial sync to a replica starts immediately. By default, Redis waits 5 s for other replicas.
             "0", "--repl-diskless-sync-delay", "0", "--dir", directory,
         ]
+        if isClusterNode {
+            // The timeout is that of the Sentinels in `RedisReplication`.
+            arguments += ["--cluster-enabled", "yes", "--cluster-port", "\(ports[1])", "--cluster-node-timeout", "5000"]
+        }
         if let master { arguments += ["--replicaof", "127.0.0.1 \(master)"] }
         server = try ServerProcess(name: name, arguments: arguments, logPath: "\(directory)/redis.log")
         try awaitAnswer()

@@ -21,6 +21,8 @@ struct ClusterFile {
         /// The ports of the Sentinels that know the master.
         var sentinels: [UInt16] = []
         var waitReplicas = 0
+        /// With several masters, the ports besides `port`.
+        var shards: (topology: BenchTopology, ports: [UInt16])?
     }
 
     var nodes: [Node]
@@ -115,6 +117,9 @@ struct ClusterFile {
                 wait_replicas = \(redis.waitReplicas)
 
                 """
+            if let (topology, ports) = redis.shards {
+                out += "topology = \"\(topology.rawValue)\"\nservers = \(ports.map { "127.0.0.1:\($0)" })\n"
+            }
         }
         if nodes.contains(where: { $0.host != loopbackHost }) {
             // The nodes are in network namespaces that are not connected to any other network.
