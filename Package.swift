@@ -439,7 +439,7 @@ targets += folder(
             "Doctor",
             [
                 "Admin", "AdminClient", "ClusterConfiguration", "Console", "EventLoops", "HostNames", "Locks",
-                "Cluster", "LogStorage", "Node", "Primitives", "RESP", "SystemOpenSSL", nioCore,
+                "Cluster", "Import", "LogStorage", "Node", "Primitives", "RESP", "SystemOpenSSL", nioCore,
             ],
             unoptimized
         ),

@@ -88,7 +88,13 @@ struct Compare: ParsableCommand {
         let workloads = try chosenWorkloads()
         let vencejo = try servers.findVencejo()
         let redis = servers.redisIsMissing == nil ? findExecutable(servers.redisServer) : nil
-        let scene = try CompareScene(vencejo: vencejo, redis: redis, topology: redisTopology, fsync: redisFsync, workspace: workspace)
+        let scene = try CompareScene(
+            vencejo: vencejo,
+            redis: redis,
+            topology: redisTopology,
+            fsync: redisFsync,
+            workspace: workspace
+        )
         var missing: [CompareTarget: String] = [:]
         for target in CompareTarget.allCases {
             missing[target] = target.needsRedis ? servers.redisIsMissing : OtherServers.absence(of: target)

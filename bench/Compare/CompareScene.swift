@@ -11,7 +11,9 @@ final class CompareScene {
     private var hasSecondReplica = false
 
     /// `binary` is the redis-server program. Nil if there is none.
-    init(vencejo: String, redis binary: String?, topology: BenchTopology, fsync: RedisFsync, workspace: Workspace) throws {
+    init(vencejo: String, redis binary: String?, topology: BenchTopology, fsync: RedisFsync, workspace: Workspace)
+        throws
+    {
         cluster = try VencejoCluster(name: "cluster", nodeCount: 3, binary: vencejo, workspace: workspace)
         nats = OtherServers.absence(of: .nats) == nil ? try OtherServers.nats(workspace) : nil
         nchan = OtherServers.absence(of: .nchan) == nil ? try OtherServers.nchan(workspace) : nil
@@ -19,7 +21,10 @@ final class CompareScene {
             (replication, redisMode, redis) = (nil, nil, nil)
             return
         }
-        let replication: any RedisDeployment = topology == .sentinel ? try RedisReplication(binary: binary, workspace: workspace, fsync: fsync, replicas: 1) : try RedisShards(binary: binary, workspace: workspace, fsync: fsync, isCluster: topology == .cluster)
+        let replication: any RedisDeployment =
+            topology == .sentinel
+            ? try RedisReplication(binary: binary, workspace: workspace, fsync: fsync, replicas: 1)
+            : try RedisShards(binary: binary, workspace: workspace, fsync: fsync, isCluster: topology == .cluster)
         try replication.awaitHealth(seconds: 60)
         redisMode = try VencejoCluster(
             name: "redis-mode",

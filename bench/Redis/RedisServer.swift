@@ -32,7 +32,9 @@ final class RedisServer {
         ]
         if isClusterNode {
             // The timeout is that of the Sentinels in `RedisReplication`.
-            arguments += ["--cluster-enabled", "yes", "--cluster-port", "\(ports[1])", "--cluster-node-timeout", "5000"]
+            arguments += [
+                "--cluster-enabled", "yes", "--cluster-port", "\(ports[1])", "--cluster-node-timeout", "5000",
+            ]
         }
         if let master { arguments += ["--replicaof", "127.0.0.1 \(master)"] }
         server = try ServerProcess(name: name, arguments: arguments, logPath: "\(directory)/redis.log")

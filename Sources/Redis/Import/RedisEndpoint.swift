@@ -17,7 +17,7 @@ package struct RedisEndpoint: Sendable {
         }
     }
 
-    var host: String
+    package var host: String
     var port: Int
     var user = ""
     var password = ""
@@ -37,6 +37,14 @@ package struct RedisEndpoint: Sendable {
             certificate: file("ssl_certfile"),
             key: file("ssl_keyfile")
         )
+    }
+
+    /// One of the servers of Redis mode, which all have the login of `url`.
+    package init(_ url: RedisURL, host: String, port: Int, of redis: ClusterConfiguration.Redis) {
+        self.init(url)
+        (self.host, self.port) = (host, port)
+        guard url.isTLS else { return }
+        tls = TLSFiles(authorities: redis.tlsAuthorities, certificate: redis.tlsCertificate, key: redis.tlsKey)
     }
 
     package var name: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }

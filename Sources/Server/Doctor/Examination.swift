@@ -45,8 +45,7 @@ package struct Examination {
         findings.append(CertificateChecks.server(configuration, host: own.host))
         if configuration.mode == .cluster { findings.append(CertificateChecks.mesh(configuration.mesh)) }
         if configuration.mode == .redis {
-            let fix = "Start the node, and run `vencejo status`"
-            findings.append(Check("network", "Redis login")(.unchecked, "only a node logs in", fix: fix))
+            findings += RedisChecks(redis: configuration.redis).findings
         } else {
             findings += DiskChecks.findings(
                 dataDirectory: own.dataDirectory,

@@ -12,9 +12,9 @@ struct RemoteService {
     private let isEssential: Bool
 
     static func all(in configuration: ClusterConfiguration) -> [RemoteService] {
-        func list(_ setting: String, _ addresses: [String], port: Int) -> [RemoteService] {
+        func list(_ setting: String, _ addresses: [String], port: Int, isEssential: Bool = false) -> [RemoteService] {
             addresses.compactMap { try? GossipSeed($0, defaultPort: port) }.map {
-                RemoteService(host: $0.host, port: $0.port, setting: setting, isEssential: false)
+                RemoteService(host: $0.host, port: $0.port, setting: setting, isEssential: isEssential)
             }
         }
         if configuration.gossips {
@@ -24,6 +24,7 @@ struct RemoteService {
         let redis = configuration.redis
         let others =
             list("redis.sentinels", redis.sentinels, port: 26379) + list("redis.replicas", redis.replicas, port: 6379)
+            + list("redis.servers", redis.servers, port: 6379, isEssential: redis.topology == .sharded)
         guard redis.sentinels.isEmpty, let url = try? RedisURL(configuration.redisURL) else { return others }
         return [RemoteService(host: url.host, port: url.port, setting: "redis.url", isEssential: true)] + others
     }

@@ -66,6 +66,7 @@ struct StatusCommand: AsyncParsableCommand {
         for line in TextTable.format(ClusterSurvey.rows(answers), right: ClusterSurvey.numberColumns) {
             Output.line(line)
         }
+        printRedisMasters(of: best, reports)
         for answer in answers {
             if let report = answer.report {
                 if !report.ready { Output.line("\n\(answer.node.id) is not ready: \(report.reason)") }
@@ -106,6 +107,16 @@ struct StatusCommand: AsyncParsableCommand {
         printWarnings(reports)
         printConditions(reports)
         if events { printEvents(answers) }
+    }
+
+    private func printRedisMasters(of best: StatusReport, _ reports: [StatusReport]) {
+        guard let masters = best.redis?.masters else { return }
+        let links = reports.flatMap { $0.redis?.masters ?? [] }.filter(\.isUp).map(\.address)
+        let rows = masters.map { master in
+            [master.address, "\(master.slots)", "\(links.count { $0 == master.address }) of \(reports.count)"]
+        }
+        Output.line()
+        for line in TextTable.format([["REDIS MASTER", "SLOTS", "NODES CONNECTED"]] + rows) { Output.line(line) }
     }
 
     private func printWarnings(_ reports: [StatusReport]) {
