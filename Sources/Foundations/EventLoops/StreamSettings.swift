@@ -16,6 +16,9 @@ package struct StreamSettings: Sendable {
     package var lowWater = 32768
     /// See `ByteStream.maxTail`.
     package var maxTail = 1 << 20
+    /// Uses BBR if the kernel allows it. CUBIC takes every lost packet for congestion, and so leaves most of a long,
+    /// lossy link unused.
+    package var toleratesLoss = false
 
     /// After this many seconds of silence, the kernel probes whether the peer is still there, up to three times. 0
     /// disables this. Without it, neither end would notice that a load balancer has dropped an idle connection.
@@ -32,6 +35,7 @@ package struct StreamSettings: Sendable {
     func apply(to socket: Int32) {
         set(socket, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
         setKeepAlive(socket)
+        if toleratesLoss { setsockopt(socket, Int32(IPPROTO_TCP), TCP_CONGESTION, "bbr", 3) }
         if let receiveBuffer { set(socket, SOL_SOCKET, SO_RCVBUF, receiveBuffer) }
         if let sendBuffer { set(socket, SOL_SOCKET, SO_SNDBUF, sendBuffer) }
         if let notSentLowWater { set(socket, Int32(IPPROTO_TCP), Self.notSentLowWaterOption, notSentLowWater) }

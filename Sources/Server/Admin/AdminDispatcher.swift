@@ -6,7 +6,7 @@ package struct AdminDispatcher: Sendable {
     private static let reads =
         [
             "/metrics", "/health/live", "/health/ready", "/health/cluster", "/health/redis", "/status", "/clients",
-            "/quotas", "/health/socket",
+            "/quotas", "/health/socket", "/health/primary",
         ] + DiagnosticQuery.routes.keys
     private static let commands = ControlCommands.all.map { "/\($0)" } + ["/drain", "/undrain", "/disconnect"]
     /// These may be written as floats, such as `10.0`.
@@ -100,6 +100,9 @@ package struct AdminDispatcher: Sendable {
         case "/health/ready":
             guard let policy = ReadinessPolicy(parameters) else { return refusal(400, ReadinessPolicy.usage) }
             return health(await routes.ready(policy))
+        case "/health/primary":
+            let readiness = await routes.ready(ReadinessPolicy())
+            return health(readiness.isHealthy ? await routes.primary() : readiness)
         case "/health/socket":
             let health = await routes.socket()
             return reply(health.isHealthy ? 200 : 503, health.json())

@@ -10,6 +10,8 @@ package struct AdminRoutes: Sendable {
     package var live: @Sendable () async -> HealthReport
     /// Whether the node should get traffic. False while it starts, drains, is full or reaches no majority.
     package var ready: @Sendable (ReadinessPolicy) async -> HealthReport
+    /// Whether the cluster accepts writes, unlike a standby. Only a ready node is asked.
+    package var primary: @Sendable () async -> HealthReport = { .healthy }
     /// Whether messages reach the node's sockets in time.
     package var socket: @Sendable () async -> SocketHealth = { SocketHealth(failed: "ready", "the node is starting") }
     /// Whether the whole cluster is healthy, and the same JSON object as `status`, which says what is wrong.
@@ -111,7 +113,9 @@ package struct AdminRoutes: Sendable {
 
 /// The commands that create or change the control group's state, which every node accepts.
 package enum ControlCommands {
-    package static let all = ["move", "rebalance", "leave", "stay", "forget", "weight", "revoke", "bootstrap"]
+    package static let all = [
+        "move", "rebalance", "leave", "stay", "forget", "weight", "revoke", "bootstrap", "promote", "follow", "detach",
+    ]
 }
 
 /// The result of a command to the node.

@@ -24,6 +24,8 @@ enum PublicStatus {
         report.warnings = report.warnings.map { _ in hidden }
         report.advice = nil
         report.conditions = nil
+        report.region?.problems = []
+        report.region?.diverged = []
         return Array(report.json().utf8)
     }
 }

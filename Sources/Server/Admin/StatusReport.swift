@@ -220,7 +220,7 @@ package struct StatusReport: Codable, Sendable {
         package static let kinds = [
             "backup", "breaker", "clock", "condition", "control", "damage", "disk", "drain", "gossip", "load", "member",
             "memory", "node", "owner", "peer", "placement", "quorum", "reconnects", "recovery", "redis", "refusals",
-            "settings", "slow_clients", "snapshot", "webhook",
+            "region", "settings", "slow_clients", "snapshot", "webhook",
         ]
 
         /// Milliseconds since 1970.
@@ -280,6 +280,8 @@ package struct StatusReport: Codable, Sendable {
     package var load: Load?
     /// Nil unless the node is draining or drained.
     package var drain: Drain?
+    /// Nil unless there is another region.
+    package var region: RegionReport?
 
     package init(
         node: String,

@@ -33,6 +33,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var raft = Raft()
     package var liveness = Liveness()
     package var mesh = Mesh()
+    package var region = Region()
     package var gossip = Gossip()
     package var slo = ServiceLevels()
     package var redis = Redis()

@@ -10,12 +10,13 @@ package struct NodeListener: Sendable, Equatable {
         case redisCluster = "cluster_port"
         case sentinel = "sentinel_port"
         case gossip = "gossip_port"
+        case region = "region_port"
         case redisReplica = "resp_port + resp.replica_port_offset"
     }
 
     /// Who connects, which determines the credentials.
     package enum Audience: CaseIterable, Sendable {
-        case nodes, webClients, redisClients, operators
+        case nodes, webClients, redisClients, operators, otherRegion
     }
 
     package let kind: Kind
@@ -31,6 +32,7 @@ package struct NodeListener: Sendable, Equatable {
         case .redis, .redisCluster, .sentinel, .redisReplica: .redisClients
         case .mesh, .gossip: .nodes
         case .admin: .operators
+        case .region: .otherRegion
         }
     }
 }
@@ -48,6 +50,7 @@ extension ClusterConfiguration {
                 case .redisCluster: node.clusterPort
                 case .sentinel: node.sentinelPort
                 case .gossip: gossips ? node.gossipPort : 0
+                case .region: region.isEnabled ? node.regionPort : 0
                 case .redisReplica: replicaPort(of: node)
                 }
             let host = kind == .admin ? admin.host : node.bind.isEmpty ? node.host : node.bind
@@ -60,7 +63,7 @@ extension ClusterConfiguration {
         nodes.flatMap(listeners).filter { listener in
             switch listener.audience {
             case .nodes: mode == .cluster
-            case .redisClients: mode != .redis
+            case .redisClients, .otherRegion: mode != .redis
             case .webClients, .operators: true
             }
         }

@@ -100,6 +100,7 @@ package enum SettingsReference {
         How nodes discover each other and track membership (docs/operations/gossip.md), using SWIM with the \
         Lifeguard extensions. Gossip is always encrypted. Failover does not wait for it: see `[liveness]`.
         """,
+        "region": "Replication to a standby cluster in another region (docs/operations/regions.md).",
         "keys": "The key store for Redis clients (docs/redis/compatibility.md).",
         "resp": "Connections from Redis clients.",
         "redis": """

@@ -7,15 +7,23 @@ enum CertificateChecks {
     private static let renewal = "Renew the certificate, for example with `vencejo init --certificates-only`"
 
     static func mesh(_ mesh: ClusterConfiguration.Mesh) -> Finding {
-        let check = Check("certificate", "mesh")
-        guard mesh.isEncrypted else { return check(.unchecked, "mesh.tls_certificate is not set") }
-        guard let context = try? mesh.makeTLS() else { return check(.unchecked, "its files cannot be used") }
+        guard mesh.isEncrypted else {
+            return Check("certificate", "mesh")(.unchecked, "mesh.tls_certificate is not set")
+        }
+        return mutual("mesh", try? mesh.makeTLS())
+    }
+
+    static func region(_ region: ClusterConfiguration.Region) -> Finding { mutual("region", try? region.makeTLS()) }
+
+    private static func mutual(_ section: String, _ context: TLSContext?) -> Finding {
+        let check = Check("certificate", section)
+        guard let context else { return check(.unchecked, "its files cannot be used") }
         do {
             let server = try TLSSession(accepting: context)
             try handshake(TLSSession(connecting: context), server, until: server)
-            return expiry(context.expiry, check, "signed by mesh.tls_ca")
+            return expiry(context.expiry, check, "signed by \(section).tls_ca")
         } catch {
-            let fix = "Install a current certificate from mesh.tls_ca that allows serverAuth and clientAuth"
+            let fix = "Install a current certificate from \(section).tls_ca that allows serverAuth and clientAuth"
             return check(.failed, error.reason, fix: fix)
         }
     }

@@ -44,6 +44,7 @@ package struct Examination {
         }
         findings.append(CertificateChecks.server(configuration, host: own.host))
         if configuration.mode == .cluster { findings.append(CertificateChecks.mesh(configuration.mesh)) }
+        if configuration.region.isEnabled { findings.append(CertificateChecks.region(configuration.region)) }
         if configuration.mode == .redis {
             findings += RedisChecks(redis: configuration.redis).findings
         } else {

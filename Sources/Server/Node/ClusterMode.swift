@@ -3,6 +3,7 @@ import BackupEngine
 import Broker
 import ClusterConfiguration
 import EventLoops
+import Hubs
 import Locks
 import Logging
 import NIOCore
@@ -34,8 +35,10 @@ extension NodeService {
         if let notice = cluster.restoreNotice { events.append(kind: "recovery", notice) }
         // A node that was removed from the cluster stops.
         let members = ClusterMembers(cluster.members, setup, storage, mesh, events) { stopRequest.request() }
-        let node = NodeRuntime(setup, storage, inboxes, mesh, members, events)
+        let node = try NodeRuntime(setup, storage, inboxes, mesh, members, events)
+        if let carrier = node.regionCarrier { parts.add(.region) { await carrier.stop() } }
         let shards = try BrokerShards(on: loops, node, cluster, recovery)
+        let partitions = shards.runtimes[0].broker.settings.hub.map
         try await shards.start()
         node.agreement.follow(setup, inboxes)
         let first = loops[0]
@@ -49,6 +52,7 @@ extension NodeService {
             try await first.loop.submit { quotas.startReporting(on: first, mesh.links, members) }.get()
         }
 
+        try await node.regionCarrier?.start(inboxes, partitions)
         let gossip = configuration.gossips ? try await NodeGossip.start(node, shards) : nil
         if let gossip { parts.add(.gossip) { await gossip.stop() } }
         let redis: RedisBridge? = try await startPool(setup, on: loops[0], events)
@@ -92,6 +96,7 @@ extension NodeService {
             backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
             probe: { await report.probe() },
             takeover: takeoverRoute(node, report),
+            region: NodeRegion(node),
             gossip: gossip,
             relay: relay
         )

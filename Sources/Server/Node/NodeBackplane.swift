@@ -29,6 +29,7 @@ struct NodeBackplane: Sendable {
     /// Returns why a message did not get from publish to receipt in time, or nil if it did.
     var probe: (@Sendable () async -> String?)?
     var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
+    var region: NodeRegion?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

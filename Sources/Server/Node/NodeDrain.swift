@@ -124,6 +124,33 @@ actor NodeDrain {
         await work?.value
     }
 
+    /// Asks all clients to reconnect within about five seconds, and keeps the leaderships. A drain takes precedence.
+    func moveClients() async {
+        guard core.phase == .serving else { return }
+        await next { await $0.moveClients($1) }.value
+    }
+
+    private func moveClients(_ own: Int) async {
+        let clients = await load().clients
+        guard clients > 0 else { return }
+        note("\(name) asks \(clients) clients to reconnect, because this cluster is no longer the primary")
+        await admitClients(false)
+        let step = max(10, clients / 250)
+        for _ in 0...clients / step where own == number {
+            await execute([.move(step)])
+            try? await Task.sleep(for: NodeDrain.interval)
+        }
+        await admitClients(true)
+    }
+
+    private func admitClients(_ admits: Bool) async {
+        await each { edge in
+            if admits { edge.gateway.serve() } else { edge.gateway.retire() }
+            if admits { edge.resp?.serve() } else { edge.resp?.retire() }
+            return 0
+        }
+    }
+
     @discardableResult
     private func next(_ body: @escaping @Sendable (NodeDrain, Int) async -> Void) -> Task<Void, Never> {
         number += 1
@@ -169,18 +196,10 @@ actor NodeDrain {
             switch directive {
             case .retire:
                 leadership?.resign()
-                await each { edge in
-                    edge.gateway.retire()
-                    edge.resp?.retire()
-                    return 0
-                }
+                await admitClients(false)
             case .serve:
                 leadership?.standAgain()
-                await each { edge in
-                    edge.gateway.serve()
-                    edge.resp?.serve()
-                    return 0
-                }
+                await admitClients(true)
             case .move(let count):
                 var left = count
                 for edge in edges where left > 0 {

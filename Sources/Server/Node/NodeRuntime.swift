@@ -22,6 +22,9 @@ struct NodeRuntime: Sendable {
     /// See `Backlog`.
     let backlog = (commands: AtomicCount(), bytes: AtomicCount())
     let respServer: NodeRESPServer
+    /// Nil unless another region is configured.
+    let regionCarrier: RegionCarrier?
+    let tails: TailArchive
 
     init(
         _ setup: NodeSetup,
@@ -30,13 +33,19 @@ struct NodeRuntime: Sendable {
         _ mesh: NodeMesh?,
         _ members: ClusterMembers,
         _ events: EventLog
-    ) {
+    ) throws {
         self.setup = setup
         self.storage = storage
         self.inboxes = inboxes
         self.mesh = mesh
         self.members = members
         self.events = events
+        regionCarrier = try RegionCarrier(setup, node: storage.identity.node, members)
+        tails = TailArchive(
+            in: storage.directory.path,
+            roomPartitions: setup.configuration.cluster.partitions,
+            logger: setup.logger
+        )
         records = NodeRecords(storage, inboxes, events, setup.logger)
         takeover = NodeTakeover(setup, storage, records, inboxes, events)
         agreement = SettingsAgreement(setup, storage, events)

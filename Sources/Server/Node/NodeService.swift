@@ -90,6 +90,7 @@ package enum NodeService {
         let certificates = Task { try await setup.certificates?.follow(setup.live, setup.logger) }
         let meshCertificates = Task { try await setup.meshCertificates?.follow(setup.live, setup.logger) }
         let expiries = Task { try await setup.warnOfExpiry() }
+        let region = Task { try await backplane.region?.run(listeners.drain) }
         defer {
             diagnostics.cancel()
             memory.cancel()
@@ -97,6 +98,7 @@ package enum NodeService {
             certificates.cancel()
             meshCertificates.cancel()
             expiries.cancel()
+            region.cancel()
         }
         await backplane.stopRequest.requested()
         setup.logger.notice("node is stopping", metadata: ["node": "\(setup.own.id)"])

@@ -11,6 +11,7 @@ struct RunningParts {
         case fence
         /// The connections to an external Redis, in Redis mode.
         case redis
+        case region
         case mesh
         case log
         /// Stops last, because all other parts run on the loops.

@@ -21,7 +21,7 @@ struct Vencejo: AsyncParsableCommand {
             TraceCommand.self, RoomsCommand.self, BundleCommand.self, ClientsCommand.self, QuotasCommand.self,
             RevokeCommand.self, AuditCommand.self,
             KeysCommand.self, TokenCommand.self, ImportCommand.self, ExportCommand.self,
-            BackupCommand.self, RestoreCommand.self,
+            BackupCommand.self, RestoreCommand.self, RegionCommand.self, PromoteCommand.self,
             RecoverCommand.self, AdoptCommand.self, TakeoverCommand.self, LogCommand.self,
             InitCommand.self, DoctorCommand.self, ConfigCommand.self, ExplainCommand.self,
         ]

@@ -97,6 +97,7 @@ struct RestoredNode: Sendable {
         var node = ClusterConfiguration.Node()
         (node.id, node.dataDirectory) = (name, directory)
         own.nodes = [node]
+        own.region = .init()
         (own.auth, own.tls, own.admin, own.mesh) = (.init(), .init(), .init(), .init())
         (own.roles, own.log.minFreeDisk) = ([], 0)
         // Backends must not receive events about this node, or the backup's messages a second time.

@@ -286,7 +286,7 @@ final class MeshLink: ByteStreamHandler {
     }
 
     /// Removes control characters from a peer's text before it is logged.
-    private static func printable(_ text: String) -> String {
+    static func printable(_ text: String) -> String {
         String(String.UnicodeScalarView(text.unicodeScalars.map { $0.value < 32 || $0.value == 127 ? " " : $0 }))
     }
 

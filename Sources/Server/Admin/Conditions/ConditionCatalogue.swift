@@ -4,7 +4,7 @@
 /// Conditions on a one-minute window must hold for longer than that, so that a single burst, such as a failover or a
 /// restart, stays quiet. Where one cause has several symptoms, `unless` leaves the most specific.
 package enum ConditionCatalogue {
-    package static let all: [Condition] = [cluster, resources, clients, redis].flatMap { $0 }
+    package static let all: [Condition] = [cluster, regions, resources, clients, redis].flatMap { $0 }
 
     private static let cluster: [Condition] = [
         Condition(
@@ -86,9 +86,30 @@ package enum ConditionCatalogue {
             .warning,
             "A certificate of {node} has less than a week left",
             when: .metric("tls_certificate_seconds_left").below(604_800)
-                .or(.metric("mesh_certificate_seconds_left").below(604_800)),
+                .or(.metric("mesh_certificate_seconds_left").below(604_800))
+                .or(.metric("region_certificate_seconds_left").below(604_800)),
             for: 60,
             run: "vencejo status"
+        ),
+    ]
+
+    private static let regions: [Condition] = [
+        Condition(
+            "StandbyLagging",
+            .warning,
+            "The standby cluster is too far behind, or not paired",
+            when: .metric("region_lag_seconds").above(.metric("region_lag_objective_seconds"))
+                .or(.metric("region_paired").below(1)),
+            for: 30,
+            run: "vencejo region status"
+        ),
+        Condition(
+            "RegionFenced",
+            .critical,
+            "This cluster was replaced as the primary, and does not follow its successor",
+            when: .metric("region_role", ["role": ["fenced"]]).above(0),
+            for: 0,
+            run: "vencejo region status"
         ),
     ]
 

@@ -34,6 +34,7 @@ extension ClusterConfiguration {
         case .webClients: identityOpenings + originOpenings + apiOpenings + backendOpenings
         case .redisClients: redisOpenings
         case .operators: adminOpenings
+        case .otherRegion: region.secrets.flatMap { weakSecret($0.key, $0.value, "pose as the other region") }
         }
     }
 
@@ -42,6 +43,8 @@ extension ClusterConfiguration {
         guard listener.isPublic else { return nil }
         let risk = "others on the network can read"
         switch listener.audience {
+        // These links always use TLS.
+        case .otherRegion: return nil
         case .webClients, .redisClients:
             guard !tls.isRequired else { return nil }
             return Opening("tls.required", "\(risk) what clients send. Set it, with tls.certificates and tls.keys")

@@ -24,6 +24,7 @@ extension ClusterConfiguration {
         validateLimits(&problems)
         validateTimers(&problems)
         validateMesh(&problems)
+        validateRegion(for: reader, &problems)
         validateKeyPaths(&problems)
         httpClient.validate(&problems)
         validateTLS(&problems)
@@ -33,11 +34,15 @@ extension ClusterConfiguration {
         if discoveryName == nil { warnings += clusterWarnings(of: nodes.map { ($0.host, $0.zone) }) }
     }
 
-    private func validateCluster(_ problems: inout ProblemList) {
-        let digits = cluster.id.utf8.filter { $0 != UInt8(ascii: "-") }
-        if !cluster.id.isEmpty, digits.count != 32 || !digits.allSatisfy({ Character(UnicodeScalar($0)).isHexDigit }) {
-            problems.add("cluster.id", value: .string(cluster.id), "must be an id as `vencejo status` prints it")
+    func validate(clusterID id: String, _ key: String, _ problems: inout ProblemList) {
+        let digits = id.utf8.filter { $0 != UInt8(ascii: "-") }
+        if !id.isEmpty, digits.count != 32 || !digits.allSatisfy({ Character(UnicodeScalar($0)).isHexDigit }) {
+            problems.add(key, value: .string(id), "must be an id as `vencejo status` prints it")
         }
+    }
+
+    private func validateCluster(_ problems: inout ProblemList) {
+        validate(clusterID: cluster.id, "cluster.id", &problems)
         if cluster.partitions & (cluster.partitions - 1) != 0 {
             problems.add("cluster.partitions", value: .integer(cluster.partitions), "must be a power of two, 1...16384")
         }

@@ -1,5 +1,29 @@
+import Primitives
+
 /// Checks hosts in the configuration. A host must be a name or an address, without a scheme or a port.
 enum HostText {
+    static let addressForm = "must be host:port, [address]:port or a bare host"
+
+    /// Splits a host from its optional port. Returns nil if either is invalid.
+    static func split(_ text: String) -> (host: String, port: Int?)? {
+        var (host, port) = (text[...], Substring())
+        if text.hasPrefix("[") {
+            guard let end = text.firstIndex(of: "]") else { return nil }
+            (host, port) = (text[..<end].dropFirst(), text[end...].dropFirst())
+            guard IPAddress(host) != nil, port.isEmpty || port.hasPrefix(":") else { return nil }
+        } else if let colon = text.firstIndex(of: ":") {
+            if colon == text.lastIndex(of: ":") {
+                (host, port) = (text[..<colon], text[colon...])
+            } else if IPAddress(text) == nil {
+                return nil
+            }
+        }
+        guard !host.isEmpty, refusal(String(host)) == nil else { return nil }
+        if port.isEmpty { return (String(host), nil) }
+        guard let number = Int(port.dropFirst()), (1...65535).contains(number) else { return nil }
+        return (String(host), number)
+    }
+
     /// Returns why `text` is invalid, or nil if it is valid.
     static func refusal(_ text: String) -> String? {
         let colons = text.utf8.count { $0 == UInt8(ascii: ":") }

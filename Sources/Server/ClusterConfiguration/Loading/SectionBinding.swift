@@ -52,6 +52,7 @@ struct SectionBinding: Sendable {
         SectionBinding("liveness", \.liveness, ClusterConfiguration.Liveness.settings),
         SectionBinding("mesh", \.mesh, ClusterConfiguration.Mesh.settings),
         SectionBinding("gossip", \.gossip, ClusterConfiguration.Gossip.settings),
+        SectionBinding("region", \.region, ClusterConfiguration.Region.settings),
         SectionBinding("keys", \.keys, ClusterConfiguration.Keys.settings),
         SectionBinding("resp", \.resp, ClusterConfiguration.RESP.settings),
         SectionBinding("redis", \.redis, ClusterConfiguration.Redis.settings),

@@ -6,7 +6,9 @@ extension ClusterConfiguration {
 
     /// Refuses such values before a node tries to open them, since that error would show the key as the file's name.
     func validateKeyPaths(_ problems: inout ProblemList) {
-        var paths = [("auth.token_keys", [auth.tokenKeys]), ("tls.keys", tls.keys)]
+        var paths = [
+            ("auth.token_keys", [auth.tokenKeys]), ("tls.keys", tls.keys), ("region.tls_key", [region.tlsKey]),
+        ]
         if mode == .cluster { paths.append(("mesh.tls_key", [mesh.tlsKey])) }
         if mode == .redis { paths.append(("redis.tls_key_file", [redis.tlsKey])) }
         for (key, values) in paths where values.contains(where: Self.isPastedKey) {

@@ -1,7 +1,7 @@
 extension ClusterConfiguration {
     private var secrets: [(key: String, value: Secret)] {
         let named = apiKeys.enumerated().map { (key: "api_key[\($0.offset)].key", value: $0.element.key) }
-        return named + [
+        return named + region.secrets + [
             ("cluster.secret", cluster.secret), ("auth.token_secret", auth.tokenSecret), ("auth.api_key", auth.apiKey),
             ("admin.password", admin.password), ("admin.read_password", admin.readPassword),
             ("resp.password", resp.password), ("auth.webhook_secret", auth.webhookSecret),

@@ -40,6 +40,7 @@ extension ClusterConfiguration {
         shown.httpClient.proxy = URLSecrets.hidden(in: httpClient.proxy)
         shown.admin.clientKey = URLSecrets.hidden(inAny: admin.clientKey)
         shown.mesh.tlsKey = URLSecrets.hidden(inAny: mesh.tlsKey)
+        shown.region.tlsKey = URLSecrets.hidden(inAny: region.tlsKey)
         shown.redis.tlsKey = URLSecrets.hidden(inAny: redis.tlsKey)
         shown.redis.sentinels = redis.sentinels.map(URLSecrets.hidden(inAny:))
         shown.redis.replicas = redis.replicas.map(URLSecrets.hidden(inAny:))

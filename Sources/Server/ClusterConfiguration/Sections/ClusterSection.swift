@@ -81,6 +81,7 @@ extension ClusterConfiguration {
         package var meshPort = 7946
         /// For UDP and TCP. Not 0 after `load`.
         package var gossipPort = 0
+        package var regionPort = Region.defaultPort
         package var adminPort = 9000
         package var dataDirectory = ""
 
@@ -368,6 +369,12 @@ extension ClusterConfiguration.Node {
             \.gossipPort,
             0...65535,
             "UDP and TCP port for gossip between nodes. 0: `mesh_port` + 1."
+        ),
+        .integer(
+            "region_port",
+            \.regionPort,
+            1...65535,
+            "Port for the other region's nodes, if `region.peers` is set."
         ),
         .integer(
             "admin_port",

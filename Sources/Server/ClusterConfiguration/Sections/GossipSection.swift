@@ -206,23 +206,8 @@ extension ClusterConfiguration {
 
     /// Returns why a string cannot be a gossip address, or nil if it can.
     package func refusal(ofSeed text: String) -> String? {
-        let form = "must be host:port, [address]:port or a bare host"
-        var (host, port) = (text[...], Substring())
-        if text.hasPrefix("[") {
-            guard let end = text.firstIndex(of: "]") else { return form }
-            (host, port) = (text[..<end].dropFirst(), text[end...].dropFirst())
-            guard IPAddress(host) != nil, port.isEmpty || port.hasPrefix(":") else { return form }
-        } else if let colon = text.firstIndex(of: ":") {
-            if colon == text.lastIndex(of: ":") {
-                (host, port) = (text[..<colon], text[colon...])
-            } else if IPAddress(text) == nil {
-                return form
-            }
-        }
-        guard !host.isEmpty, HostText.refusal(String(host)) == nil else { return form }
-        if port.isEmpty { return nil }
-        guard let number = Int(port.dropFirst()), (1...65535).contains(number) else { return form }
-        let machine = Node.machine(of: String(host))
+        guard let (host, number) = HostText.split(text) else { return HostText.addressForm }
+        let machine = Node.machine(of: host)
         for node in nodes where node.machine == machine {
             for (key, other) in [
                 ("mesh_port", node.meshPort), ("gateway_port", node.gatewayPort), ("admin_port", node.adminPort),

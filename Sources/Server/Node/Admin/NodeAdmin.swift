@@ -48,6 +48,7 @@ struct NodeAdmin: Sendable {
         @Sendable func currentStatus() async -> StatusReport {
             var status = await drain.complete(await report.status())
             status.conditions = conditions.active
+            status.region = await backplane.region?.inspect()?.report
             return status
         }
         var routes = AdminRoutes(
@@ -64,6 +65,7 @@ struct NodeAdmin: Sendable {
             drain: { await drain.begin(budget: $0) },
             undrain: { await drain.cancel() }
         )
+        routes.primary = { await backplane.region?.primaryHealth() ?? .healthy }
         routes.socket = { await monitor.socketHealth() }
         routes.diagnostics = { await backplane.diagnostics.answer($0) }
         routes.explain = { await AccessQuery.answer($0, token: $1, setup) }

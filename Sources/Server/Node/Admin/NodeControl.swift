@@ -68,7 +68,18 @@ struct NodeControl: Sendable {
     private struct Refusal: Error { var reason: String }
 
     private func request(_ command: String, _ parameters: [String: String]) -> Result<ControlRequest, Refusal> {
-        if command == "rebalance" { return .success(parameters["dry-run"] == nil ? .rebalance : .plan) }
+        switch (command, parameters["force"]) {
+        case ("rebalance", _): return .success(parameters["dry-run"] == nil ? .rebalance : .plan)
+        case ("promote", nil), ("promote", "false"): return .success(.region(.promote))
+        case ("promote", "true"): return .success(.region(.forcePromote))
+        case ("promote", _): return .failure(Refusal(reason: "force must be true or false"))
+        case ("follow", _): return .success(.region(.follow))
+        case ("detach", _): return .success(.region(.detach))
+        default: return nodeRequest(command, parameters)
+        }
+    }
+
+    private func nodeRequest(_ command: String, _ parameters: [String: String]) -> Result<ControlRequest, Refusal> {
         guard let name = parameters["node"] else { return .failure(Refusal(reason: "which node? node=n2")) }
         let nodes = members.list.nodes
         guard let id = nodes.first(where: { $0.name == name })?.id else {

@@ -142,9 +142,10 @@ package enum NodeError: Error, CustomStringConvertible {
     /// The node is configured for Redis mode, but a cluster has taken over the rooms.
     case takenOver(evidence: String, key: String)
     /// TLS cannot use a file of the `[mesh]` section.
-    case meshTLS(key: String, path: String, reason: String)
+    case linkTLS(key: String, path: String, reason: String)
     /// Links cannot switch to or from TLS while a node runs.
     case meshTLSMode
+    case regionRemoved
     /// The audit log cannot be written.
     case audit(String)
     /// The signing keys for client tokens are unusable.
@@ -199,7 +200,8 @@ package enum NodeError: Error, CustomStringConvertible {
         case .listen(let what, let host, let port, let reason):
             "cannot listen for \(what) on \(hostAndPort(host, port)): \(reason)"
         case .ownName(let host, let reason): "cannot use this node's name \(host): \(reason)"
-        case .meshTLS(let key, let path, let reason): "mesh.\(key) = \"\(path)\": \(reason)"
+        case .linkTLS(let key, let path, let reason): "\(key) = \"\(path)\": \(reason)"
+        case .regionRemoved: "region.peers is empty: closing region_port needs a restart"
         case .meshTLSMode:
             "mesh.tls_certificate: to turn mesh TLS on or off, stop all nodes and then start them again"
         case .tokens(let reason), .certificates(let reason), .audit(let reason), .httpClient(let reason): reason

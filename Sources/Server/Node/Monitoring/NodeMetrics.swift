@@ -37,6 +37,7 @@ package enum NodeMetrics {
                 fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
             ),
             ("Replication", ClusterMetrics.replication.map(\.description)),
+            ("Regions", RegionMetrics.all.map(\.description)),
             ("Backups", ClusterMetrics.backups.map(\.description)),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),

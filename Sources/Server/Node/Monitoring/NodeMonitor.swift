@@ -31,6 +31,7 @@ struct NodeMonitor: Sendable {
         if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
             metrics.add(NodeMetrics.rooms, of: await backplane.sessions.largestRooms(limit))
         }
+        if let region = await backplane.region?.inspect() { metrics.add(RegionMetrics.all, of: region) }
         if let gossip = await backplane.gossip?.figures() { metrics.add(NodeMetrics.gossip, of: gossip) }
         return metrics
     }

@@ -38,12 +38,15 @@ package enum NodeWarnings {
             check { () throws(NodeError) in _ = try configuration.auth.readTokenRules() }
         }
         if configuration.mode == .cluster { check { () throws(NodeError) in _ = try configuration.mesh.makeTLS() } }
+        if configuration.region.isEnabled { check { () throws(NodeError) in _ = try configuration.region.makeTLS() } }
         check { () throws(NodeError) in try configuration.prepareHTTPClients(nil) }
         return problems
     }
 
     /// Names the certificates that should have been renewed by now.
-    package static func expiry(clients: CertificateExpiry?, mesh: CertificateExpiry?) -> [String] {
+    package static func expiry(clients: CertificateExpiry?, mesh: CertificateExpiry?, region: CertificateExpiry? = nil)
+        -> [String]
+    {
         func warning(_ expiry: CertificateExpiry?, _ name: String, _ effect: String) -> String? {
             guard let expiry, expiry.isNear else { return nil }
             let hours = abs(expiry.secondsLeft) / 3600
@@ -61,6 +64,11 @@ package enum NodeWarnings {
                 "the certificate for other nodes (mesh.tls_certificate), or one of its CAs (mesh.tls_ca),",
                 "renew it on all nodes; links that break after that cannot reconnect (docs/operations/tls.md)"
             ),
+            warning(
+                region,
+                "the certificate for the other region (region.tls_certificate), or one of its CAs,",
+                "renew it; links that break after that cannot reconnect"
+            ),
         ].compactMap { $0 }
     }
 
@@ -69,7 +77,8 @@ package enum NodeWarnings {
         var (clients, mesh): (TLSContext?, TLSContext?) = (nil, nil)
         if !configuration.tls.certificates.isEmpty { clients = try? configuration.tls.makeContext() }
         if configuration.mode == .cluster { mesh = try? configuration.mesh.makeTLS() }
-        return expiry(clients: clients?.expiry, mesh: mesh?.expiry)
+        let region = configuration.region.isEnabled ? try? configuration.region.makeTLS() : nil
+        return expiry(clients: clients?.expiry, mesh: mesh?.expiry, region: region?.expiry)
     }
 
     /// The warnings at the start of a node. Warnings about the cluster are left out unless the file describes it, which

@@ -58,7 +58,7 @@ struct RESPListeners: Sendable {
         case .redisCluster: (.cluster, "clients of a Redis Cluster")
         case .sentinel: (.sentinel, "clients of Redis Sentinels")
         case .redisReplica: (.replica, "clients of Redis replicas")
-        case .gateway, .mesh, .gossip, .admin: nil
+        case .gateway, .mesh, .gossip, .region, .admin: nil
         }
     }
 

@@ -1,4 +1,5 @@
 import Broker
+import ClusterConfiguration
 import EventLoops
 import Hubs
 import LogStorage
@@ -19,6 +20,7 @@ struct BrokerShards: Sendable {
                 shard: shard.index,
                 shards: loops.count
             )
+            settings.region = RegionSettings(node.configuration.region)
             settings.nodeSyncs = node.setup.usage.syncs
             settings.nodeComparers = node.setup.usage.comparers
             settings.hub.nodeSubscriptions = node.setup.usage.subscriptions

@@ -235,6 +235,8 @@ final class ShardRuntime: @unchecked Sendable {
                 operatorRequests.handle(box.edge, broker.hub)
             }
             for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
+            if !box.region.isEmpty { node.regionCarrier?.send(box.region) }
+            for tail in box.tails { node.tails.save(tail) { [self] in post(.call { $0.broker.onTailSaved(tail) }) } }
             for decision in box.decisions { node.execute(decision, controlVersion: broker.control.version) }
             for (token, reply) in box.controlReplies { control.answered(token, reply) }
             box.removeAll()

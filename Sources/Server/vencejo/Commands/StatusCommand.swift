@@ -104,6 +104,7 @@ struct StatusCommand: AsyncParsableCommand {
         for id in clusters where !configuration.cluster.accepts(id: id) {
             Output.line("warning: cluster.id is \(configuration.cluster.id), but cluster \(id) answered")
         }
+        if let region = RegionSurvey(reports) { Output.line("\n" + region.lines.joined(separator: "\n")) }
         printWarnings(reports)
         printConditions(reports)
         if events { printEvents(answers) }

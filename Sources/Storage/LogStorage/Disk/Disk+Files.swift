@@ -53,7 +53,7 @@ extension Disk {
 
     /// Replaces the content of `path` atomically and durably: writes a temporary file, syncs it, renames it, and syncs
     /// the directory. After an error before the rename, the temporary file is removed and nothing has changed.
-    func replace(_ path: String, in directory: String, with bytes: [UInt8]) throws(DiskError) {
+    package func replace(_ path: String, in directory: String, with bytes: [UInt8]) throws(DiskError) {
         try replace([WholeFile(path: path, directory: directory, bytes: bytes)])
     }
 

@@ -58,6 +58,8 @@ struct ConditionExample {
         "BackupFailed": "backup_last_run_failed 0 1",
         "BackupOverdue": "backup_last_success_timestamp_seconds 0 100; slo_seconds,objective=backup_age 300",
         "CertificateExpiring": "tls_certificate_seconds_left 700000; mesh_certificate_seconds_left 700000 600000",
+        "StandbyLagging": "region_lag_seconds 9 11; region_lag_objective_seconds 10; region_paired 1",
+        "RegionFenced": "region_role,role=fenced 0 1; region_role,role=primary 1 0",
         "DiskSlow": "log_sync_seconds_sum +9 +11; log_sync_seconds_count +100",
         "DiskFilling": "disk_free_bytes 1e10; rooms_bytes +1e7 +1e9",
         "DiskFull": "disk_has_room 1 0; disk_free_bytes 1e9 1e6",

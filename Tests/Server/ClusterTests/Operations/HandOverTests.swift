@@ -18,6 +18,7 @@ import Testing
         "NodeDrain": ["drain"],
         "ClientCertificates": ["tls"],
         "NodeMesh": ["mesh", "cluster.name", "cluster.id", "cluster.secret", "cluster.secondary_secret"],
+        "RegionComposition, NodeRegion": ["region"],
         "NodeGossip": ["gossip"],
         "RedisBridge": ["redis"],
         "HTTPClientSettings, ClientListeners, ClientTokens": ["http_client"],
