@@ -107,6 +107,7 @@ struct List: ParsableCommand {
                     "faults", "nodes in network namespaces, faults one after the other",
                     "longest silences, one history, nothing lost",
                 ],
+                ["regions", "two clusters and a slow link", "lag, cost to the primary, time to promote"],
                 ["idle", "N idle connections, then a burst to each", "memory per connection, before and after"],
                 [
                     "redis commands", "Redis commands and Pub/Sub at one node's Redis listener",

@@ -137,7 +137,7 @@ struct ScaleSummary {
             sticky, anywhere, ScaleSummary.redistribution(results.overload, scale),
             ScaleSummary.partitions("all partitions", results.sharded, scale),
             ScaleSummary.partitions("one partition", results.single, scale),
-            .notRun(scenario: "multi-region", target: "standby region", because: "not built"),
+            .notRun(scenario: "multi-region", target: "standby region", because: "needs root: run bench regions"),
         ]
         for (line, rounds) in [(sticky, results.sticky), (anywhere, results.anywhere)] {
             let missing = rounds.reduce(0) { $0 + scale.clients - $1.recovered }

@@ -174,7 +174,7 @@ extension RealProcesses {
             for line in report.measurements.prefix(2) {
                 #expect(line.attempted == 60 && line.failed == 0 && line.delivery?.delivered == 600, "\(line)")
             }
-            #expect(report.measurements.last?.notRun == "not built")
+            #expect(report.measurements.last?.notRun == "needs root: run bench regions")
             let table = try #require(report.details.first { $0.title == "Scalability" })
             #expect(table.rows.map { $0[0] } == cases)
             let clients = table.rows[2][4].split(whereSeparator: { $0 == " " || $0 == "," }).first { $0.contains("/") }

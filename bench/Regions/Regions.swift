@@ -1,0 +1,81 @@
+import ArgumentParser
+
+/// Measures replication to a standby cluster over a slow link, and both kinds of promotion.
+struct Regions: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Measures a standby's lag over a slow link, its cost to the primary, and promotions.",
+        discussion: """
+            Each cluster runs in a network namespace of its own. Needs Linux, root, ip, openssl and /dev/net/tun. \
+            Namespaces and processes are removed however this program exits.
+            """
+    )
+
+    @Option(help: "Nodes in each cluster.")
+    var nodes = 3
+    @Option(help: "Partitions, and as many rooms.")
+    var partitions = 64
+    @Option(help: "Publishes per second.")
+    var rate = 5000
+    @Option(help: "Message size in bytes.")
+    var size = 128
+    @Option(name: .customLong("round-trip-ms"), help: "Round-trip time between the clusters.")
+    var roundTrip = 100
+    @Option(help: "Percentage of packets lost in each direction.")
+    var loss = 1.0
+    @Option(help: "Seconds of load in each phase: without a standby, with one, and with a frozen one.")
+    var seconds = 5.0
+    @Option(help: "Rounds of these phases.")
+    var rounds = 3
+    @Option(help: "A Python with centrifuge-python, to measure when its client continues in the other region.")
+    var python: String?
+    @Option(help: .hidden)
+    var inside: String?
+    @OptionGroup var servers: ServerOptions
+    @OptionGroup var output: OutputOptions
+
+    func validate() throws {
+        guard (1...9).contains(nodes), (1...128).contains(partitions), (10...100_000).contains(rate),
+            (1...60_000).contains(size), (0...2000).contains(roundTrip), (0...20).contains(loss),
+            (0.1...15).contains(seconds), (1...100).contains(rounds)
+        else { throw ValidationError("a number is out of range") }
+    }
+
+    func load(to source: VencejoCluster, watching copy: VencejoCluster?) throws -> RegionLoad {
+        try RegionLoad(to: source, watching: copy, rooms: partitions, rate: rate, size: size)
+    }
+
+    func run() throws {
+        guard let inside else { throw ExitCode(try NamespaceSupervisor(keep: servers.keep).run()) }
+        ChildProcesses.installCleanUp()
+        let workspace = try Workspace(existing: inside)
+        let scene = try RegionScene(
+            nodes: nodes,
+            partitions: partitions,
+            link: WideAreaLink(roundTripMilliseconds: roundTrip, lossPercent: loss),
+            binary: try servers.findVencejo(),
+            workspace: workspace
+        )
+        var run = try RegionRun(scene, self)
+        for _ in 0..<rounds { try run.measureRound() }
+        scene.unpaired.cluster.stop()
+        let client = try python.map { try SDKClient(python: $0, scene, workspace) }
+        try run.switchOver(client)
+        try run.loseRegion(client)
+
+        let parameters = [
+            ("nodes", "\(nodes)"), ("partitions", "\(partitions)"), ("rate", "\(rate)"), ("size", "\(size)"),
+            ("round trip", "\(roundTrip)ms"), ("loss", "\(format(loss))%"), ("rounds", "\(rounds)"),
+            ("move_clients_after", "\(RegionScene.moveClientsAfterSeconds)s"), ("load average", loadAverage()),
+        ]
+        var report = BenchmarkReport(
+            benchmark: "regions",
+            machine: describeMachine(),
+            parameters: parameters.map { .init(name: $0, value: $1) },
+            measurements: run.measurements,
+            goals: run.goals
+        )
+        report.breaches = report.goals.filter { $0.isMet == false }.map { "target missed: \($0.name): \($0.required)" }
+        report.breaches += report.measurements.filter { $0.failed ?? 0 > 0 }.map { "publishes failed: \($0.target)" }
+        try output.finish(report, Thresholds())
+    }
+}
