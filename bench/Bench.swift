@@ -14,7 +14,8 @@ struct Bench: ParsableCommand {
             code is 1 when a threshold is violated or anything was lost, duplicated or reordered.
             """,
         subcommands: [
-            Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Regions.self, Idle.self,
+            Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Regions.self,
+            Idle.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
             BackupBenchmark.self, Resubscribe.self,
             Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,

@@ -58,7 +58,8 @@ final class RegionLoad {
                 messages.append(Message(due: due))
                 let (publisher, room) = (publishers[number % publishers.count], rooms[number % rooms.count])
                 guard publisher.state == .ready else { continue }
-                pending[publisher.tag][loop.publish(publisher, room: room, message: UInt64(number), size: size)] = number
+                pending[publisher.tag][loop.publish(publisher, room: room, message: UInt64(number), size: size)] =
+                    number
             }
             loop.turn(milliseconds: 1)
         }

@@ -115,7 +115,13 @@ struct RegionRun {
         return [
             goal("lag, p99", lag?.p99, atMost: 1000, "ms", lag.map { "the longest was \(format($0.max)) ms" } ?? ""),
             goal("primary's CPU per publish", medianRatio(followed.cpu, alone.cpu), atMost: 1.15, ratio),
-            goal("p99 with a frozen standby", medianRatio(frozen.p99, alone.p99), atMost: 1.2, ratio, "allows for noise"),
+            goal(
+                "p99 with a frozen standby",
+                medianRatio(frozen.p99, alone.p99),
+                atMost: 1.2,
+                ratio,
+                "allows for noise"
+            ),
         ] + promotions
     }
 }

@@ -31,7 +31,9 @@ struct WideAreaLink: Sendable {
         withUnsafeMutableBytes(of: &request.ifr_ifrn) { $0.copyBytes(from: name.utf8) }
         request.ifr_ifru.ifru_flags = flags
         let device = open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC)
-        guard device >= 0, ioctl(device, attach, &request) == 0 else { throw BenchError("/dev/net/tun: \(lastError())") }
+        guard device >= 0, ioctl(device, attach, &request) == 0 else {
+            throw BenchError("/dev/net/tun: \(lastError())")
+        }
         return device
     }
 

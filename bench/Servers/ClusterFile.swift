@@ -12,6 +12,7 @@ struct ClusterFile {
         var adminPort: UInt16
         /// The port for Redis clients. 0: none.
         var respPort: UInt16 = 0
+        var regionPort: UInt16?
         var dataDirectory: String
     }
 
@@ -42,6 +43,8 @@ struct ClusterFile {
     var heartbeat: (interval: Int, timeout: Int)?
     /// True if the control leader moves leaderships away from the most loaded node.
     var autoBalance = false
+    /// The lines of the `[region]` table.
+    var region: String?
     /// More namespaces: a prefix, and the lines that make it special.
     var special: [(prefix: String, lines: String)] = []
 
@@ -86,6 +89,7 @@ struct ClusterFile {
                 data_dir = "\(node.dataDirectory)"
 
                 """
+            if let port = node.regionPort { out += "region_port = \(port)\n" }
         }
         for (prefix, deliveryClass) in [("", "guaranteed"), (Self.bestEffortPrefix, "best_effort")] {
             out += """
@@ -106,6 +110,7 @@ struct ClusterFile {
                 "[[namespace]]\nprefix = \"\(prefix)\"\n\(lines)\n"
                 + "anonymous_subscribe = true\nanonymous_publish = true\n"
         }
+        if let region { out += "\n[region]\n\(region)\n" }
         if let redis {
             let sentinels = redis.sentinels.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")
             out += """

@@ -10,10 +10,12 @@ import { quantile, Scrape } from "./metrics.js";
  * @typedef {{id: number, owner?: string, term: number, replicas: string[], rooms: number, degraded: boolean,
  *   faulty: boolean, missingCopies?: number}} Partition
  * @typedef {{name: string, state: string, host: string, zone: string, admin?: string, owned: number}} Listing
+ * @typedef {{role: string, generation: number, revision: number, peerID?: string, peerAddress: string,
+ *   silenceMilliseconds?: number, problems: string[], progress: Record<string, number>}} Region
  * @typedef {{node: string, cluster: string, mode: string, version: string, uptimeSeconds: number, ready: boolean,
  *   reason: string, health?: {healthy: boolean, reason: string}, degraded: boolean, sessions: number,
  *   publishesAccepted: number, nodes: Listing[], partitions: Partition[], events: NodeEvent[], warnings: string[],
- *   advice?: string[], conditions?: Condition[], drain?: {state: string, clients: number},
+ *   advice?: string[], conditions?: Condition[], drain?: {state: string, clients: number}, region?: Region,
  *   load?: {partitions: {id: number, operations: number, hot: boolean}[]}}} Status
  * @typedef {Record<string, number>} Figures `ready` is 1 or 0, or -1 if the node does not answer.
  * @typedef {{time: number, nodes: Map<string, Figures>, latency: Figures}} Point

@@ -34,10 +34,40 @@ function conditions() {
   return [...merged.values()].sort((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity));
 }
 
+/** Each node reports on the partitions that it owns. The lag is unknown unless all of them are covered. */
+function regionState() {
+  const reports = statuses().flatMap(({ region }) => region ?? []).sort((a, b) => b.revision - a.revision);
+  if (!reports.length) return undefined;
+  const [partitions, copying, lags, lagBytes] = ["partitions", "copying", "lagMilliseconds", "lagBytes"]
+    .map((key) => reports.map(({ progress }) => progress[key]));
+  const { role, peerID } = reports[0];
+  const isKnown = peerID && role !== "fenced" && total(partitions) >= (cluster.status?.partitions.length ?? 1);
+  const lag = isKnown ? Math.max(...lags) / 1000 : NaN;
+  const trouble = !peerID ? "not paired" : role === "fenced" ? "stopped"
+    : reports.every(({ silenceMilliseconds = Infinity }) => silenceMilliseconds > 3000) ? "interrupted"
+    : total(copying) > 0 ? `copying ${plural(total(copying), "partition")}` : !isKnown ? "unknown"
+    : lag > (ownScrape()?.sum("region_lag_objective_seconds") ?? NaN) ? "lagging" : "";
+  const problems = [...new Set(reports.flatMap(({ problems }) => problems))];
+  return { ...reports[0], lag, lagBytes: isKnown ? total(lagBytes) : NaN, trouble, problems };
+}
+
+function regions() {
+  const region = regionState();
+  if (!region) return false;
+  const { role, generation, peerAddress, lag, lagBytes, trouble, problems } = region;
+  return card("Regions",
+    table(["This cluster", "Other cluster", "Replication", "#Lag", "#Backlog", "#Generation"], [[
+      h("b", {}, role.replace("_", " ")), name(peerAddress || "–"),
+      trouble ? badge("warning", trouble) : badge("good", "streaming"), seconds(lag), bytes(lagBytes), count(generation),
+    ]], ""),
+    problems.map((text) => note(name(text))));
+}
+
 /** Only says "Healthy" if every node has just said so. */
 export function verdict() {
   if (cluster.isStale) return { tone: "info", word: "Unknown", reasons: [] };
   const severities = conditions().map(({ severity }) => severity);
+  const replication = regionState()?.trouble;
   const reasons = [
     ...cluster.members.map(({ name, error, status }) => error ? `${name} does not answer`
       : status && !status.ready && !status.drain && `${name} is not ready: ${status.reason}`),
@@ -46,6 +76,7 @@ export function verdict() {
     ...cluster.members.flatMap(({ name, scrape, status }) => socketProblems.map(([check, text]) =>
       !status?.degraded && scrape.by("socket_health", "check").get(check) === 0 && `${name} ${text}`)),
     ...failingWebhooks().map((webhook) => `webhook ${webhook} is failing`),
+    replication && `replication between regions: ${replication}`,
   ].filter(Boolean);
   const [tone, word] = severities.includes("critical") || cluster.status?.degraded ? ["critical", "Critical"]
     : reasons.length || severities.includes("warning") ? ["warning", "Needs attention"]
@@ -160,7 +191,7 @@ export function overview(query) {
         note([isRedis ? "Redis mode: all but the list of clients is about this node" : ready, ...reasons].join(" · "))),
       h("nav", { "aria-label": "Time range" }, ranges.map((range) =>
         h("a", { href: `#overview?minutes=${range}`, "aria-current": range === minutes && "true" }, `${range} min`)))),
-    h("div.stack", {}, conditionList(), warnings()),
+    h("div.stack", {}, conditionList(), warnings(), regions()),
     h("div.grid", {}, plots().map((each) => plot(each, minutes * 60_000, marks))),
     h("div.grid.lopsided", {}, h("div.stack", {}, nodes(), partitionMap()), timeline(minutes * 60_000)),
     h("div.grid.halves", {}, largestRooms(), slowestClients(), !isRedis && [webhooks(), backups()]),

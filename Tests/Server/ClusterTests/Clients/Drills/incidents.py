@@ -98,6 +98,17 @@ def found_two_clusters(lab):
     lab.monitor()
 
 
+@drill("StandbyLagging", "7960: Connection refused")
+def kill_the_standby(lab):
+    lab.cluster_with_standby().kill()
+
+
+@drill("RegionFenced", "promoted by force")
+def promote_by_force(lab):
+    lab.cluster_with_standby()
+    lab.run("vencejo promote --force --config standby.toml")
+
+
 @drill("ClockSkewed", "n3: its clock is .* ahead")
 def advance_a_clock(lab):
     lab.cluster(3, fault="fast clock")

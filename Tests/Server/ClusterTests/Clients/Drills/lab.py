@@ -105,11 +105,11 @@ class Lab(ExitStack):
         assert result.returncode == 0 or not check, f"{command}: {result.stdout}"
         return result.stdout
 
-    def configure(self, count, settings=None, tables=""):
+    def configure(self, count, settings=None, tables="", first=1):
         settings = SETTINGS | {"cluster.replication_factor": count} | (settings or {})
         lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
-        ports = {"gateway": GATEWAY, "admin": ADMIN, "mesh": 7946, "resp": 6379}
-        for node in range(1, count + 1):
+        ports = {"gateway": GATEWAY, "admin": ADMIN, "mesh": 7946, "resp": 6379, "region": 7950}
+        for node in range(first, first + count):
             lines += ["[[node]]", f'id = "n{node}"', f'zone = "z{node}"', f'data_dir = "data/n{node}"']
             lines += [f"{name}_port = {port(base, node)}" for name, base in ports.items()]
         Path("cluster.toml").write_text("\n".join([*lines, namespace(""), namespace("ticker", "best_effort"), tables]))
@@ -145,6 +145,20 @@ class Lab(ExitStack):
         for node in self.nodes:
             self.wait_for(node)
         self.monitor()
+
+    def cluster_with_standby(self):
+        """Starts n1 as a monitored primary, and n2 with standby.toml. Returns the standby's process."""
+        self.certificate(days=90)
+        link = {
+            "region.secret": "the secret of both regions", "region.address": "ws://127.0.0.1",
+            "region.tls_ca": "tls.pem", "region.tls_certificate": "tls.pem", "region.tls_key": "key.pem",
+        }
+        self.configure(1, link | {"region.peers": ["127.0.0.1:7950"], "region.initial_role": "standby"}, first=2)
+        Path("cluster.toml").rename("standby.toml")
+        standby = self.spawn("n2", [self.vencejo, "serve", "--config", "standby.toml", "--node", "n2"])
+        self.cluster(1, link | {"region.peers": ["127.0.0.1:7960"]})
+        until(lambda: "Lag:" in self.run("vencejo region status", check=False), "the first copy")
+        return standby
 
     def monitor(self, interval="10s"):
         shipped = (DEPLOY / "prometheus/prometheus.yml").read_text().partition("- targets:")[0]

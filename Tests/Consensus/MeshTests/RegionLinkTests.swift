@@ -1,0 +1,84 @@
+import Certificates
+import Cluster
+import EventLoops
+import Locks
+import Logging
+import NIOCore
+import Primitives
+import SystemOpenSSL
+import Testing
+
+@Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct RegionLinkTests {
+    private final class End: Sendable {
+        let received = Lock<[[UInt8]]>([])
+        let links: RegionLinks
+        private let shard: Shard
+
+        init(_ node: UInt64, _ settings: RegionLinkSettings, on shard: Shard) {
+            let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
+            self.shard = shard
+            links = RegionLinks(shard: shard, name: "n1", node: NodeID(node), settings: settings, logger: logger) { _ in
+                false
+            }
+        }
+
+        func start() async throws -> Int {
+            try await links.start(host: "127.0.0.1", port: 0) { _, bytes in self.received.withLock { $0.append(bytes) }
+            }
+        }
+
+        func statistics() async throws -> RegionLinkStatistics {
+            try await shard.loop.submit { self.links.statistics }.get()
+        }
+
+        func send(_ messages: [[UInt8]]) async throws {
+            try await shard.loop.submit { for message in messages { self.links.send(message, to: nil, lane: 5) } }.get()
+        }
+    }
+
+    private func withPair(
+        dialler change: (inout RegionLinkSettings) -> Void,
+        _ body: (_ dialler: End, _ acceptor: End) async throws -> Void
+    ) async throws {
+        let files = try Certificates()
+        let tls = try withExtendedLifetime(files) {
+            try TLSContext(mutual: $0.path("ca.crt"), certificate: $0.path("server.crt"), key: $0.path("server.key"))
+        }
+        var settings = RegionLinkSettings(secret: [1], tls: tls, version: 1, messageLimit: 1 << 20)
+        (settings.secondarySecret, settings.queueLimit) = ([2], 500_000)
+        let loops = Shards(count: 2, uring: .never, pollsIfBusy: false)
+        let acceptor = End(1, settings, on: loops[0])
+        settings.peers = [try GossipSeed("localhost", defaultPort: try await acceptor.start())]
+        change(&settings)
+        let dialler = End(2, settings, on: loops[1])
+        _ = try await dialler.start()
+        try await body(dialler, acceptor)
+        try await loops.shutDown()
+    }
+
+    @Test("with either secret, messages arrive in order both ways, and a full queue drops them", arguments: [1, 2])
+    func delivery(secret: UInt8) async throws {
+        try await withPair(dialler: { $0.secret = [secret] }) { dialler, acceptor in
+            #expect(try await eventually { try await dialler.statistics().linkedNodes == 1 })
+            let messages: [[UInt8]] = [[1], [2, 3], Array(repeating: 4, count: 600_000)]
+            for (sender, receiver) in [(dialler, acceptor), (acceptor, dialler)] {
+                try await sender.send(messages + [[5]])
+                #expect(await eventually { receiver.received.withLock { $0 == messages } })
+                #expect(try await sender.statistics().dropped == 1)
+            }
+        }
+    }
+
+    @Test(
+        "another secret or version is refused with the reason",
+        arguments: [(3, 1, "secret"), (1, 2, "versions 2 and 1")]
+    )
+    func refusal(secret: Int, version: Int, reason: String) async throws {
+        try await withPair(dialler: { ($0.secret, $0.version) = ([UInt8(secret)], UInt16(version)) }) {
+            dialler,
+            acceptor throws in
+            #expect(try await eventually { try await dialler.statistics().problems.joined().contains(reason) })
+            #expect(try await acceptor.statistics().linkedNodes == 0)
+        }
+    }
+}

@@ -1,0 +1,324 @@
+"""Drills for a primary cluster and its standby. Usage: regions.py VENCEJO [DRILL ...]"""
+
+import json
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import redis
+from starter import API_KEY, ROOT, Starter, main
+from websockets.sync.client import connect
+
+SECRET = "a-region-secret-of-the-tests-only"
+NAMESPACES = "".join(
+    f'[[namespace]]\nprefix = "{prefix}"\n{line}\nanonymous_subscribe = true\nanonymous_publish = true\n'
+    for prefix, line in [("", 'class = "guaranteed"'), ("live", 'class = "best_effort"'), ("table", "keyed = true")]
+)
+
+
+def until(condition, explain=lambda: ""):
+    deadline = time.monotonic() + 60
+    while True:
+        with suppress(OSError, redis.RedisError):
+            if result := condition():
+                return result
+        assert time.monotonic() < deadline, f"timed out {explain()}"
+        time.sleep(0.1)
+
+
+class Region(Starter):
+    """One cluster. Its settings can be changed between starts."""
+
+    def __init__(self):
+        super().__init__()
+        self.size, self.tables = 1, NAMESPACES
+        self.address = f"ws://{self.host}:8000"
+        self.settings = {
+            "cluster.partitions": 4, "cluster.threads": 2, "cluster.busy_polling": False, "cluster.io_uring": False,
+            "cluster.secret": f"the secret of {self.host}", "admin.host": self.host, "auth.api_key": API_KEY,
+            "log.min_free_disk": 0, "log.wal_file_size": "4MiB", "region.address": self.address,
+            "region.secret": SECRET, "region.move_clients_after": "1s", "region.switchover_timeout": "40s",
+        }
+
+    def certificate(self):
+        """Runs the command of the manual, and returns the settings for its files."""
+        page = (ROOT / "docs/operations/regions.md").read_text()
+        self.run("sh", "-c", re.search(r"openssl req .*\\\n.*", page)[0])
+        files = {"ca": "crt", "certificate": "crt", "key": "key"}
+        return {f"region.tls_{name}": f"{self.folder}/region.{ending}" for name, ending in files.items()}
+
+    def add_standby(self, size=1):
+        standby = self.enter_context(Region())
+        standby.size, standby.settings["region.initial_role"] = size, "standby"
+        files = self.certificate()
+        for one, other in [(self, standby), (standby, self)]:
+            one.settings |= files | {"region.peers": [f"{other.host}:{7950 + 10 * n}" for n in range(other.size)]}
+        return standby
+
+    def write(self, changes=None):
+        settings = self.settings | {"cluster.replication_factor": self.size} | (changes or {})
+        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
+        ports = {"gateway": 8000, "admin": 9000, "mesh": 7946, "resp": 6379, "region": 7950}
+        for n in range(self.size):
+            lines += ["[[node]]", f'id = "n{n + 1}"', f'host = "{self.host}"', f'data_dir = "data/n{n + 1}"']
+            lines += [f"{name}_port = {port + 10 * n}" for name, port in ports.items()]
+        (self.folder / "cluster.toml").write_text("\n".join([*lines, self.tables]))
+
+    def start(self, changes=None):
+        self.write(changes)
+        for index in range(self.size):
+            self.start_node(index)
+        for index, node in self.nodes.items():
+            self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", node)
+        until(lambda: json.loads(self.http(9000, "/status")[1])["featureLevel"] >= 4)
+
+    def signal(self, number):
+        for node in self.nodes.values():
+            node.send_signal(number)
+
+    def kill(self, erase=False):
+        for node in self.nodes.values():
+            node.kill()
+            node.wait()
+        if erase:
+            self.run("rm", "-r", "data")
+
+    def http(self, port, path, body=None, method=None):
+        with closing(HTTPConnection(self.host, port, timeout=30)) as connection:
+            headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
+            connection.request(method or ("POST" if body else "GET"), path, body and json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def api(self, method, channel, **fields):
+        return json.loads(self.http(8000, f"/api/{method}", {"channel": channel, **fields})[1])
+
+    def publish(self, room, data, **fields):
+        return until(lambda: self.api("publish", room, data=data, idempotency_key=data, **fields).get("result"))
+
+    def history(self, room):
+        """The epoch, and the offset and data of each message."""
+        result = until(lambda: self.api("history", room, limit=100).get("result"))
+        return result.get("epoch"), [(each["offset"], each["data"]) for each in result.get("publications", [])]
+
+    def redis(self, **options):
+        return self.enter_context(redis.Redis(self.host, decode_responses=True, socket_timeout=30, **options))
+
+    def socket(self, path="/connection/websocket"):
+        return self.enter_context(connect(self.address + path, open_timeout=30))
+
+    def command(self, **command):
+        """The reply to one command of the Centrifugo protocol."""
+        with self.socket() as socket:
+            for each in [{"id": 1, "connect": {}}, {"id": 2, **command}]:
+                socket.send(json.dumps(each))
+                reply = json.loads(socket.recv(30).splitlines()[0])
+            return reply
+
+    def status(self):
+        return self.run("vencejo", "region", "status", check=False)
+
+    def says(self, text):
+        until(lambda: text in self.status(), self.status)
+
+    def is_primary(self):
+        return self.http(9000, "/health/primary")[0] == 200
+
+    def catch_up(self):
+        """Waits until this standby claims to have all that was written so far."""
+        now = time.time() * 1000
+
+        def has_caught_up():
+            progress = json.loads(self.run("vencejo", "region", "status", "--json", check=False))["progress"]
+            return (progress["partitions"], progress["copying"]) == (5, 0) and progress["completeUntil"] > now
+
+        until(has_caught_up, self.status)
+
+    def promote(self, *flags):
+        return json.loads(self.run("vencejo", "promote", "--json", *flags))
+
+    def receive_webhooks(self):
+        """Returns a list that collects the bodies of this cluster's webhooks."""
+        bodies = []
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self):
+                bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+                self.send_response_only(204)
+                self.end_headers()
+
+        server = self.enter_context(HTTPServer((self.host, 7000), Handler))
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        self.callback(server.shutdown)
+        self.settings["auth.webhook_secret"] = "whsec_" + "cmVnaW9u" * 4
+        self.tables += f'[[webhook]]\nname = "hook"\nurl = "http://{self.host}:7000/"\nroom = "orders"\n'
+        return bodies
+
+
+def refuses_writes(standby, primary):
+    replies = [standby.api("publish", room, data=1) for room in ("orders", "live")]
+    replies += [standby.api("map_publish", "table", key="k", data=1), standby.api("history_remove", "orders")]
+    replies.append(standby.command(publish={"channel": "orders", "data": 1}))
+    replies.append(standby.http(8000, "/v1/stream/new", [1], "PUT"))
+    pipeline = standby.redis().pipeline(transaction=False).set("k", 1).publish("live", 1).publish("orders", 1)
+    errors = pipeline.execute(raise_on_error=False)
+    assert all(isinstance(error, redis.ReadOnlyError) for error in errors), errors
+    for reply in replies + errors:
+        assert primary.address in str(reply), reply
+    with standby.socket("/ws?user=ann&room=orders") as plain:
+        plain.send(json.dumps({"type": "message", "room": "orders", "text": "refused"}))
+        until(lambda: primary.address in plain.recv(1))
+
+
+def switch_over(east, standby_size=1):
+    west = east.add_standby(standby_size)
+    hooks = {region: region.receive_webhooks() for region in (east, west)}
+    east.start()
+    epoch = east.publish("orders", "first")["epoch"]
+    east.publish("later", "due", publish_at_ms=int(time.time() + 3600) * 1000)
+    assert "result" in east.api("map_publish", "table", key="seat", data="taken")
+    east.redis().set("visits", 41)
+    east.redis().execute_command("ACL SETUSER ann on >password ~* +@all")
+    west.start()
+    east.publish("orders", "second")
+    west.catch_up()
+    assert west.history("orders") == (epoch, [(1, "first"), (2, "second")])
+    assert "taken" in str(west.api("map_read_state", "table", limit=10))
+    assert "due" in str(west.api("scheduled", "later"))
+    assert until(lambda: west.redis(username="ann", password="password").get("visits")) == "41"
+    assert "Region: standby, generation 1" in west.run("vencejo", "status", check=False)
+    assert "region_lag_seconds{" in west.http(9000, "/metrics")[1]
+    assert (east.is_primary(), west.is_primary()) == (True, False)
+    refuses_writes(west, east)
+    assert not west.promote("--force", "--dry-run")["promoted"] and not west.is_primary()
+    assert west.http(9000, "/promote?force=no", method="POST")[0] == 400
+
+    client = east.socket("/ws?user=bob&room=lobby")
+    east.publish("orders", "third")
+    until(lambda: "third" in str(hooks[east]))
+    assert not hooks[west]
+    assert west.promote().items() >= {"promoted": True, "generation": 2}.items()
+    assert not west.promote()["promoted"]
+    assert (east.is_primary(), west.is_primary()) == (False, True)
+    assert west.publish("orders", "third")["offset"] == 3, "a retry is recognized in the other region"
+    assert west.publish("orders", "fourth").items() >= {"offset": 4, "epoch": epoch}.items()
+    assert west.redis().incr("visits") == 42
+    until(lambda: "fourth" in str(hooks[west]))
+    until(lambda: client.close_code)
+    east.catch_up()
+    assert east.history("orders") == west.history("orders") and "fourth" not in str(hooks[east])
+    refuses_writes(east, west)
+
+
+def region_loss(east):
+    """The runbook: a forced promotion, the return of the old primary, and the way back."""
+    east.size = 3
+    west = east.add_standby()
+    east.start()
+    west.start()
+    copied = east.publish("orders", "copied")
+    west.catch_up()
+    west.kill()
+    lost_at = time.time() * 1000
+    lost = east.publish("orders", "lost")
+    east.redis().set("lost", b"\xff")
+    east.kill()
+    west.start()
+    assert "force" in west.run("vencejo", "promote", check=False) and not west.is_primary()
+    assert 0 < west.promote("--force")["mayBeMissing"]["writesAfter"] <= lost_at
+    assert west.publish("orders", "new")["epoch"] != lost["epoch"]
+    for position, is_intact in [(copied, True), (lost, False)]:
+        reply = west.command(subscribe={"channel": "orders", "recover": True, **position})["subscribe"]
+        assert reply.get("recovered", False) == is_intact, reply
+
+    east.start()
+    east.says("fenced")
+    assert not east.is_primary() and west.address in str(until(lambda: east.api("publish", "orders", data=1)))
+    assert east.history("orders")[1] == [(1, "copied"), (2, "lost")]
+    east.run("vencejo", "region", "follow")
+    east.catch_up()
+    east.says("/diverged")
+    tail = [json.loads(line) for file in east.folder.glob("data/*/diverged/*") for line in file.read_text().split()]
+    assert {message["data"] for entry in tail for message in entry.get("messages", [])} == {'"lost"'}, tail
+    commands = [command["arguments"][1:] for entry in tail for command in entry.get("commands", [])]
+    assert ["lost", {"base64": "/w=="}] in commands, commands
+    history = west.history("orders")
+    assert east.promote()["generation"] == 3
+    assert east.history("orders") == history and east.redis().get("lost") is None
+
+
+def refusals(east):
+    west = east.add_standby()
+    east.start()
+    east.publish("orders", "kept")
+    mistakes = [
+        ("region.secret differs", {"region.secret": SECRET.upper()}),
+        ("certificate", west.certificate()),
+        ("expects 11111111-", {"region.peer_id": "1" * 32}),
+        ("cluster.partitions is", {"cluster.partitions": 2}),
+        ("both clusters are primaries", {"region.initial_role": "primary"}),
+    ]
+    for reason, changes in mistakes:
+        west.start(changes)
+        for region in (east, west):
+            region.says(reason)
+            region.says("not paired")
+        assert west.history("orders")[1] == [] and east.history("orders")[1] == [(1, "kept")]
+        west.kill(erase=True)
+
+    wrong = {f"{east.host}:{port}": "is this a region_port" for port in (7946, 8000, 9000)}
+    wrong |= {f"{east.host}:7951": "Connection refused", f"{west.host}:7950": "the same cluster"}
+    west.start({"region.peers": list(wrong), "region.secret": SECRET.upper()})
+    until(lambda: all(re.search(f"{peer}: .*{why}", west.status()) for peer, why in wrong.items()), west.status)
+    west.write()
+    west.signal(signal.SIGHUP)
+    west.catch_up()
+
+    west.kill(erase=True)
+    west.start()
+    west.says("expects")
+    east.run("vencejo", "region", "detach")
+    west.catch_up()
+    assert west.history("orders") == east.history("orders")
+
+
+def sdk(east):
+    """centrifuge-python recovers in the other region. Its one address moves there, as it would with anycast."""
+    west = east.add_standby()
+    east.start()
+    west.start()
+    east.publish("orders", "before")
+    script = Path(__file__).parents[1] / "centrifuge_recover.py"
+    log = east.folder / "sdk"
+    command = [sys.executable, script, east.address + "/connection/websocket", "orders"]
+    client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=east.enter_context(log.open("w")), bufsize=0)
+    east.callback(client.wait)
+    east.callback(client.kill)
+    until(lambda: "subscribed" in log.read_text())
+    east.publish("orders", "seen")
+    west.catch_up()
+    east.kill()
+    west.promote("--force")
+    west.publish("orders", "missed")
+    west.kill()
+    west.host = east.host
+    west.start({"admin.host": east.host})
+    until(lambda: "missed" in log.read_text(), log.read_text)
+    client.stdin.write(b'"own"\n')
+    until(lambda: '"own"' in log.read_text(), log.read_text)
+    assert re.findall(r'"data": "(\w+)"', log.read_text()) == ["seen", "missed", "own"]
+
+
+def larger_standby(east):
+    switch_over(east, standby_size=3)
+
+
+if __name__ == "__main__":
+    main({drill.__name__: (drill, Region) for drill in (switch_over, larger_standby, region_loss, refusals, sdk)})

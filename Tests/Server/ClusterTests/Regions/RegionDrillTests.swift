@@ -1,0 +1,44 @@
+import Effort
+import Foundation
+import Testing
+
+@testable import vencejo
+
+extension RealProcesses {
+    @Suite(.enabled(if: Python.has("centrifuge, redis, websockets"), "needs centrifuge-python and redis-py"))
+    struct RegionDrillTests {
+        private func run(_ drill: String) async throws {
+            let result = try await Python.run("Examples/regions.py", [try Executable.vencejo(), drill], within: 400)
+            #expect(result.exit == .code(0), "\(result.lines.suffix(40).joined(separator: "\n"))")
+        }
+
+        @Test("a standby serves reads, refuses writes, sends no webhooks, and takes over without loss")
+        func switchOver() async throws { try await run("switch_over") }
+
+        @Test("a standby may have more nodes than its primary", .thorough)
+        func largerStandby() async throws { try await run("larger_standby") }
+
+        @Test("after a forced promotion, the old primary is fenced, saves its tail and can take over again", .thorough)
+        func regionLoss() async throws { try await run("region_loss") }
+
+        @Test("a wrong address, secret, certificate or cluster is refused with the reason", .thorough)
+        func refusals() async throws { try await run("refusals") }
+
+        @Test("centrifuge-python recovers and publishes in the other region", .thorough)
+        func sdk() async throws { try await run("sdk") }
+
+        @Test(
+            "bench regions delays the link, loses nothing and measures every goal",
+            .thorough,
+            .enabled(if: Namespaces.areMissing == nil && FileManager.default.isWritableFile(atPath: "/dev/net/tun"))
+        )
+        func bench() async throws {
+            let words = "regions --nodes 1 --partitions 4 --rate 200 --seconds 1 --rounds 1 --python"
+            let arguments = words.components(separatedBy: " ") + [Python.executable]
+            let report = try await BenchProgram.run(arguments, within: 400).report
+            #expect(report.faults == [])
+            #expect(report.measurements.last?.latency?.p50 ?? 0 > 50)
+            #expect(report.goals.compactMap(\.measured).count == 7)
+        }
+    }
+}
