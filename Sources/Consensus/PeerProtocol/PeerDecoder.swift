@@ -51,6 +51,7 @@ struct PeerDecoder {
             let group = try group()
             return .outvoted(group, at: try reader.readVarint())
         case .keepalive: return .keepalive
+        case .overloaded: return .overloaded(isSevere: try flag("overloaded"))
         case .standing: return .standing(mayLead: try flag("standing"))
         case .loads: return .loads(try partitionLoads())
         case .pulse: return .pulse(try nodePulse())

@@ -78,6 +78,7 @@ enum PeerTag: UInt8 {
     case adminReply = 41
     case quotaUsage = 100
     case emulation = 110
+    case overloaded = 120
     case pulse = 42
     case trackKeys = 43
     case keysChanged = 44
@@ -104,7 +105,7 @@ enum PeerTag: UInt8 {
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
             .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
-            .presence, .quotaUsage, .emulation, .quiesce, .wake:
+            .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake:
             false
         }
     }

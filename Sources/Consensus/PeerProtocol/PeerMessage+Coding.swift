@@ -60,6 +60,7 @@ extension PeerMessage {
         case .outvoted: .outvoted
         case .keepalive: .keepalive
         case .standing: .standing
+        case .overloaded: .overloaded
         case .loads: .loads
         case .settings: .settings
         case .pulse: .pulse
@@ -139,6 +140,7 @@ extension PeerMessage {
             writer.write(group)
             writer.writeVarint(index)
         case .keepalive: break
+        case .overloaded(let isSevere): writer.write(UInt8(isSevere ? 1 : 0))
         case .standing(let mayLead): writer.write(UInt8(mayLead ? 1 : 0))
         case .loads(let loads):
             writer.writeVarint(UInt64(loads.count))

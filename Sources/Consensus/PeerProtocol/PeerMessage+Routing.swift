@@ -70,7 +70,7 @@ extension PeerMessage {
         case .uninterested(let partition, _): partition
         case .publications(let partition, _, _, _): partition
         case .acknowledge(let partition, _): partition
-        case .owners, .copies, .keepalive, .standing, .pulse, .loads, .settings: nil
+        case .owners, .copies, .keepalive, .standing, .pulse, .loads, .overloaded, .settings: nil
         case .snapshotChunk(let chunk): chunk.group.partition
         case .snapshotProgress(let group, _, _): group.partition
         case .snapshotRequest(let group), .replaying(let group, _): group.partition
@@ -102,7 +102,7 @@ extension PeerMessage {
     package func concerns(shard: Int, shardOf: (PartitionID) -> Int) -> Bool {
         switch self {
         case .owners(let list): list.contains { shardOf($0.partition) == shard }
-        case .copies, .standing, .pulse: true
+        case .copies, .standing, .pulse, .overloaded: true
         default: shard == 0
         }
     }

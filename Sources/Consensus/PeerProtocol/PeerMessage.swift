@@ -84,6 +84,8 @@ package enum PeerMessage: Equatable, Sendable {
     case quotaUsage(QuotaUsage)
     /// A client's commands for its HTTP stream at the receiver, or the receipt for them. Since feature level 4.
     case emulation([UInt8])
+    /// The sender has standing queues, and asks all nodes to admit less. Since feature level 4.
+    case overloaded(isSevere: Bool)
 
     /// The owner's results for batches of a key partition, which are sent as `publish`.
     case keyResults(KeyResults)

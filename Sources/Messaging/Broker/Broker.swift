@@ -44,6 +44,7 @@ package final class Broker {
     private let digests: DigestMaker
     private let comparison: ReplicaComparison
     private let load: LoadMonitor
+    private let overload: OverloadMonitor
     private let backupCut: BackupCut
     private let appends: AppendQueue
     private let keys: KeyAccess
@@ -81,6 +82,7 @@ package final class Broker {
         digests = DigestMaker(context)
         comparison = ReplicaComparison(context)
         load = LoadMonitor(context)
+        overload = OverloadMonitor(context)
         backupCut = BackupCut(context)
         appends = AppendQueue(context)
         keys = KeyAccess(context, timekeeper: timekeeper)
@@ -130,7 +132,8 @@ package final class Broker {
             controlAgent: controlAgent,
             replicaCount: replicaCount,
             comparison: comparison,
-            load: load
+            load: load,
+            overload: overload
         )
         router = MessageRouter(
             context,
@@ -144,7 +147,8 @@ package final class Broker {
             replicaCount: replicaCount,
             digests: digests,
             comparison: comparison,
-            load: load
+            load: load,
+            overload: overload
         )
         context.attach(relays: Relays(context), replicas: Replicas(context), router: router)
         try controlFollower.restore(restored)
@@ -161,7 +165,9 @@ package final class Broker {
     package func advance(now: Instant, wall: Timestamp) { timekeeper.advance(to: now, wall: wall) }
 
     /// Runs the periodic tasks that are due. Call it about every 10 ms.
-    package func tick() {
+    ///
+    /// - Parameter lateness: how long the shard's own work has delayed this tick.
+    package func tick(lateness: Interval = .zero) {
         driver.tickRaft()
         hub.supportsOperations = featureLevel >= FeatureLevel.roomOperations
         hub.supportsEpochConditions = featureLevel >= FeatureLevel.epochConditions
@@ -191,6 +197,7 @@ package final class Broker {
         leaderships.tick()
         digests.tick()
         for relay in context.relays.all { relay.tick() }
+        overload.tick(lateness: lateness)
         hub.tick()
         let pause = pacer.pause
         peerMonitor.sendKeepaliveIfDue(beforePausing: pause)

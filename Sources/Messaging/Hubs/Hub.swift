@@ -21,6 +21,7 @@ package final class Hub {
     package let budget: WorkBudget
     /// Kept up to date by whoever answers the requests.
     package var backlog = Backlog()
+    package let shedder = LoadShedder()
     /// Whether the rooms' owners support `RoomOperation`s and tables.
     package var supportsOperations = false
     package var supportsEpochConditions = false
@@ -120,6 +121,7 @@ package final class Hub {
             registrations: registrations
         )
         router.onRefusal = { [unowned self] in receive($0) }
+        if settings.overloadDelay > .zero { shedder.follow(settings.namespaces) }
     }
 
     // MARK: Settings
@@ -133,7 +135,10 @@ package final class Hub {
     }
 
     /// Applies the namespaces that the cluster has agreed on.
-    package func follow(_ namespaces: NamespaceTable) { classChanges.adopt(namespaces) }
+    package func follow(_ namespaces: NamespaceTable) {
+        classChanges.adopt(namespaces)
+        if context.settings.overloadDelay > .zero { shedder.follow(namespaces) }
+    }
 
     package func policy(of room: HubRoomID) -> NamespacePolicy { registry[room].policy }
     package func policy(for room: RoomName) -> NamespacePolicy { context.policy(for: room) }
@@ -328,6 +333,11 @@ package final class Hub {
     /// True if clients should wait for the answer to one request before their next one is read.
     package var isBackedUp: Bool { backlog.isBackedUp(with: uncounted) }
 
+    /// The same for a client that publishes at this priority.
+    package func isBackedUp(for priority: RoomPriority) -> Bool {
+        backlog.isBackedUp(with: uncounted, for: priority) || priority == .low && router.relayRequests.count >= 128
+    }
+
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     package func publish(
         _ token: RequestToken,
@@ -353,7 +363,9 @@ package final class Hub {
     /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
         if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
-        guard !backlog.isOutOfMemory else { return context.emit(.published(token, .failure(.busy))) }
+        guard !backlog.isOutOfMemory || backlog.hasReserve && shedder.priority(of: room) < .normal else {
+ return context.emit(.published(token, .failure(.busy)))
+ }
         let partition = context.partition(of: room)
         router.send(.announce(partition, room, body: body), to: partition)
         uncounted.bytes += body.count

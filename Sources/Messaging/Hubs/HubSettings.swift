@@ -23,6 +23,8 @@ package struct HubSettings: Sendable {
     package var historyLimit = 1000
     /// The units of each share of the shard's `WorkBudget`.
     package var workLimit = 1024
+    /// The queueing delay above which load is shed. Zero disables shedding.
+    package var overloadDelay = Interval.zero
     package var requestTimeout = Interval.seconds(10)
     /// The timeout for a realtime client's subscribe. It is longer than a failover, but below 5 s, after which SDKs
     /// drop the whole connection.

@@ -30,7 +30,7 @@ package final class RESPEdge: @unchecked Sendable {
     /// The blocked commands of the clients that the last change of users has closed.
     private(set) var ticketsOfRemovedUsers: [KeyTicket] = []
     /// The arguments that pass the channels' message size limits to a script. Empty if there are no limits.
-    let scriptLimits: [[UInt8]]
+    private(set) var scriptLimits: [[UInt8]]
 
     private(set) var now: Instant
     private(set) var wall: Timestamp
@@ -103,6 +103,11 @@ package final class RESPEdge: @unchecked Sendable {
         node.join(self)
         // Read again after joining, so that no change is missed. The node pushes later changes to the shard.
         users = node.users
+    }
+
+    func adoptMessageLimits() {
+        settings.messageLimits = node.settings.messageLimits
+        scriptLimits = settings.messageLimits.ofChannels(settings.channelNames)?.arguments ?? []
     }
 
     /// Called when all edges of the node exist.

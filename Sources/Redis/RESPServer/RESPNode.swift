@@ -140,6 +140,14 @@ package final class RESPNode: Sendable {
         }
     }
 
+    package func setMessageLimits(_ limits: MessageLimits) {
+        let shards = state.withLock { state in
+            state.settings.messageLimits = limits
+            return state.shards
+        }
+        for shard in shards { shard.loop.execute { shard.adoptMessageLimits() } }
+    }
+
     func resetStatistics(at wall: Timestamp) {
         state.withLock {
             $0.statisticsReset = wall

@@ -2,6 +2,7 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import NIOCore
+import RESPServer
 import Sessions
 
 /// The listeners for WebSocket, HTTP and Redis clients, and the drain that moves the clients away.
@@ -29,6 +30,7 @@ struct ClientListeners: Sendable {
             announce: { [gossip = backplane.gossip] in gossip?.setDraining($0) }
         )
         drain.follow(setup.live)
+        LiveLimits.follow(setup, gateways: backplane.edges.map(\.gateway), redis: backplane.edges.first?.resp?.edge.node)
         return ClientListeners(drain: drain, gateway: gateway, redisClients: redisClients)
     }
 

@@ -32,4 +32,6 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case reservedRoom
     /// The backend behind `subscribe_url` or `publish_url` has to agree, and has not.
     case hook
+    /// The room has low priority, and the cluster is shedding load.
+    case overload
 }

@@ -43,6 +43,7 @@ package final class ClientEdge {
     let pusherPresence: PusherPresence
     let pusherCounts: PusherCounts
     let streams: StreamFeeds
+    let throttle: ClientThrottle
     private let drain: ClientDrain
     private var drainNotices = DrainNotices()
     private var lastRequest: UInt32 = 0
@@ -89,6 +90,7 @@ package final class ClientEdge {
         pusherPresence = PusherPresence(context: context, sessions: sessions, announcer: presence)
         pusherCounts = PusherCounts(context: context, announcer: presence)
         streams = StreamFeeds(context: context)
+        throttle = ClientThrottle(context: context, sessions: sessions)
         drain = ClientDrain(connections: connections)
         // A weak reference to the edge would send each of its retains through a side table.
         backends.afterAnswer = { [deferred, dispatcher, context] in
@@ -111,6 +113,9 @@ package final class ClientEdge {
 
     func readClocks() { context.readClocks() }
     func calledBroker() { context.calledBroker() }
+
+    /// Applies the sizes and rates of `new` to all connections, and ignores its other settings.
+    package func adoptLimits(of new: GatewayConfiguration) { context.adoptLimits(of: new) }
 
     // MARK: Connections
 
@@ -161,6 +166,7 @@ package final class ClientEdge {
         sessions.remove(session)
         dispatcher.delivery.close(session.id.slot)
         drainNotices.forget(session.id)
+        throttle.forget(session.id)
         broker.closeSession(session.id)
         calledBroker()
     }
@@ -224,6 +230,8 @@ package final class ClientEdge {
     package func tick(now: Instant, wall: Timestamp) {
         context.setClocks(now: now, wall: wall)
         timers.fireDue()
+        throttle.tick(deferred)
+        dispatcher.announceShedMessages()
         deferred.runResumes()
         if !drainNotices.isEmpty, !broker.isBackedUp {
             for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.dialect.announceCapacity() }

@@ -44,6 +44,7 @@ class ClientSession {
     final var isReported = false
     /// The client acknowledges through an unmodified SDK, which shows tags but not the `attempt` field.
     final var tagsAttempts = false
+    final var pace = InputPace.open(.normal)
     final private(set) var phase = SessionPhase.open
     /// Nil if frames are written as they are.
     @Sparse final var outputStamp: (any OutputStamp)?
@@ -123,6 +124,11 @@ class ClientSession {
     /// Takes a complete message from the transport.
     final func take(_ message: [UInt8], isBinary: Bool) {
         edge.metrics.messagesReceived += 1
+        // Transports only know the limit that the node started with.
+        if case let limit = edge.context.limits.maxSize, message.count > limit, limit < edge.configuration.maxSize {
+            let error = WebSocketError.messageTooBig(length: UInt64(message.count), limit: limit)
+            return close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
+        }
         dialect.receive(message, isBinary: isBinary)
     }
 
@@ -135,8 +141,8 @@ class ClientSession {
     /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
     final var isBlocked: Bool { !mayRequest || dialect.hasPausedInput }
     final var mayRequest: Bool {
-        guard hasSpace(forReplyOf: 0) else { return false }
-        return outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp
+        guard case .open(let priority) = pace, hasSpace(forReplyOf: 0) else { return false }
+        return outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp(for: priority)
     }
 
     final var mustPauseReading: Bool { isBlocked || phase.isLeaving }

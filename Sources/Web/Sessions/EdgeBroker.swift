@@ -14,6 +14,9 @@ package protocol EdgeBroker: AnyObject {
 
     /// True if clients should wait for the answer to one request before their next one is read.
     var isBackedUp: Bool { get }
+    /// The same for a client that publishes at this priority.
+    func isBackedUp(for priority: RoomPriority) -> Bool
+    var shedder: LoadShedder { get }
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     func publish(

@@ -1,4 +1,5 @@
 import Access
+import Hubs
 import Primitives
 
 /// What all parts of a `ClientEdge` share: its settings, event loop and broker, the current time, and the metrics.
@@ -6,7 +7,9 @@ final class EdgeContext {
     let configuration: GatewayConfiguration
     unowned let loop: any EdgeLoop
     let broker: any EdgeBroker
+    let shedder: LoadShedder
     let namespaces: NamespaceIndex
+    private(set) var limits: ClientLimits
     var metrics = GatewayMetrics()
     let diagnostics = EdgeDiagnostics()
 
@@ -20,6 +23,8 @@ final class EdgeContext {
         self.configuration = configuration
         self.loop = loop
         self.broker = broker
+        shedder = broker.shedder
+        limits = ClientLimits(configuration)
         namespaces = NamespaceIndex(
             configuration.namespaces,
             knowsUsers: configuration.knowsUsers,
@@ -28,6 +33,12 @@ final class EdgeContext {
         now = loop.now
         wall = loop.wall
         metrics.latencies = NamespaceLatencies(namespaces)
+    }
+
+    func adoptLimits(of new: GatewayConfiguration) {
+        precondition(new.maxSize <= configuration.maxSize, "buffers are sized at startup")
+        limits = ClientLimits(new)
+        namespaces.adoptLimits(of: new.namespaces)
     }
 
     func readClocks() {

@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 59
+    static let cases = 60
     static let raftCases = 11
     var random: Xoshiro256
 
@@ -111,6 +111,7 @@ struct RandomMessages {
         case 57:
             let rows = QuotaKey.Kind.allCases.map { QuotaUsage.Row(QuotaKey($0, bytes(300)), amount: number()) }
             return .quotaUsage(QuotaUsage(startsOver: flip(), rows: rows))
+        case 59: return .overloaded(isSevere: flip())
         case 58: return .emulation(bytes(300))
         case 43: return .trackKeys(partition(), isOn: flip())
         case 44:

@@ -21,6 +21,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     var rooms: [Room] = []
     var isBackedUp = false
+    let shedder = LoadShedder()
     var generations: [UInt32] = []
     var isOpen: [Bool] = []
     var directives: [EdgeDirective] = []
@@ -50,6 +51,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     private(set) var rosters: [UInt64: RoomName] = [:]
 
     var openSessions: Int { isOpen.count { $0 } }
+
+    func isBackedUp(for priority: RoomPriority) -> Bool { isBackedUp }
 
     func openSession() -> SessionID? {
         guard openSessions < maxSessions else { return nil }

@@ -92,6 +92,7 @@ package struct BrokerStatus: Sendable {
     package var counters: BrokerCounters
     /// The backlog of the whole node.
     package var backlog: Backlog.Amount
+    package var overload: OverloadStatus
     package var disk: DiskCondition
     /// Milliseconds that each member's clock is ahead of the cluster's time, as far as this shard knows.
     package var clockSkews: [(node: NodeID, milliseconds: Int64)]

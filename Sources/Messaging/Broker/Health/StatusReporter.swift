@@ -16,6 +16,7 @@ final class StatusReporter {
     private let replicaCount: ReplicaCount
     private let comparison: ReplicaComparison
     private let load: LoadMonitor
+    private let overload: OverloadMonitor
 
     init(
         _ context: ShardContext,
@@ -23,7 +24,8 @@ final class StatusReporter {
         controlAgent: ControlAgent,
         replicaCount: ReplicaCount,
         comparison: ReplicaComparison,
-        load: LoadMonitor
+        load: LoadMonitor,
+        overload: OverloadMonitor
     ) {
         self.context = context
         self.timekeeper = timekeeper
@@ -31,6 +33,7 @@ final class StatusReporter {
         self.replicaCount = replicaCount
         self.comparison = comparison
         self.load = load
+        self.overload = overload
     }
 
     func updateReadiness() { readiness.judge(context) }
@@ -90,6 +93,7 @@ final class StatusReporter {
             gapsAnnounced: context.hub.gapsAnnounced,
             counters: context.counters,
             backlog: context.hub.backlog.total,
+            overload: overload.status,
             disk: context.disk,
             clockSkews: timekeeper.skews,
             logTimeLead: logTimeLead,

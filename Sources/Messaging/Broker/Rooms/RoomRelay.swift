@@ -191,6 +191,14 @@ final class RoomRelay: Relay {
         append(command)
     }
 
+    private func isUrgent(_ room: RoomName) -> Bool { context.hub.shedder.priority(of: room) < .normal }
+
+    override func isUrgent(_ command: ArraySlice<UInt8>) -> Bool {
+        guard context.hub.shedder.isEnabled else { return false }
+ let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
+ return room.map { isUrgent($0) } ?? false
+    }
+
     override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
@@ -235,7 +243,7 @@ final class RoomRelay: Relay {
             _ = deliverHere(room, body)
             return
         }
-        sendOnce(.announce(partition, room, body: body))
+        sendOnce(.announce(partition, room, body: body), isUrgent: isUrgent(room))
     }
 
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {

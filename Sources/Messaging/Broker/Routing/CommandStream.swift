@@ -37,6 +37,8 @@ struct CommandStream {
 
     var isEmpty: Bool { commands.isEmpty }
     var count: Int { commands.count }
+    /// The deadline of the oldest command of a client.
+    var firstDeadline: Instant? { commands.first { $0.deadline < .distantFuture }?.deadline }
     var hasUnsent: Bool { sent < commands.count }
     /// True if the owner still has to decide commands that it was sent.
     var awaitsOutcomes: Bool { sent > 0 }

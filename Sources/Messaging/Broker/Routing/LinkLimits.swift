@@ -36,6 +36,11 @@ package struct LinkLimits: Sendable {
         bytes >= PeerMessage.bulkBytes && waiting > replies && waiting + bytes > reserve
     }
 
+    /// `publications` for a room of this priority.
+    private func limit(for priority: RoomPriority) -> Int {
+        priority == .low ? publications / 2 : priority == .normal ? publications : bestEffortReserve
+    }
+
     enum Verdict {
         case send
         /// A small message tells the receiver to ask again.
@@ -44,10 +49,10 @@ package struct LinkLimits: Sendable {
     }
 
     /// Decides about a message with a payload of `bytes`, in front of which `waiting` bytes are queued.
-    func judge(_ message: PeerMessage, bytes: Int, behind waiting: Int, featureLevel: UInt16) -> Verdict {
+    func judge(_ message: PeerMessage, bytes: Int, behind waiting: Int, featureLevel: UInt16, priority: (RoomName) -> RoomPriority) -> Verdict {
         guard waiting > replies else { return .send }
         switch message {
-        case .publications(let partition, let room, let epoch, _) where waiting > publications:
+        case .publications(let partition, let room, let epoch, _) where waiting > limit(for: priority(room)):
             guard epoch != 0 else { return .drop }
             // Older relays would not notice the loss before the room's next message.
             return featureLevel >= FeatureLevel.linkShedding

@@ -23,6 +23,7 @@ final class MessageRouter {
     private let digests: DigestMaker
     private let comparison: ReplicaComparison
     private let load: LoadMonitor
+    private let overload: OverloadMonitor
 
     init(
         _ context: ShardContext,
@@ -36,7 +37,8 @@ final class MessageRouter {
         replicaCount: ReplicaCount,
         digests: DigestMaker,
         comparison: ReplicaComparison,
-        load: LoadMonitor
+        load: LoadMonitor,
+        overload: OverloadMonitor
     ) {
         self.context = context
         self.driver = driver
@@ -50,6 +52,7 @@ final class MessageRouter {
         self.digests = digests
         self.comparison = comparison
         self.load = load
+        self.overload = overload
     }
 
     // MARK: From nodes, including this one
@@ -151,6 +154,7 @@ final class MessageRouter {
         case .keepalive: peerMonitor.receiveKeepalive(from: node)
         case .adminRequest, .adminReply, .quotaUsage, .emulation: break
         case .standing(let mayLead): peerMonitor.noteEligibility(of: node, mayLead: mayLead)
+        case .overloaded(let isSevere): overload.receiveReport(isSevere: isSevere)
         case .pulse(let pulse): timekeeper.receivePulse(pulse, from: node)
         case .loads(let loads): controlAgent.controlLeader?.receive(loads, from: node)
         case .settings(let shared): controlAgent.controlLeader?.receive(shared, from: node)
@@ -195,6 +199,7 @@ final class MessageRouter {
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)
         case .liveness(let liveness): peerMonitor.receive(liveness)
+        case .overloaded(let isSevere): overload.receiveReport(isSevere: isSevere)
         case .emptied(let shard): controlAgent.noteEmpty(shard: shard)
         case .presence(let partition, let message): receive(message, about: partition, from: context.settings.node)
         }
@@ -234,6 +239,11 @@ final class MessageRouter {
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
+        if context.hub.shedder.isEnabled, context.hub.shedder.admit(room, bytes: body.count).isRejected {
+            context.hub.observer?.willPublish(body, to: room, token, isAnswered: true)
+            context.hub.receive(.received(token, .failure(.busy)))
+            return nil
+        }
         if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room), context.acceptsWrites,
             let owner = ownerHere(context.settings.hub.map.partition(of: room))
         {

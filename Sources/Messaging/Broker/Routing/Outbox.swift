@@ -245,6 +245,8 @@ package enum ShardMessage: Sendable {
     /// From the control group's shard to the others.
     case control([UInt8])
     case liveness(PeerLiveness)
+    /// See `OverloadMonitor`.
+    case overloaded(isSevere: Bool)
     /// To the control group's shard, once a second: the loads of the sender.
     case loads(shard: Int, [PartitionLoad], [NameLoad])
     /// To the control group's shard: the sender has no replicas left.

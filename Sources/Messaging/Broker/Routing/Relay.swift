@@ -36,6 +36,8 @@ class Relay {
     /// Messages outside of the stream that wait for capacity on the link, and their size.
     private final var held: Deque<PeerMessage> = []
     private final var heldBytes = 0
+    /// The number of urgent messages, which are at the front of `held`.
+    private final var urgentHeld = 0
     /// True while held messages that were sent over a full link may still be queued on it.
     private final var awaitsReceipt = false
     /// This relay's part of the node's backlog.
@@ -65,6 +67,8 @@ class Relay {
     func fail(_ command: CommandStream.Command, _ error: RequestError) {}
     /// Whether the command may use the disk's reserve, so that a full disk can be emptied.
     func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { false }
+    /// Whether the command may use the backlog's reserve.
+    func isUrgent(_ command: ArraySlice<UInt8>) -> Bool { false }
     /// Sends the owner a request without effect, and calls `endReceiptWait` when it is answered or has failed.
     func requestReceipt() {}
     /// Does periodic work. Called about every 10 ms.
@@ -157,6 +161,12 @@ class Relay {
         return context.isHeard(owner) && now - stalledAt >= context.settings.requestTimeout
     }
 
+    /// The commands that wait, and for how long the oldest has. Nil if the owner has stopped answering.
+    final var movingQueue: (count: Int, age: Interval)? {
+        guard stalledAt == nil, let deadline = stream.firstDeadline else { return nil }
+        return (stream.count, now + context.settings.hub.requestTimeout - deadline)
+    }
+
     /// Returns why the stream does not accept a command, or nil if it does.
     ///
     /// - Parameter isPaced: the command is a Redis client's. These are read more slowly when much is in flight, and do
@@ -170,7 +180,7 @@ class Relay {
         let isFull =
             stream.count >= context.settings.publishWindow || context.hub.backlog.isFull
             || stream.byteCount + command.count > context.settings.publishWindowBytes
-        return isFull ? .busy : nil
+        return isFull && !(context.hub.backlog.hasReserve && isUrgent(command)) ? .busy : nil
     }
 
     /// A degraded relay accepts nothing more, and what it has must not keep other partitions from working.
@@ -237,6 +247,7 @@ class Relay {
 
     private final func sendFirstHeld(to owner: NodeID) {
         let message = held.removeFirst()
+        urgentHeld = max(0, urgentHeld - 1)
         heldBytes -= message.payloadBytes
         charge()
         context.send(message, to: owner)
@@ -276,9 +287,14 @@ class Relay {
     }
 
     /// Sends the owner a message that is never repeated, as soon as the link has capacity.
-    final func sendOnce(_ message: PeerMessage) {
+    final func sendOnce(_ message: PeerMessage, isUrgent: @autoclosure () -> Bool = false) {
         if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
-        held.append(message)
+        if isUrgent() {
+ held.insert(message, at: urgentHeld)
+ urgentHeld += 1
+ } else {
+ held.append(message)
+ }
         heldBytes += message.payloadBytes
         charge()
         mark()
@@ -287,7 +303,7 @@ class Relay {
     /// Removes the messages of `sendOnce` that have not been sent.
     final func takeHeld() -> Deque<PeerMessage> {
         defer {
-            (held, heldBytes) = ([], 0)
+            (held, heldBytes, urgentHeld) = ([], 0, 0)
             charge()
         }
         return held

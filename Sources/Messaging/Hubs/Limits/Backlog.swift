@@ -1,3 +1,5 @@
+import Rooms
+
 /// The publishes and commands that a node has accepted and that their owners have not answered yet, as one shard sees
 /// them. All shards draw on one budget, so it does not matter how many there are, or which of them is busy.
 ///
@@ -42,6 +44,14 @@ package struct Backlog {
 
     package var isFull: Bool { total.commands >= limit.commands || isOutOfMemory }
     var isOutOfMemory: Bool { total.bytes >= limit.bytes }
+    /// Three quarters full. The rest is not for publishes of low priority.
+    package var isTight: Bool {
+        total.commands >= limit.commands - limit.commands / 4 || total.bytes >= limit.bytes - limit.bytes / 4
+    }
+    /// A quarter beyond the limit is reserved for the priorities above normal.
+    package var hasReserve: Bool {
+        total.commands - limit.commands / 4 < limit.commands && total.bytes - limit.bytes / 4 < limit.bytes
+    }
     /// So far beyond full that even the messages of scripts, which nobody can retry, are refused.
     package var isOverdrawn: Bool {
         total.commands - Backlog.overdraft.commands >= limit.commands
@@ -49,8 +59,13 @@ package struct Backlog {
     }
 
     /// - Parameter uncounted: the publishes that have not reached a relay yet.
-    func isBackedUp(with uncounted: Amount) -> Bool {
-        total.commands + uncounted.commands >= highWater.commands || total.bytes + uncounted.bytes >= highWater.bytes
+    func isBackedUp(with uncounted: Amount, for priority: RoomPriority = .normal) -> Bool {
+        let (commands, bytes) = (total.commands + uncounted.commands, total.bytes + uncounted.bytes)
+        return switch priority {
+        case .low: commands > highWater.commands / 16 || bytes > highWater.bytes / 16
+        case .normal, .high: commands >= highWater.commands || bytes >= highWater.bytes
+        case .critical: commands >= limit.commands / 2 || bytes >= limit.bytes / 2
+        }
     }
 
     /// One of this shard's queues has changed its size.

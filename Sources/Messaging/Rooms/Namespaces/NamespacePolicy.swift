@@ -13,7 +13,7 @@ package enum DeliveryClass: UInt8, Sendable {
 }
 
 /// Which rooms are served first when a connection or link is congested. Smaller values come first.
-package enum RoomPriority: UInt8, Sendable, Comparable {
+package enum RoomPriority: UInt8, Sendable, Comparable, CaseIterable {
     case critical = 0
     case high = 1
     case normal = 2
@@ -102,6 +102,8 @@ package struct NamespaceTable: Equatable, Sendable {
 
     /// Same as `policy(for:).deliveryClass`, but does not copy the policy.
     package func deliveryClass(of room: RoomName) -> DeliveryClass { policies[row(of: room)].deliveryClass }
+
+    package func priority(of room: RoomName) -> RoomPriority { policies[row(of: room)].priority }
 
     private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 

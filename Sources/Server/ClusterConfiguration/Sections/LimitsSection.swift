@@ -40,6 +40,7 @@ extension ClusterConfiguration {
         package var historyPage = 300
         package var pendingPublishes = 65_536
         package var pendingBytes = 0
+        package var overloadDelay = Interval.milliseconds(25)
         package var producersPerRoom = 1024
         package var idempotencyWindow = Interval.seconds(300)
         package var idempotencyEntries = 10_000
@@ -295,6 +296,16 @@ extension ClusterConfiguration.Limits {
             (1 << 20)...(1 << 36),
             zero: "a sixteenth of the node's memory, at most 1 GiB",
             "Maximum total size of a node's pending publishes. Backpressure slows clients down long before this."
+        ),
+        .duration(
+            "overload_delay",
+            \.overloadDelay,
+            .milliseconds(1)...(.seconds(10)),
+            zero: "never",
+            """
+            Shed load, lowest priority first, when messages keep waiting this long in queues. It has no effect if all \
+            namespaces have the same `priority`. Keep it above twice the latency of a publish in an idle cluster.
+            """
         ),
         .integer(
             "producers_per_room",

@@ -175,7 +175,7 @@ extension ClusterConfiguration.Namespace {
             replayed after a reconnect. `retained`: the same, for rooms to which you give a long `retention`.
             """
         ),
-        .choice("priority", \.priority, "Which messages are sent first under load. Each priority has its own queues."),
+        .choice("priority", \.priority, "Under overload, higher priorities are sent first, and lower ones are shed."),
         .group(
             "retention",
             \.retention,

@@ -224,7 +224,7 @@ package enum NodeMetrics {
             Metric(
                 "requests_refused_total",
                 .counter,
-                "Client requests refused by a namespace's policy.",
+                "Client requests refused by a namespace's policy, or shed under overload.",
                 by: "reason"
             ) { shards in PolicyRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
             Metric("tokens_total", .counter, "Tokens of clients that were checked, by result.", by: "result") {
@@ -302,7 +302,9 @@ package enum NodeMetrics {
             .map { ("\($0.key)", $0.value) }
     }
 
-    static var partitions: [Metric<[BrokerStatus]>] {
+    static var partitions: [Metric<[BrokerStatus]>] { brokers + OverloadReport.metrics }
+
+    private static var brokers: [Metric<[BrokerStatus]>] {
         [
             .counter(
                 "publishes_accepted_total",

@@ -154,11 +154,7 @@ final class NodeRESPServer: Sendable {
         settings.processID = getpid()
         settings.channelNames = ChannelNames(configuration)
         let prefixBytes = configuration.resp.channelPrefix.isEmpty ? 0 : configuration.resp.channelPrefix.utf8.count + 1
-        let largest = max(MessageLimits.leastDefault, configuration.limits.maxSize)
-        settings.messageLimits = MessageLimits(
-            configuration.namespaces.map { ($0.prefixBytes, $0.maxMessageSize > 0 ? $0.maxMessageSize : largest) },
-            other: largest
-        )
+        settings.messageLimits = MessageLimits(configuration)
         settings.channelBytes = min(settings.channelBytes, configuration.limits.roomNameBytes + prefixBytes)
         return settings
     }

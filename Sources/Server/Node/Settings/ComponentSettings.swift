@@ -1,6 +1,7 @@
 import Access
 import Broker
 import ClusterConfiguration
+import Gateway
 import Hubs
 import Keys
 import LogStorage
@@ -133,6 +134,7 @@ extension BrokerSettings {
         hub.maxSessions += configuration.resp.maxClients
         pendingPublishes = configuration.limits.pendingPublishes
         pendingBytes = memory.pendingBytes
+        hub.overloadDelay = configuration.limits.overloadDelay
         link = LinkLimits(capacity: configuration.mesh.queue)
         replaceAfter = configuration.cluster.replaceAfter
         loadRule.hotShare = configuration.cluster.hotShare
@@ -181,7 +183,7 @@ extension GatewayConfiguration {
         redirectAbove = Int((Double(maxConnections) * limits.redirectAbove).rounded(.up))
         reservedConnections = Int((Double(maxConnections) * limits.reservedShare).rounded(.up))
         reservedRoles = limits.reservedRoles
-        maxSize = limits.maxSize
+        setLimits(configuration, users: setup.publishQuota, addresses: setup.addressQuota)
         maxQueue = limits.maxQueue
         roomNameBytes = limits.roomNameBytes
         userLimits = UserLimits(rooms: UInt32(limits.roomsPerUser), cursors: UInt32(limits.cursorsPerUser))
@@ -208,7 +210,6 @@ extension GatewayConfiguration {
         lifecycleRoom = configuration.lifecycleRoom
         ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
         deadLetterRooms = Set(configuration.allWebhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
-        namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
         pusherApps = configuration.servedPusherApps
         audit = setup.audit.rooms
         denials = setup.audit.denials
@@ -227,13 +228,8 @@ extension GatewayConfiguration {
         takesProxyHeaders = configuration.gateway.takesProxyHeaders
         hasStrictStreams = configuration.gateway.hasStrictStreams
         quota = setup.quota
-        publishQuota = setup.publishQuota
-        addressQuota = setup.addressQuota
         clusterQuota = setup.clusterQuotas
         refusalLog = setup.refusalLog
-        if limits.upgradesPerSecond > 0 {
-            upgradeRate = RateLimit(perSecond: limits.upgradesPerSecond, burst: limits.upgradesPerSecond)
-        }
         needsTokenAtUpgrade = configuration.auth.stage == .upgrade
         tokenCookie = Array(configuration.auth.tokenCookie.utf8)
         apiKey = Array(configuration.auth.apiKey.text.utf8)
@@ -241,6 +237,18 @@ extension GatewayConfiguration {
         origins = OriginPatterns(configuration.auth.origins)
         files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: OutboxModule.bytes)]
         setup.demo?.install(in: &self)
+    }
+
+    /// Sets what `LiveLimits` may change later.
+    mutating func setLimits(_ configuration: ClusterConfiguration, users: UserRates?, addresses: AddressRates?) {
+        let limits = configuration.limits
+        maxSize = limits.maxSize
+        namespaces = configuration.namespaces.map { GatewayNamespace($0, of: configuration) }
+        publishQuota = users
+        addressQuota = addresses
+        if limits.upgradesPerSecond > 0 {
+            upgradeRate = RateLimit(perSecond: limits.upgradesPerSecond, burst: limits.upgradesPerSecond)
+        }
     }
 }
 

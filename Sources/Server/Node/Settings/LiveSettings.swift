@@ -57,9 +57,11 @@ package final class LiveSettings: Sendable {
         let changes = try parts.map { try $0(new) }
         for change in changes { change() }
         return state.withLock { state in
+            let running = state.atStart.adoptingLimits(of: new)
+            let limits = running.differences(from: state.atStart.adoptingLimits(of: state.last))
             let outcome = Outcome(
-                taken: new.differences(from: state.last).filter(state.keys.contains),
-                waiting: new.differences(from: state.atStart).filter { !state.keys.contains($0) }
+                taken: new.differences(from: state.last).filter(state.keys.contains) + limits,
+                waiting: new.differences(from: running).filter { !state.keys.contains($0) }
             )
             state.last = new
             return outcome

@@ -34,10 +34,10 @@ final class SettingsAgreement: Sendable {
         logger = setup.logger
     }
 
-    /// Keeps the comparison up to date when a reload rotates secrets.
+    /// Keeps the comparison up to date when a reload rotates secrets or changes limits.
     func follow(_ setup: NodeSetup, _ inboxes: ShardInboxes) {
         setup.live.add([]) { [self, atStart = setup.configuration] new in
-            var running = atStart
+            var running = atStart.adoptingLimits(of: new)
             (running.cluster.secret, running.auth.tokenSecret) = (new.cluster.secret, new.auth.tokenSecret)
             (running.auth.apiKey, running.apiKeys) = (new.auth.apiKey, new.apiKeys)
             let settings = SharedSettings(running)

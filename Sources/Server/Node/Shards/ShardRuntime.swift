@@ -69,6 +69,7 @@ final class ShardRuntime: @unchecked Sendable {
         var items: [LogItem]
     }
 
+    private var lateness = LoopLateness()
     private var descriptors: DescriptorWatch
     /// An empty outbox, kept to reuse the capacity of its arrays.
     private var emptied = Outbox()
@@ -117,7 +118,7 @@ final class ShardRuntime: @unchecked Sendable {
         shard.startTicking()
         shard.atEveryTick { [self] now, _ in
             broker.advance(now: now, wall: WallClock.ofMachine())
-            broker.tick()
+            broker.tick(lateness: broker.hub.shedder.isEnabled ? lateness.measure(shard.pulse, at: now) : .zero)
             if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
             if shard.index == 0 {
                 node.mesh?.measureLinks()

@@ -123,8 +123,19 @@ struct AccessPolicy {
         if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) {
             return (error, .tooManyRequests)
         }
+        if context.shedder.isEnabled {
+            allowance.admission = context.shedder.admit(room, bytes: bytes)
+            if allowance.admission?.isRejected == true { return (shed(.publish, room, of: identity), .tooManyRequests) }
+        }
         if !beforeHook { audit(.publish, room, by: identity) }
         return nil
+    }
+
+    /// Counts and traces a request that overload has displaced. It is no denial, so it stays out of the audit log.
+    func shed(_ action: Action, _ room: RoomName, of identity: Identity) -> ClientError {
+        context.metrics.refuse(.overload)
+        context.diagnostics.refused(action, in: room, to: identity, because: .overload)
+        return .overloaded
     }
 
     func sizeRefusal(of bytes: Int, in room: RoomName, by identity: Identity) -> ClientError? {
@@ -163,12 +174,12 @@ struct AccessPolicy {
         {
             return refuse(.publishRate, "too many publications: the rate of this room's namespace is exceeded")
         }
-        if let quota = context.configuration.publishQuota, !identity.user.isEmpty,
+        if let quota = context.limits.publishQuota, !identity.user.isEmpty,
             !quota.take(identity, at: context.now)
         {
             return refuse(.userRate, "too many publications of this user")
         }
-        if let quota = context.configuration.addressQuota,
+        if let quota = context.limits.addressQuota,
             !quota.takePublish(of: identity, isCritical: context.namespaces[namespace].isCritical, at: context.now)
         {
             return refuse(.addressRate, "too many publications from this address")

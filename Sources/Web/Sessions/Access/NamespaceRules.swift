@@ -41,11 +41,11 @@ struct NamespaceRules {
 }
 
 /// The rules of all namespaces, looked up by a room's name.
-struct NamespaceIndex {
+final class NamespaceIndex {
     private let index: PrefixIndex
     /// Longest prefix first. The last one is empty and matches all remaining rooms.
     private let prefixes: [[UInt8]]
-    private let rules: ContiguousArray<NamespaceRules>
+    private var rules: ContiguousArray<NamespaceRules>
     /// Kept separate from `rules`, whose entries are copied on every publish.
     private let redeliveries: [RedeliveryRules?]
     private let tables: [TableRules?]
@@ -70,6 +70,16 @@ struct NamespaceIndex {
         tables = sorted.map(\.table)
         hooks = sorted.allSatisfy(\.hooks.all.isEmpty) ? [] : sorted.map(\.hooks)
         coalesceAny = tables.contains { $0?.coalesces == true }
+    }
+
+    /// Gives each namespace the size and rate that `namespaces` have for its prefix.
+    func adoptLimits(of namespaces: [GatewayNamespace]) {
+        let new = NamespaceIndex(namespaces)
+        for (row, prefix) in prefixes.enumerated() {
+            let wanted = new[new.row(of: RoomName(prefix[...]))]
+            rules[row].maxMessageSize = wanted.maxMessageSize
+            rules[row].rate = wanted.rate
+        }
     }
 
     var count: Int { rules.count }

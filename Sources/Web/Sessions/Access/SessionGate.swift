@@ -68,6 +68,7 @@ struct SessionGate {
             // `answer` may run during the call, and must be free to use the session's state.
             var allowance = session.gateState.allowance
             edge.gate.publish(request, by: publisher, &allowance, answer)
+            if let admission = allowance.admission.take() { edge.throttle.apply(admission, to: session) }
             session.gateState.allowance = allowance
         }
     }

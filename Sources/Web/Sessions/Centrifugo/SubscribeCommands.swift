@@ -12,6 +12,9 @@ struct SubscribeCommands: CommandHandler {
         var request = request
         let room = RoomName(request.channel)
         if let error = prepare(&request) { return reply(id, error) }
+        guard edge.throttle.admitsSubscribe(to: room) else {
+ return reply(id, edge.policy.shed(.read, room, of: identity))
+ }
         var token: RoomGrant?
         do throws(TokenRefusal) {
             if !request.token.isEmpty {

@@ -83,7 +83,7 @@ final class AdmissionControl {
 
     /// Returns false if there were too many new WebSockets in the last second.
     func takeUpgrade() -> Bool {
-        guard let rate = context.configuration.upgradeRate else { return true }
+        guard let rate = context.limits.upgradeRate else { return true }
         return context.configuration.nodeUpgrades?.take(rate, at: context.now)
             ?? rate.take(&upgradesFullAt, now: context.now)
     }

@@ -1,4 +1,5 @@
 import ClientProtocol
+import Primitives
 
 /// Sessions to close or resume once the current event has been handled. Doing either immediately would reenter code
 /// that is still working on the session's queue or input.
@@ -10,6 +11,8 @@ final class DeferredActions {
 
     /// Resumes the session's paused input after the current directive.
     func resume(_ session: ClientSession) { resumable.append(session) }
+
+    func shuffleResumes(using random: inout Xoshiro256) { resumable.shuffle(using: &random) }
 
     func runCloses() {
         while let (session, disconnect) = closing.popLast() { session.close(disconnect, waitsForPeer: false) }

@@ -18,6 +18,9 @@ final class PublicationDispatcher {
     /// Counts the turns. A `FrameList` only has a meaning within one.
     private(set) var turn: UInt64 = 0
     private var pacer = FlushPacer()
+    private var shedder = FanOutShedder()
+    /// The connections with a critical message in this turn, which are written ahead of the others that wait.
+    private var urgent: [UInt32] = []
     private var messageIDs: MessageIDs
     /// The last message that was sent to a single connection. Other connections may get the same one, for example with
     /// acknowledgements.
@@ -51,7 +54,22 @@ final class PublicationDispatcher {
         if let end = pacer.restEnd { context.loop.needsFlush(at: end) }
     }
 
+    /// Call it before a critical message is given to these connections. If most of those that wait get it, their order
+    /// hardly matters.
+    private func hurry(_ slots: [UInt32]) {
+        pacer.hurry()
+        if urgent.count + slots.count <= delivery.waiting / 2 { urgent += slots }
+    }
+
+    private func writeUrgent() {
+        while let slot = urgent.popLast() {
+            guard delivery.isOpen(slot), let session = sessions[slot: slot] else { continue }
+            session.flush(delivery.take(slot))
+        }
+    }
+
     func endTurn() {
+        if !urgent.isEmpty { writeUrgent() }
         writeSlice()
         delivery.endTurn()
         lastDelivered = nil
@@ -111,8 +129,15 @@ final class PublicationDispatcher {
             context.metrics.drop(record.deliveryClass, .stale, UInt64(subscribers.count))
             return
         }
+        if record.priority == .low, publication.offset == 0, context.shedder.loopPressure == .severe,
+            !shedder.admit(deliveries: subscribers.count, in: room, named: record.name, at: context.now)
+        {
+            tracer?.dropped(publication, in: record, for: subscribers.compactMap(sessions.occupant), .overload)
+            let count = subscribers.count { delivery.isOpen($0) }
+            return context.metrics.drop(record.deliveryClass, .overload, UInt64(count))
+        }
         var encoded = encode(publication, room, record)
-        if record.priority == .critical { pacer.hurry() }
+        if record.priority == .critical { hurry(subscribers) }
         var served = delivery.spread(to: subscribers) { encoded.frame(as: forms[$0]) }
         if !delivery.congested.isEmpty {
             // Iterates over a copy, because full queues pause their rooms, which changes the broker's lists.
@@ -130,6 +155,16 @@ final class PublicationDispatcher {
         let latency = context.wall > publication.timestamp ? context.wall - publication.timestamp : 0
         context.metrics.latencies.add(.milliseconds(latency), count: served, slot: record.latencySlot)
         context.metrics.messageSizes.add(bytes: publication.body.count)
+    }
+
+    /// Tells subscribers how many messages they have lost to overload. Call it on every tick.
+    func announceShedMessages() {
+        for loss in shedder.tick(at: context.now) where context.broker.roomName(of: loss.room).bytes == loss.name {
+            let notice = MessageLoss(room: loss.name, extent: .dropped(count: loss.count), reason: "overload")
+            for session in context.broker.liveSubscribers(of: loss.room).compactMap(sessions.occupant) {
+                session.send(reply: session.form.frame(notice))
+            }
+        }
     }
 
     private func encode(_ publication: Publication, _ room: HubRoomID, _ record: RoomRecord, maySkip: Bool = true)
@@ -173,7 +208,7 @@ final class PublicationDispatcher {
             return context.metrics.drop(record.deliveryClass, .stale)
         }
         if session.isPaused(room) { return }
-        if record.priority == .critical { pacer.hurry() }
+        if record.priority == .critical { hurry([session.id.slot]) }
         if record.countsDeliveries { count(in: room) { $0.delivered += 1 } }
         guard attempt == 0 else {
             var again = encode(publication, room, record)

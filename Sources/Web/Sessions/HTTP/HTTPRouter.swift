@@ -40,7 +40,7 @@ struct HTTPRouter {
         if opensSession { request.connection.startHandshake() }
         // Checked first, so that one address cannot exhaust the node's rate limit or keep it busy verifying tokens.
         if opensSession,
-            edge.configuration.addressQuota?.takeUpgrade(from: request.clientAddress, at: edge.now) == false
+            edge.context.limits.addressQuota?.takeUpgrade(from: request.clientAddress, at: edge.now) == false
         {
             request.refuseSurplus("this address connects too often")
             return false

@@ -1,3 +1,4 @@
+import Hubs
 import Primitives
 
 /// A token bucket, implemented as the generic cell rate algorithm (ITU-T I.371). The only state of a bucket is the time
@@ -32,6 +33,8 @@ package protocol NodeBucket: Sendable {
 /// The buckets of one connection: one for each rate-limited namespace to which it has published.
 struct PublishAllowance {
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
+    /// The load shedder's decision on the last publish, until the session has acted on it.
+    var admission: LoadShedder.Admission?
 
     var isUnused: Bool { buckets.isEmpty }
 

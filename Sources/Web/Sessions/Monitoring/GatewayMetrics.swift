@@ -12,6 +12,8 @@ package enum DropReason: Int, CaseIterable, Sendable {
     case stale
     /// It is larger than `limits.write_limit`.
     case size
+    /// Its room has low priority, and the shard was saturated.
+    case overload
 }
 
 /// Counters of one `RoomForwarder`.

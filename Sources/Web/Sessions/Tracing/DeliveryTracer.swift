@@ -46,6 +46,7 @@ final class DeliveryTracer {
 
     enum DropCause: String {
         case expired = "its time to live has passed"
+        case overload = "shed under overload, because the room's priority is low"
         case tooLarge = "larger than limits.write_limit"
     }
 

@@ -139,6 +139,7 @@ extension PolicyRefusal {
         case .userQuota: "over limits.cluster_publishes_per_user"
         case .namespaceQuota: "over the namespace's cluster-wide quota"
         case .reservedRoom: "only the nodes write to this room"
+        case .overload: "shed under overload, because the room's priority is low"
         case .hook: "the backend's hook has not agreed"
         }
     }

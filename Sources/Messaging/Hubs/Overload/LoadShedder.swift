@@ -1,0 +1,118 @@
+import Primitives
+import Rooms
+
+/// How far the queues on a message's path are above their target.
+package enum Pressure: Comparable, Sendable {
+    case calm
+    case mild
+    case severe
+}
+
+/// Admits a shard's publishes by priority.
+///
+/// Command streams, logs and links must keep their order, so a critical message cannot overtake in them. They are kept
+/// short instead: under pressure, the rate of the lowest priority is cut until the pressure ends. Excess publishes of
+/// low priority are rejected. Those of normal and high priority only slow their clients down. The highest priority in
+/// use is never limited, so a cluster with a single priority sheds nothing.
+package final class LoadShedder {
+    package struct Admission: Equatable, Sendable {
+        package let priority: RoomPriority
+        package var isRejected = false
+        /// The client's input should wait for its turn (see `clientsToResume`).
+        package var mustPause = false
+    }
+
+    private static let period = Interval.milliseconds(50)
+    /// The net number of severe periods after which the limits reach normal priority.
+    private static let patience = 8
+    private static let lowestFirst: [RoomPriority] = [.low, .normal, .high]
+
+    package private(set) var isEnabled = false
+    package private(set) var rejected: UInt64 = 0
+    /// The pressure on this shard's own event loop.
+    package private(set) var loopPressure = Pressure.calm
+
+    private var namespaces = NamespaceTable([])
+    private var highest = RoomPriority.normal
+    /// Indexed by priority.
+    private var rates = LoadShedder.unlimited
+    private var pressure = Pressure.calm
+    private var strain = 0
+    private var isBacklogTight = false
+    /// Rejections take time too, so beyond this number per tick, their clients are paused.
+    private var rejectionsLeft = 0
+    private var lastTick = Instant.zero
+    private var periodStart = Instant.zero
+
+    private static var unlimited: [AdaptiveRate] { [.infinity, 2000, 2000, 100].map { AdaptiveRate(floor: $0) } }
+
+    package init() {}
+
+    package func follow(_ namespaces: NamespaceTable) {
+        self.namespaces = namespaces
+        highest = namespaces.policies.map(\.priority).min() ?? .normal
+        isEnabled = namespaces.policies.contains { $0.priority != highest }
+        (rates, loopPressure, isBacklogTight) = (LoadShedder.unlimited, .calm, false)
+    }
+
+    /// All rooms count as normal while shedding is disabled.
+    package func priority(of room: RoomName) -> RoomPriority { isEnabled ? namespaces.priority(of: room) : .normal }
+
+    // MARK: Admission
+
+    package func admit(_ room: RoomName, bytes: Int) -> Admission {
+        let priority = priority(of: room)
+        let row = Int(priority.rawValue)
+        if priority == .low, isBacklogTight || !rates[row].hasTokens {
+            rejected += 1
+            rejectionsLeft -= 1
+            return Admission(priority: .low, isRejected: true, mustPause: rejectionsLeft <= 0)
+        }
+        rates[row].take(1 + WorkBudget.units(bytes: bytes))
+        return Admission(priority: priority, mustPause: priority != .low && !rates[row].hasTokens)
+    }
+
+    /// How many paused clients may continue on this tick. Never 0, so that none waits forever.
+    package func clientsToResume(at priority: RoomPriority) -> Int {
+        let rate = rates[Int(priority.rawValue)]
+        guard rate.limit != nil else { return 256 }
+        return max(4, Int(rate.tokens)) + (priority == .low ? max(0, rejectionsLeft) : 0)
+    }
+
+    package func isLimited(_ priority: RoomPriority) -> Bool {
+        rates[Int(priority.rawValue)].limit != nil || priority == .low && isBacklogTight
+    }
+
+    package var limited: [RoomPriority] { LoadShedder.lowestFirst.filter(isLimited) }
+
+    // MARK: Control
+
+    /// Some shard of some node is under pressure.
+    package func note(_ reported: Pressure) { pressure = max(pressure, reported) }
+
+    /// - Parameter isBacklogTight: what is left of the node's backlog is reserved for the priorities above low.
+    package func tick(at now: Instant, loopPressure: Pressure = .calm, isBacklogTight: Bool = false) {
+        self.loopPressure = loopPressure
+        self.isBacklogTight = isBacklogTight
+        rejectionsLeft = loopPressure == .calm ? 128 : 8
+        for row in rates.indices { rates[row].refill(after: now - lastTick) }
+        lastTick = now
+        guard now - periodStart >= LoadShedder.period else { return }
+        for row in rates.indices { rates[row].endPeriod(of: now - periodStart) }
+        strain = max(0, min(LoadShedder.patience, strain + (pressure == .severe ? 2 : 0) - 1))
+        if pressure == .calm { raiseHighest() } else { cutLowest() }
+        (periodStart, pressure) = (now, .calm)
+    }
+
+    private func raiseHighest() {
+        if let row = rates.firstIndex(where: \.isBinding) { rates[row].raise() }
+    }
+
+    private func cutLowest() {
+        for priority in LoadShedder.lowestFirst where priority > highest {
+            // The flood may enter through another shard, which needs a moment to cut it.
+            guard priority == .low || isLimited(priority) || strain == LoadShedder.patience else { continue }
+            if rates[Int(priority.rawValue)].cut(to: pressure == .severe ? 0.6 : 0.8) { return }
+        }
+    }
+}
