@@ -16,7 +16,8 @@ struct Bench: ParsableCommand {
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Regions.self,
             Idle.self,
-            Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Rooms.self,
+            Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Overload.self,
+            Rooms.self,
             BackupBenchmark.self, Resubscribe.self,
             Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
         ]

@@ -97,10 +97,11 @@ final class ShardContext {
         guard node != settings.node else { return router.receive(message, from: node) }
         guard let link = links[node] else { return outbox.peers.append(Envelope(node, message)) }
         let bytes = message.payloadBytes
-        let verdict = settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel) {
- hub.shedder.priority(of: $0)
- }
- switch verdict {
+        let verdict = settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel)
+        {
+            hub.shedder.priority(of: $0)
+        }
+        switch verdict {
         case .send:
             let counted = bytes < settings.link.smallPayload ? 0 : bytes
             if counted > 0 { link.add(counted) }

@@ -364,8 +364,8 @@ package final class Hub {
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
         if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
         guard !backlog.isOutOfMemory || backlog.hasReserve && shedder.priority(of: room) < .normal else {
- return context.emit(.published(token, .failure(.busy)))
- }
+            return context.emit(.published(token, .failure(.busy)))
+        }
         let partition = context.partition(of: room)
         router.send(.announce(partition, room, body: body), to: partition)
         uncounted.bytes += body.count

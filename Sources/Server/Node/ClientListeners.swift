@@ -30,7 +30,11 @@ struct ClientListeners: Sendable {
             announce: { [gossip = backplane.gossip] in gossip?.setDraining($0) }
         )
         drain.follow(setup.live)
-        LiveLimits.follow(setup, gateways: backplane.edges.map(\.gateway), redis: backplane.edges.first?.resp?.edge.node)
+        LiveLimits.follow(
+            setup,
+            gateways: backplane.edges.map(\.gateway),
+            redis: backplane.edges.first?.resp?.edge.node
+        )
         return ClientListeners(drain: drain, gateway: gateway, redisClients: redisClients)
     }
 

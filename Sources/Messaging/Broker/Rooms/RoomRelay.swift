@@ -195,8 +195,8 @@ final class RoomRelay: Relay {
 
     override func isUrgent(_ command: ArraySlice<UInt8>) -> Bool {
         guard context.hub.shedder.isEnabled else { return false }
- let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
- return room.map { isUrgent($0) } ?? false
+        let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
+        return room.map { isUrgent($0) } ?? false
     }
 
     override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }

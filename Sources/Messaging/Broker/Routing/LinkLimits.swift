@@ -49,7 +49,13 @@ package struct LinkLimits: Sendable {
     }
 
     /// Decides about a message with a payload of `bytes`, in front of which `waiting` bytes are queued.
-    func judge(_ message: PeerMessage, bytes: Int, behind waiting: Int, featureLevel: UInt16, priority: (RoomName) -> RoomPriority) -> Verdict {
+    func judge(
+        _ message: PeerMessage,
+        bytes: Int,
+        behind waiting: Int,
+        featureLevel: UInt16,
+        priority: (RoomName) -> RoomPriority
+    ) -> Verdict {
         guard waiting > replies else { return .send }
         switch message {
         case .publications(let partition, let room, let epoch, _) where waiting > limit(for: priority(room)):

@@ -290,11 +290,11 @@ class Relay {
     final func sendOnce(_ message: PeerMessage, isUrgent: @autoclosure () -> Bool = false) {
         if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
         if isUrgent() {
- held.insert(message, at: urgentHeld)
- urgentHeld += 1
- } else {
- held.append(message)
- }
+            held.insert(message, at: urgentHeld)
+            urgentHeld += 1
+        } else {
+            held.append(message)
+        }
         heldBytes += message.payloadBytes
         charge()
         mark()

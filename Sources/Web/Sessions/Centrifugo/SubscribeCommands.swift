@@ -13,8 +13,8 @@ struct SubscribeCommands: CommandHandler {
         let room = RoomName(request.channel)
         if let error = prepare(&request) { return reply(id, error) }
         guard edge.throttle.admitsSubscribe(to: room) else {
- return reply(id, edge.policy.shed(.read, room, of: identity))
- }
+            return reply(id, edge.policy.shed(.read, room, of: identity))
+        }
         var token: RoomGrant?
         do throws(TokenRefusal) {
             if !request.token.isEmpty {

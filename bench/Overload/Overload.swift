@@ -1,0 +1,166 @@
+import ArgumentParser
+import Dispatch
+import Foundation
+
+/// Measures what a flood of low priority does to critical messages.
+struct Overload: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Floods a cluster at low priority; checks the latency of critical messages, and the recovery.",
+        discussion: """
+            A first cluster has no priorities. It gives the capacity, and is then flooded for comparison. In a second \
+            one, the flood has low priority and the alerts are critical. Half of the flood is stored, and half is best \
+            effort. It starts abruptly and ignores rejections, with up to 1,024 unanswered messages per publisher.
+            """
+    )
+
+    @Option(help: "Nodes of the cluster.")
+    var nodes = 3
+    @Option(help: "Shards of each node.")
+    var threads = 1
+    @Option(help: "The flood's rate as a multiple of the capacity.")
+    var factor = 3.0
+    @Option(help: "Seconds of the flood. The other phases take a quarter of this each.")
+    var seconds = 12.0
+    @Option(help: "Connections that publish the flood.")
+    var publishers = 24
+    @Option(help: "Subscribers in each of the flood's 16 rooms.")
+    var fanOut = 24
+    @Option(help: "Size of the flood's messages in bytes.")
+    var size = 256
+    @Option(help: "Limit for the p99 of critical messages during the flood, in milliseconds.")
+    var criticalP99 = 100.0
+    @Option(help: "Seconds to wait for late messages and for the recovery.")
+    var patience = 10.0
+    @OptionGroup var servers: ServerOptions
+    @OptionGroup var output: OutputOptions
+
+    private struct Phase {
+        let name: String
+        let seconds: Double
+        let rate: Double
+        let flood: Flood.Tally
+        let alerts: AlertProbe.Outcome
+    }
+
+    func validate() throws {
+        guard (1...9).contains(nodes), (1...64).contains(threads), (0.1...100).contains(factor),
+            (1...3600).contains(seconds), (1...2000).contains(publishers), (1...1000).contains(fanOut),
+            (1...60_000).contains(size), criticalP99 > 0, (1...3600).contains(patience)
+        else { throw ValidationError("a number is out of range") }
+    }
+
+    func run() throws {
+        let workspace = try servers.makeWorkspace()
+        let short = seconds / 4
+        let (capacity, unprotected) = try withCluster(hasPriorities: false, workspace) { flood, probe in
+            _ = flood.saturate(seconds: short / 3)
+            let capacity = flood.saturate(seconds: short)
+            guard capacity > 0 else { throw BenchError("the cluster has accepted nothing: raise --seconds") }
+            _ = flood.settle(within: patience)
+            return (capacity, phase("flood without priorities", capacity * factor, short, flood, probe))
+        }
+        let report = try withCluster(hasPriorities: true, workspace) { flood, probe in
+            let before = phase("before the flood", capacity / 20, short, flood, probe)
+            let during = phase("flood at low priority", capacity * factor, seconds, flood, probe)
+            let recovery = flood.settle(within: patience)
+            let after = phase("after the flood", capacity / 20, short, flood, probe)
+            _ = flood.settle(within: patience)
+            var report = makeReport([unprotected, before, during, after], capacity: capacity)
+            let lost = [before, during, after].reduce(0) { $0 + $1.alerts.lost }
+            let rejected = Double(after.flood.rejected) / Double(max(1, after.flood.rejected + after.flood.accepted))
+            report.goals = [
+                goal("critical p99 during the flood, ms", during.alerts.latency.p99, atMost: criticalP99),
+                goal("critical deliveries lost or repeated", Double(lost), atMost: 0),
+                goal("stored low-priority deliveries lost or repeated", Double(abs(flood.undelivered)), atMost: 0),
+                goal("disconnects and other errors", Double(flood.failures), atMost: 0),
+                goal("seconds until all publishers may resume", recovery, atMost: patience),
+                goal("publishes rejected after that, %", 100 * rejected, atMost: 1),
+            ]
+            report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
+            return report
+        }
+        try output.write(report)
+        if !report.breaches.isEmpty { throw ExitCode(1) }
+    }
+
+    private func withCluster<Value>(
+        hasPriorities: Bool,
+        _ workspace: Workspace,
+        _ body: (Flood, AlertProbe) throws -> Value
+    ) throws -> Value {
+        let namespaces = [
+            (AlertProbe.prefix, "guaranteed", "critical"), (Flood.storedPrefix, "guaranteed", "low"),
+            (Flood.bestEffortPrefix, "best_effort", "low"),
+        ]
+        let cluster = try VencejoCluster(
+            name: hasPriorities ? "priorities" : "plain",
+            nodeCount: nodes,
+            binary: try servers.findVencejo(),
+            workspace: workspace,
+            threads: threads
+        ) { file in
+            file.special = namespaces.map { prefix, kind, priority in
+                (prefix, "class = \"\(kind)\"\npriority = \"\(hasPriorities ? priority : "normal")\"\npublish_rate = 0")
+            }
+        }
+        defer { cluster.stop() }
+        let ports = cluster.file.nodes.map(\.gatewayPort)
+        let flood = try Flood(ports: ports, publishers: publishers, fanOut: fanOut, size: size)
+        return try body(flood, try AlertProbe(ports: ports))
+    }
+
+    private func phase(_ name: String, _ rate: Double, _ seconds: Double, _ flood: Flood, _ probe: AlertProbe) -> Phase
+    {
+        // Both belong to the other thread until it signals.
+        nonisolated(unsafe) let probe = probe
+        nonisolated(unsafe) var alerts: AlertProbe.Outcome!
+        let done = DispatchSemaphore(value: 0)
+        Thread.detachNewThread { [patience] in
+            alerts = probe.run(seconds: seconds, patience: patience)
+            done.signal()
+        }
+        let tally = flood.offer(rate: rate, seconds: seconds)
+        done.wait()
+        return Phase(name: name, seconds: seconds, rate: rate, flood: tally, alerts: alerts)
+    }
+
+    private func goal(_ name: String, _ value: Double?, atMost limit: Double) -> Goal {
+        Goal(
+            name: name,
+            required: "at most \(format(limit))",
+            limit: limit,
+            isMinimum: false,
+            measured: value,
+            remarks: ""
+        )
+    }
+
+    private func makeReport(_ phases: [Phase], capacity: Double) -> BenchmarkReport {
+        let measurements = phases.map { phase in
+            var line = Measurement(scenario: "alerts, \(phase.name)", target: "vencejo")
+            line.latency = phase.alerts.latency
+            (line.attempted, line.failed) = (UInt64(phase.alerts.expected), UInt64(phase.alerts.lost))
+            return line
+        }
+        let rates = BenchmarkReport.Detail(
+            title: "Other publishes per second",
+            columns: ["phase", "offered", "accepted", "rejected", "held back by backpressure"],
+            rows: phases.map { phase in
+                let counts = [phase.flood.accepted, phase.flood.rejected, phase.flood.heldBack]
+                return [phase.name, format(phase.rate)] + counts.map { format(Double($0) / phase.seconds) }
+            }
+        )
+        return BenchmarkReport(
+            benchmark: "overload",
+            machine: describeMachine(),
+            parameters: [
+                .init(name: "nodes", value: "\(nodes)"), .init(name: "threads", value: "\(threads)"),
+                .init(name: "publishers", value: "\(publishers)"), .init(name: "fan-out", value: "\(fanOut)"),
+                .init(name: "size", value: "\(size)"), .init(name: "capacity", value: "\(format(capacity))/s"),
+                .init(name: "load average", value: loadAverage()),
+            ],
+            measurements: measurements,
+            details: [rates]
+        )
+    }
+}
