@@ -282,11 +282,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     // MARK: Input
 
-    package func pauseReading() {
-        guard !isPaused else { return }
-        isPaused = true
-        watch()
-    }
+    /// The kernel is only told if input arrives meanwhile. Most pauses end before that, and need no system call.
+    package func pauseReading() { (isPaused, takesInput) = (true, false) }
 
     package func resumeReading() {
         guard isPaused else { return }
@@ -317,6 +314,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     /// Tells the loop which events the stream waits for. A paused stream is also told once that its peer has closed.
     private func watch() {
         guard descriptor >= 0 else { return }
+        takesInput = !isPaused && !isOfferDue
         let events = isReadingOver ? 0 : isPaused ? VENCEJO_EPOLL_READ_END : VENCEJO_EPOLL_READ
         shard.loop.change(self, isBlocked ? events | VENCEJO_EPOLL_WRITE : events)
     }
@@ -327,12 +325,15 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
             guard descriptor >= 0 else { return }
         }
         if !isPaused {
-            if events & ~VENCEJO_EPOLL_WRITE != 0 { read() }
+            let ignored = isOfferDue ? VENCEJO_EPOLL_WRITE | VENCEJO_EPOLL_READ : VENCEJO_EPOLL_WRITE
+            if events & ~ignored != 0 { read() }
         } else if events & (VENCEJO_EPOLL_HANGUP | VENCEJO_EPOLL_ERROR) != 0 {
             close(.peer)
         } else if events & VENCEJO_EPOLL_READ_END != 0 {
             guard handler?.owesAnswer == true else { return close(.peer) }
             isEnding = true
+            watch()
+        } else {
             watch()
         }
     }

@@ -11,8 +11,10 @@ package class PollHandle: @unchecked Sendable {
     /// -1 before `EpollLoop.watch` and after `EpollLoop.close`.
     fileprivate(set) final var descriptor: Int32 = -1
     fileprivate final var slot: UInt32 = 0
+    /// The events that the kernel watches.
+    fileprivate final var events: UInt32 = 0
     /// The loop may read for this handle together with others, and pass the result to `received`.
-    fileprivate final let takesInput: Bool
+    final var takesInput: Bool
 
     init(takesInput: Bool = false) { self.takesInput = takesInput }
 
@@ -300,13 +302,15 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
         }
         handle.descriptor = descriptor
         handle.slot = slot
+        handle.events = events
         handles[Int(slot)] = handle
         return 0
     }
 
     /// Changes the watched events. Errors and hang-ups are always reported.
     func change(_ handle: PollHandle, _ events: UInt32) {
-        _ = vencejo_epoll_change(epoll, handle.descriptor, events, handle.slot)
+        guard events != handle.events else { return }
+        if vencejo_epoll_change(epoll, handle.descriptor, events, handle.slot) == 0 { handle.events = events }
     }
 
     /// Closes the descriptor. The handle gets no more events.

@@ -58,8 +58,7 @@ package enum HandshakeRefusal: Error, Equatable {
     }
 }
 
-/// The opening handshake. The caller provides SHA-1, because the only crypto library of the process is in another
-/// module.
+/// The opening handshake. The caller provides SHA-1.
 package enum Handshake {
     /// The maximum number of subprotocols that a client may offer.
     package static let subprotocolLimit = 16
@@ -105,9 +104,18 @@ package enum Handshake {
 
     /// Returns the Sec-WebSocket-Accept value for `key` (RFC 6455, 4.2.2): the SHA-1 of key and GUID, in base64.
     package static func acceptValue(forKey key: [UInt8], sha1: ([UInt8]) -> [UInt8]) -> String {
-        let digest = sha1(key + Array("258EAFA5-E914-47DA-95CA-C5AB0DC85B11".utf8))
-        return String(decoding: Base64.standard.encode(digest), as: UTF8.self)
+        String(decoding: Base64.standard.encode(sha1(key + guid)), as: UTF8.self)
     }
+
+    private static let guid = Array("258EAFA5-E914-47DA-95CA-C5AB0DC85B11".utf8)
+    private static let lineEnd = [Octet.carriageReturn, Octet.lineFeed]
+    /// The start of every 101 response, up to the accept value.
+    private static let acceptHead: [UInt8] = {
+        var head: [UInt8] = []
+        let headers = [("Upgrade", "websocket"), ("Connection", "Upgrade")]
+        HTTPResponse.appendHead(.switchingProtocols, headers: headers, to: &head)
+        return head + "Sec-WebSocket-Accept: ".utf8
+    }()
 
     /// Appends the 101 response. `subprotocol` must be one of `request.subprotocols`, or nil.
     package static func appendAccept(
@@ -121,13 +129,13 @@ package enum Handshake {
             subprotocol.map(request.subprotocols.contains) ?? true,
             "an unoffered subprotocol cannot be chosen"
         )
-        HTTPResponse.appendHead(.switchingProtocols, to: &out)
-        HTTPResponse.appendHeader("Upgrade", "websocket", to: &out)
-        HTTPResponse.appendHeader("Connection", "Upgrade", to: &out)
-        HTTPResponse.appendHeader("Sec-WebSocket-Accept", acceptValue(forKey: request.key, sha1: sha1), to: &out)
+        out.reserveCapacity(out.count + 256)
+        out += acceptHead
+        Base64.standard.append(sha1(request.key + guid)[...], to: &out)
+        out += lineEnd
         if let subprotocol { HTTPResponse.appendHeader("Sec-WebSocket-Protocol", subprotocol, to: &out) }
         for header in headers { HTTPResponse.appendHeader(header.name, header.value, to: &out) }
-        out.append(contentsOf: "\r\n".utf8)
+        out += lineEnd
     }
 
     /// Appends the response that refuses an upgrade. The connection is closed afterwards.

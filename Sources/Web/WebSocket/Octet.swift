@@ -32,9 +32,11 @@ enum Octet {
     }
 
     static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
-        let other = text.utf8
-        guard bytes.count == other.count else { return false }
-        return zip(bytes, other).allSatisfy { lowercased($0) == lowercased($1) }
+        var text = text
+        return text.withUTF8 { other in
+            bytes.count == other.count
+                && other.indices.allSatisfy { lowercased(bytes[bytes.startIndex + $0]) == lowercased(other[$0]) }
+        }
     }
 
     static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {

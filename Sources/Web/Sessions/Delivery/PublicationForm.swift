@@ -55,7 +55,10 @@ final class PublicationForms {
 
     subscript(number: UInt16) -> PublicationForm { byNumber[Int(number)] }
 
-    func form(_ encoding: some PushEncoding, _ framing: Framing) -> PublicationForm {
+    func form<Encoding: PushEncoding>(_ encoding: Encoding, _ framing: Framing) -> PublicationForm {
+        // Most clients use one of the first forms, which are found faster than an `AnyHashable` is made.
+        let common = byNumber.prefix(4).first { $0.framing == framing && $0.encoding as? Encoding == encoding }
+        if let common { return common }
         let key = Key(encoding: encoding, framing: framing)
         if let known = byKey[key] { return known }
         var compression: (source: PublicationForm, deflater: TimedDeflater)?

@@ -8,6 +8,8 @@ package struct HTTPFields: Sendable {
 
     private let storage: [UInt8]
     private var fields: [Field] = []
+    /// A bit for the length of each name, modulo 64. Most lookups are for missing fields, and end here.
+    private var nameLengths: UInt64 = 0
 
     /// Parses the lines of `storage` from `position` to the empty line. `HTTPHeadScanner` has already checked that
     /// every line ends with CR LF.
@@ -20,7 +22,9 @@ package struct HTTPFields: Sendable {
             while storage[end] != Octet.carriageReturn { end += 1 }
             if end == start { return }
             guard fields.count < limit else { throw .tooManyHeaders(limit: limit) }
-            fields.append(try HTTPFields.parseLine(storage, start..<end))
+            let field = try HTTPFields.parseLine(storage, start..<end)
+            fields.append(field)
+            nameLengths |= 1 &<< UInt64(field.name.count)
             start = end + 2
         }
     }
@@ -46,15 +50,32 @@ package struct HTTPFields: Sendable {
         (storage[fields[index].name], storage[fields[index].value])
     }
 
-    /// Returns the first value of `name`.
-    package func first(_ name: String) -> ArraySlice<UInt8>? {
-        for field in fields where Octet.equalsIgnoringCase(storage[field.name], name) { return storage[field.value] }
-        return nil
+    /// Returns the index of the first field with this name, from `start` on.
+    @inline(never)
+    private func index(of name: String, from start: Int = 0) -> Int? {
+        let length = name.utf8.count
+        guard nameLengths & (1 &<< UInt64(length)) != 0 else { return nil }
+        return (start..<fields.count).first {
+            fields[$0].name.count == length && Octet.equalsIgnoringCase(storage[fields[$0].name], name)
+        }
     }
+
+    private func forEachValue(of name: String, _ body: (Range<Int>) -> Void) {
+        var start = 0
+        while let index = index(of: name, from: start) {
+            body(fields[index].value)
+            start = index + 1
+        }
+    }
+
+    /// Returns the first value of `name`.
+    package func first(_ name: String) -> ArraySlice<UInt8>? { index(of: name).map { storage[fields[$0].value] } }
 
     /// Returns how often `name` occurs.
     package func count(of name: String) -> Int {
-        fields.count { Octet.equalsIgnoringCase(storage[$0.name], name) }
+        var count = 0
+        forEachValue(of: name) { _ in count += 1 }
+        return count
     }
 
     /// Returns the first value of `name` as text, or nil if it is missing or not UTF-8.
@@ -66,8 +87,8 @@ package struct HTTPFields: Sendable {
     /// elements are skipped.
     package func list(_ name: String) -> [ArraySlice<UInt8>] {
         var members: [ArraySlice<UInt8>] = []
-        for field in fields where Octet.equalsIgnoringCase(storage[field.name], name) {
-            for part in storage[field.value].split(separator: UInt8(ascii: ",")) {
+        forEachValue(of: name) { value in
+            for part in storage[value].split(separator: UInt8(ascii: ",")) {
                 let member = Octet.trimmed(part)
                 if !member.isEmpty { members.append(member) }
             }
@@ -77,6 +98,7 @@ package struct HTTPFields: Sendable {
 
     /// Returns true if the list `name` contains `token`, without regard to ASCII case.
     package func hasToken(_ token: String, in name: String) -> Bool {
-        list(name).contains { Octet.equalsIgnoringCase($0, token) }
+        guard let first = first(name) else { return false }
+        return Octet.equalsIgnoringCase(first, token) || list(name).contains { Octet.equalsIgnoringCase($0, token) }
     }
 }
