@@ -37,7 +37,11 @@ export class Client {
       this.socket = socket;
       socket.on("open", () => this.call("connect", {}, (result) => (this.#scenario = start(this, result))));
       socket.on("message", (frame) => frame.split("\n").forEach((line) => this.#receive(line)));
-      socket.on("close", (code) => this.fail(`closed with code ${code}`));
+      socket.on("close", (code) => {
+        // k6 deadlocks if a socket is closed from its own close handler.
+        if (!this.#isClosed) console.error(`${this.plan.room}: closed with code ${code}`);
+        this.#isClosed = true;
+      });
       socket.setTimeout(() => this.#leave(), this.plan.stayMs);
     });
     if (response.status !== 101) console.error(`upgrade failed: ${response.status} ${response.error}`);

@@ -1,0 +1,163 @@
+"""The acceptance criteria of each stage, and the checks that stand for them."""
+
+from checks import AtMost, Check, Column, Scan, Succeeds, Test
+from evidence import Benchmark
+
+
+class Criterion:
+    def __init__(self, text: str, *checks: Check, phase: str = ""):
+        self.text, self.checks, self.phase = text, checks, phase
+
+
+def tests(names: str) -> list[Test]:
+    return [Test(name) for name in names.split()]
+
+
+SMALL = "--connections 200 --connect-rate 200 --publish-rate 20 --seconds 3 --threads 1"
+STEADY = Benchmark("steady", "capacity hold --connections 1000 --nodes 3 --no-kill", SMALL)
+PROPAGATION = Benchmark("propagation", "propagation", "--subscribers 30 --seconds 0.3 --rounds 1")
+SOAK = Benchmark("soak", "capacity hold --profile 10k --seconds {soak}", SMALL)
+PROFILES = [
+    Benchmark(size, f"capacity hold --profile {size} --no-kill", f"{SMALL} --nodes 3") for size in ("20k", "50k")
+]
+BURST = Benchmark("burst", "idle --no-redis", "--connections 200 --settle 0.5")
+RESUBSCRIBE = Benchmark("resubscribe", "resubscribe", "--clients 30 --seconds 3")
+SCALE = Benchmark("scale", "scale", "--clients 60 --rooms 6 --missed 10 --publishers 3 --seconds 0.5 --rounds 1")
+KILL = Benchmark("kill", "capacity hold --connections 10000 --nodes 3", SMALL)
+FAULTS = Benchmark("faults", "faults --cells kill,split,flap --victims owner", "--quick --nodes 3 --interval-ms 100")
+HEARTBEATS = Benchmark(
+    "heartbeats", "capacity heartbeats --loss 0 5 --timeouts 10", "--connections 50 --interval 1 --pings 1"
+)
+ADMISSION = Benchmark("admission", "admission", "--clients 200 --rounds 3")
+ADMISSION_SURGE = Benchmark("admission-surge", "admission --in-flight 64", ADMISSION.small)
+CONTROLS = Benchmark("controls", "--rounds 9 --seconds 2", "--rounds 3 --seconds 0.5", script="control_costs.py")
+
+SMOKE = [
+    Criterion(
+        "Valid handshakes succeed in time, and invalid ones are refused",
+        *tests("UpgradeTests/upgrades UpgradeTests/malformed TokenTests/upgrade"),
+        AtMost(STEADY, "handshakes", "errors", 0),
+        AtMost(STEADY, "handshakes", "latency.p95", "handshake_p95"),
+    ),
+    Criterion(
+        "Pings are answered in time; a client without a pong is closed and sent nothing more",
+        *tests("ProtocolTests/heartbeat ProtocolTests/deadClient"),
+        Column(STEADY, "Resources", "ping p95 ms", "ping_p95", row="messages"),
+        Succeeds(STEADY),
+        phase="phase1",
+    ),
+    Criterion(
+        "A broadcast reaches its room on every node: complete, in order and in time",
+        Test("ProtocolTests/roomIsolation"),
+        Succeeds(PROPAGATION),
+        AtMost(PROPAGATION, "", "latency.p95", "message_p95"),
+        phase="phase1",
+    ),
+]
+
+LOAD = [
+    Criterion(
+        "Latency, errors and churn meet their objectives at nominal load",
+        AtMost(SOAK, "messages", "latency.p95", "message_p95"),
+        AtMost(SOAK, "messages", "errors", "error_ratio"),
+        Succeeds(SOAK),
+        phase="phase1",
+    ),
+    Criterion(
+        "Neither the p99 nor memory drifts in a soak of at least ten minutes",
+        *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RSS MiB")),
+        phase="phase3",
+    ),
+    Criterion("Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="phase2"),
+    Criterion(
+        "A controlled burst drops nothing",
+        Test("DeliveryTests/burst"),
+        AtMost(BURST, "idle after a burst", "errors", 0),
+        Succeeds(BURST),
+        phase="phase2",
+    ),
+    Criterion(
+        "Clients resume in time, at the same node or at another",
+        Test("NodeLimitTests/affinity"),
+        AtMost(SCALE, "resume", "latency.max", "client_recovery"),
+        Succeeds(SCALE),
+        phase="phase1",
+    ),
+    Criterion("Resubscribing replays what was missed, once and in order", Succeeds(RESUBSCRIBE), phase="phase3"),
+    Criterion(
+        "Each alert, such as for send errors, churn or imbalance, fires on metrics that exist",
+        *tests("ConditionTests/metrics ConditionTests/tracker"),
+        phase="phase1",
+    ),
+    Criterion("The dashboards are up to date", Test("ConditionTests/dashboards"), phase="phase2"),
+]
+
+CHAOS = [
+    Criterion(
+        "The clients of a killed node resume in time, with nothing lost",
+        AtMost(KILL, "reconnect storm", "silenceMilliseconds", "client_recovery"),
+        AtMost(KILL, "after the storm", "latency.p95", "message_p95"),
+        Succeeds(KILL),
+        phase="phase3",
+    ),
+    Criterion(
+        "The cluster keeps serving through a crash, a split and a flapping link, and recovers in time",
+        AtMost(FAULTS, "", "silenceMilliseconds", "client_recovery"),
+        Column(FAULTS, "Longest silence", "victim ready s", "cluster_recovery"),
+        Succeeds(FAULTS),
+        phase="phase3",
+    ),
+    Criterion(
+        "Retries back off, and succeed once a link stops flapping",
+        Test("ReconnectTests/backoff"),
+        AtMost(FAULTS, "link down and up", "errors", "error_ratio"),
+        Column(FAULTS, "Longest silence", "its clients served s", "client_recovery", row="link down and up"),
+    ),
+    Criterion(
+        "Jitter and packet loss close no live client, and dead ones are detected within 30 s",
+        AtMost(HEARTBEATS, "live clients", "errors", 0),
+        AtMost(HEARTBEATS, "detection", "latency.max", 30_000),
+        Succeeds(HEARTBEATS),
+    ),
+    Criterion(
+        "Overload degrades service gracefully, and critical messages go first",
+        *tests("DeliveryTests/priorities DeliveryTests/stalledStored DeliveryTests/backedUp UpgradeTests/ceiling"),
+    ),
+    Criterion("Clients without WebSockets fall back to HTTP", Test("FallbackTests/wire"), phase="phase3"),
+]
+
+SECURITY = [
+    Criterion("Authentication", *tests("TokenTests/refused TokenTests/upgrade UpgradeTests/apiKey")),
+    Criterion(
+        "Authorization", *tests("AccessTests/everyReadPath PolicyTests/roles RedisUserTests/users"), phase="phase3"
+    ),
+    Criterion("Validation of input and output", *tests("ProtocolTests/fuzz BoundaryTests/depth TokenTests/speaker")),
+    Criterion("Origin checks", *tests("HTTPTests/origins EmulationTests/foreignPages")),
+    Criterion("Rate limits", *tests("PolicyTests/publishRate QuotaTests/upgrades QuotaTests/publications")),
+    Criterion(
+        "Size limits, and binary and compressed frames",
+        *tests("PolicyTests/messageSize EncodingTests/bomb EncodingTests/binary"),
+        phase="phase2",
+    ),
+    Criterion("TLS", *tests("ClientTLSTests/clients AccessControlTests/publicListeners"), phase="phase3"),
+    Criterion("Protection from denial of service", *tests("UpgradeTests/slowHead FloodTests/floods")),
+    Criterion("No Swift package has a known vulnerability", Scan()),
+    Criterion(
+        "Refusing a forged token costs at most half as much as admitting a client, and no more in a surge",
+        Column(ADMISSION, "CPU for refusing", "median", 0.5),
+        Column(ADMISSION_SURGE, "CPU for refusing", "median", 1),
+        *map(Succeeds, (ADMISSION, ADMISSION_SURGE)),
+    ),
+    Criterion(
+        "No security control more than doubles the CPU time of a message",
+        *(Column(CONTROLS, "Cost", "CPU on / off", 2, row=row) for row in ("TLS", "tokens", "rate limits", "audit")),
+        AtMost(CONTROLS, "", "latency.p95", "message_p95"),
+        Succeeds(CONTROLS),
+    ),
+]
+
+STAGES = {"smoke": SMOKE, "load": LOAD, "chaos": CHAOS, "security": SECURITY}
+PHASES = {
+    phase: [criterion for stage in STAGES.values() for criterion in stage if criterion.phase == phase]
+    for phase in ("phase1", "phase2", "phase3")
+}
