@@ -44,6 +44,21 @@ import Testing
         #expect(error?.problems.first?.description.contains("\(key): Redis mode has no presence") == true)
     }
 
+    @Test(
+        "settings that contradict the topology are refused",
+        arguments: [
+            ("single", "servers = ['b:1']", "needs topology"), ("sharded", "", "must list the servers"),
+            ("sharded", "servers = ['b']", "host:port"), ("cluster", "sentinels = ['b:1']", "only applies"),
+            ("cluster", "url = 'redis://a/1'", "database 0"), ("cluster", "channel_prefix = '{a}'", "hash tag"),
+        ]
+    )
+    func topology(_ topology: String, setting: String, reason: String) {
+        let error = #expect(throws: ConfigurationError.self) {
+            try load([:], "cluster.backplane = 'redis'\n[redis]\ntopology = '\(topology)'\n\(setting)")
+        }
+        #expect(error?.problems.map { $0.description.contains(reason) } == [true])
+    }
+
     @Test("without REDIS_ variables, Redis has the documented defaults")
     func defaults() {
         let redis = ClusterConfiguration.Redis()

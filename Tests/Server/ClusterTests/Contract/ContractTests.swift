@@ -14,21 +14,47 @@ extension RealProcesses {
         )
         func contract(_ kind: ContractDeployment.Kind) async throws {
             try await ContractDeployment.run(kind.options) { nodes in
-                try await leaveCursorInQuietRoom(nodes)
-                let quiet = ContinuousClock.now + .milliseconds(2200)
-                try await acknowledgeOutOfOrder(nodes)
-                // By then all acknowledgements are stored, and the quiet room has outlived its retention twice.
-                let settled = max(quiet, .now + .milliseconds(1200))
-                try await orderAndReplay(nodes)
-                try await idempotency(nodes)
-                try await retentionByCount(nodes)
-                try await optionalFeatures(nodes)
-                #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
-                try await Task.sleep(until: settled)
+                try await useEveryFeature(nodes)
                 try await cursorsResume(nodes)
                 try await revocation(nodes)
                 try await lossOfStorageIsReported(nodes)
             }
+        }
+
+        @Test(
+            "the same promises hold over several Redis masters",
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            arguments: Effort.of(["cluster"], thorough: ["cluster", "sharded"])
+        )
+        func severalMasters(_ topology: String) async throws {
+            try await RedisMasters.run(topology) { masters, nodes in
+                try await useEveryFeature(nodes)
+                if Effort.of(false, thorough: true) {
+                    try await masters.reshardAndFailOver()
+                    #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
+                    #expect(try await nodes.history(0, "news") == Array(1...7))
+                    try await idempotency(nodes)
+                }
+                try await cursorsResume(nodes)
+                try await liveTrafficCrossesNodes(nodes)
+                try await revocation(nodes)
+                for server in masters.servers.dropFirst() { server.kill() }
+                #expect(try await eventually(within: 30) { try await !nodes.succeeds("status") })
+            }
+        }
+
+        private func useEveryFeature(_ nodes: ContractDeployment) async throws {
+            try await leaveCursorInQuietRoom(nodes)
+            let quiet = ContinuousClock.now + .milliseconds(2200)
+            try await acknowledgeOutOfOrder(nodes)
+            // By then all acknowledgements are stored, and the quiet room has outlived its retention twice.
+            let settled = max(quiet, .now + .milliseconds(1200))
+            try await orderAndReplay(nodes)
+            try await idempotency(nodes)
+            try await retentionByCount(nodes)
+            try await optionalFeatures(nodes)
+            #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
+            try await Task.sleep(until: settled)
         }
 
         private func consumer(of room: String) -> String { #""channel":"\#(room)","ack":{"cursor":"billing"}"# }
@@ -95,7 +121,7 @@ extension RealProcesses {
         private func optionalFeatures(_ nodes: ContractDeployment) async throws {
             for field in [#""delay_ms":60000"#, #""producer":{"id":"p","epoch":1,"seq":0}"#] {
                 let response = try await nodes.call(0, "publish", #""channel":"extras","data":1,\#(field)"#)
-                let expected = nodes.cluster.redis == nil ? #""result""# : "not available in Redis mode"
+                let expected = nodes.cluster.options.mode != "redis" ? #""result""# : "not available in Redis mode"
                 #expect(response.contains(expected))
             }
         }

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import HistoryChecker
 import RedisProcess
@@ -79,6 +80,34 @@ extension RealProcesses {
                 #expect(try await isRefused())
                 #expect(try await nodes.succeeds("revoke", "ann", "--undo"))
                 #expect(try await eventually(within: 20) { (try? await nodes.connect(0)) != nil })
+            }
+        }
+
+        @Test(
+            "a takeover copies the rooms of every master, but not while a slot migrates",
+            .thorough,
+            .timeLimit(.minutes(4)),
+            arguments: ["cluster", "sharded"]
+        )
+        func severalMasters(_ topology: String) async throws {
+            try await RedisMasters.run(topology, nodes: 1) { masters, nodes in
+                let rooms = (0..<12).map { "room\($0)" } + ["few"]
+                for room in rooms { for key in 1...5 { try await nodes.publish(0, room, key: "\(key)") } }
+                #expect(try await Self.takeover(nodes.cluster, "begin").exit == .code(0))
+                try await Self.restart(0, nodes.cluster)
+                #expect(try await eventually(within: 20) { (try? await nodes.publish(0, "news")) != nil })
+                if topology == "cluster" {
+                    try masters.cluster(0, "SETSLOT", "0", "MIGRATING", masters.id(1))
+                    #expect(try await Self.finish(nodes.cluster).text.contains("are moving"))
+                    try masters.cluster(0, "SETSLOT", "0", "STABLE")
+                }
+                let done = try await Self.finish(nodes.cluster)
+                #expect(done.exit == .code(0) && done.text.contains("14 rooms"), "\(done)")
+                for server in masters.servers { server.kill() }
+                for room in rooms {
+                    #expect(try await nodes.publish(0, room, key: "1") == 1)
+                    #expect(try await nodes.history(0, room) == Array((room == "few" ? 3 : 1)...5))
+                }
             }
         }
 

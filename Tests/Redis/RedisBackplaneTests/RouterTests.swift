@@ -1,0 +1,173 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import RESP
+import RedisBackplane
+import Rooms
+import Testing
+
+@Suite struct RouterTests {
+    private func history(_ node: RoutedNode) -> [String] {
+        payloads([.publications(RoomName("r"), epoch: 0, node.fetch("r")?.publications ?? [])])
+    }
+
+    private func successes(_ node: RoutedNode) -> Int {
+        node.messages.count { if case .published(_, .success) = $0 { true } else { false } }
+    }
+
+    @Test("at each stage of a migration, messages are stored once and in order", arguments: [UInt64](1...6))
+    func migration(seed: UInt64) {
+        let cluster = ModelCluster(seed: seed)
+        let (writer, other) = (cluster.nodes[0], cluster.nodes[1])
+        other.subscribe("r")
+        var count: UInt64 = 0
+        func burst() {
+            for _ in 0..<4 {
+                count += 1
+                writer.router.receive(publish("r", count, key: count % 4 == 0 ? "k\(count)" : ""))
+            }
+            cluster.run(10, steps: Int(seed))
+        }
+        func finish() {
+            cluster.migrate("*")
+            cluster.assign(to: 2)
+        }
+        for stage in [{}, { cluster.importer = 2 }, { cluster.migrate("*:stream:*") }, finish] {
+            burst()
+            stage()
+            burst()
+            cluster.run(300)
+            #expect(successes(writer) == count)
+            for number in [4, count] { other.router.receive(publish("r", number, key: "k\(number)")) }
+            cluster.run(300)
+            #expect(history(other) == (1...count).map(String.init))
+            burst()
+            cluster.run(20)
+            #expect(payloads(other.messages).last == "\(count)")
+        }
+        #expect(successes(other) == 8)
+        cluster.run(3000)
+        #expect(writer.servers.map(\.address.port) == [2] && writer.router.settleStreams())
+    }
+
+    @Test("best-effort messages survive the move of their slot, in order", arguments: [UInt64](1...6))
+    func channel(seed: UInt64) {
+        let cluster = ModelCluster(seed: seed)
+        for node in cluster.nodes { node.subscribe("best:a") }
+        cluster.run(20)
+        for number in 1...50 {
+            cluster.nodes[0].router.receive(.announce(partition, RoomName("best:a"), body: body("\(number)")))
+            if number == 5 { cluster.assign(to: 2) }
+            cluster.run(10, steps: 8)
+        }
+        cluster.run(300)
+        for node in cluster.nodes { #expect(payloads(node.messages) == (1...50).map(String.init)) }
+    }
+
+    @Test("a failover that loses messages starts a new epoch after the survivors")
+    func failover() throws {
+        let cluster = ModelCluster(seed: 1)
+        let node = cluster.nodes[0]
+        node.subscribe("r")
+        for number: UInt64 in 1...2 {
+            cluster.masters[2] = cluster.masters[1]?.replica("replica")
+            node.router.receive(publish("r", number))
+            cluster.run(20)
+        }
+        let before = try #require(node.fetch("r")).head
+        cluster.killOwner()
+        cluster.run(2000)
+        #expect(node.router.masters[0].core.link.isFallback)
+        cluster.masters[2]?.promote("b")
+        cluster.assign(to: 2)
+        cluster.run(2000)
+        node.router.receive(publish("r", 3))
+        cluster.run(20)
+        #expect(history(node) == ["1", "3"] && payloads(node.messages) == ["1", "2", "3"])
+        #expect(try #require(node.fetch("r")).head.epoch > before.epoch && node.router.replacedMasters == 1)
+    }
+
+    @Test("a cursor that is acknowledged during a migration is stored after it")
+    func cursor() throws {
+        let cluster = ModelCluster(seed: 1)
+        let node = cluster.nodes[0]
+        node.router.receive(publish("r", 1))
+        let position = Position(epoch: try #require(node.fetch("r")).head.epoch, offset: 1)
+        cluster.importer = 2
+        node.router.receive(
+            .acknowledge(partition, CursorUpdate(room: RoomName("r"), consumer: [99], position: position))
+        )
+        cluster.run(600)
+        #expect(!node.router.settleStreams())
+        cluster.migrate("*")
+        cluster.assign(to: 2)
+        cluster.run(1100)
+        #expect(cluster.nodes[1].fetch("r", consumer: "c")?.cursor == 1)
+    }
+
+    @Test("messages whose signal is lost arrive with the next poll, however many pages they fill")
+    func lostSignal() {
+        let cluster = ModelCluster(seed: 1)
+        cluster.nodes[1].subscribe("r")
+        cluster.run(20)
+        cluster.dropsSignals = true
+        for number: UInt64 in 1...10 { cluster.nodes[0].router.receive(publish("r", number)) }
+        cluster.run(1200)
+        #expect(payloads(cluster.nodes[1].messages) == (1...10).map(String.init))
+    }
+}
+
+@Suite struct SlotMapTests {
+    private let servers = ["a", "b", "c", "d"].map { RedisAddress(host: $0, port: 6379) }
+
+    @Test("consistent hashing is even, ignores order, and only moves slots to a new server")
+    func hashing() {
+        let (three, four) = (SlotMap(hashing: Array(servers.prefix(3))), SlotMap(hashing: servers.reversed()))
+        let slots = 0..<SlotMap.slotCount
+        #expect(slots.allSatisfy { four[$0] == three[$0] || four[$0] == servers[3] })
+        for server in servers { #expect((3900...4300).contains(slots.count { four[$0] == server })) }
+        #expect((0..<12).compactMap { four[$0]?.host }.joined() == "ccdaaaadbcaa", "rooms must not move in an upgrade")
+        #expect(SlotMap.fingerprint(of: servers) == SlotMap.fingerprint(of: servers.reversed()))
+        #expect(SlotMap.fingerprint(of: servers) != SlotMap.fingerprint(of: servers.dropLast()))
+    }
+
+    @Test("a slot map may have gaps and omit hosts, but must be usable")
+    func clusterSlots() throws {
+        func reply(_ last: Int64, host: RESPValue) -> RESPValue {
+            .array([
+                .array([.integer(1), .integer(last), .array([host, text("6379")]), .array([text("b"), text("6379")])])
+            ])
+        }
+        let map = try SlotMap(clusterSlots: reply(2, host: .null), from: servers[0])
+        #expect((0...3).map { map[$0]?.host } == [nil, "a", "a", nil] && map.replicas == [servers[1]])
+        let unusable = [reply(16384, host: .null), reply(0, host: .null), reply(2, host: text("?")), .array([.null])]
+        for bad in unusable + [.array([]), .error("ERR This instance has cluster support disabled")] {
+            #expect(throws: RedisError.self) { try SlotMap(clusterSlots: bad, from: servers[0]) }
+        }
+    }
+
+    @Test("redirects name IPv6 addresses without brackets, and may omit the host")
+    func redirects() {
+        func parse(_ text: String) -> String? {
+            Redirect(.error(text), from: servers[0]).map { "\($0.slot) \($0.target) \($0.isTemporary)" }
+        }
+        #expect(parse("MOVED 7 ::1:7000") == "7 [::1]:7000 false" && parse("ASK 0 :7001") == "0 a:7001 true")
+        #expect(["MOVED 16384 a:1", "MOVED 1 a", "ASK 1 a:0", "ERR 1 a:1"].compactMap(parse).isEmpty)
+    }
+
+    @Test(
+        "a room's keys share a slot on Redis Cluster, and are untagged elsewhere",
+        arguments: ["r", "}", "{a}b", "{}"]
+    )
+    func names(_ name: String) {
+        let (room, names) = (RoomName(name), RedisNames(prefix: "p", broadcastRoom: "", topology: .cluster))
+        let keys = [names.stream(of: room), names.message("{x}".utf8, in: room), names.claim([1], in: room)]
+        #expect(Set(keys.map { HashSlot.slot(of: $0) }).count == 1)
+        #expect(names.room(ofStream: keys[0]) == room && names.message(ofKey: keys[1])?.room == room)
+        for topology in [RedisTopology.single, .sharded] {
+            let plain = RedisNames(prefix: "p", broadcastRoom: "", topology: topology)
+            #expect(plain.stream(of: room) == Array("p:stream:\(name)".utf8))
+            #expect(plain.message("x".utf8, in: room) == Array("p:message:\(name.count):\(name):x".utf8))
+        }
+    }
+}
