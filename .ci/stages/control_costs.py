@@ -83,6 +83,7 @@ def configurations(certificate: str, key: str) -> dict[str, str]:
 def play_round(node: Node, client: Client, seconds: float) -> tuple[float, list[float]]:
     """Returns the node's CPU microseconds per message, and the milliseconds that each batch took."""
     batch = b"".join(frame({"id": 3 + n, "publish": {"channel": "costs", "data": "x" * 128}}) for n in range(BATCH))
+    client.exchange(batch, 2 * BATCH)  # warms up
     before, end, times = node.cpu_seconds(), time.monotonic() + seconds, []
     while (start := time.monotonic()) < end or not times:
         client.exchange(batch, 2 * BATCH)

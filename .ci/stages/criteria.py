@@ -28,6 +28,7 @@ FAULTS = Benchmark("faults", "faults --cells kill,split,flap --victims owner", "
 HEARTBEATS = Benchmark(
     "heartbeats", "capacity heartbeats --loss 0 5 --timeouts 10", "--connections 50 --interval 1 --pings 1"
 )
+OVERLOAD = Benchmark("overload", "overload", "--seconds 4 --publishers 6 --fan-out 3")
 ADMISSION = Benchmark("admission", "admission", "--clients 200 --rounds 3")
 ADMISSION_SURGE = Benchmark("admission-surge", "admission --in-flight 64", ADMISSION.small)
 CONTROLS = Benchmark("controls", "--rounds 9 --seconds 2", "--rounds 3 --seconds 0.5", script="control_costs.py")
@@ -122,6 +123,8 @@ CHAOS = [
     Criterion(
         "Overload degrades service gracefully, and critical messages go first",
         *tests("DeliveryTests/priorities DeliveryTests/stalledStored DeliveryTests/backedUp UpgradeTests/ceiling"),
+        AtMost(OVERLOAD, "alerts", "errors", 0),
+        Succeeds(OVERLOAD),
     ),
     Criterion("Clients without WebSockets fall back to HTTP", Test("FallbackTests/wire"), phase="phase3"),
 ]

@@ -58,6 +58,52 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/scan dist/*.cdx.json
 
+  # docs/internals/stages.md
+  stage:
+    needs: package
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: >-
+          ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+          && '["smoke", "load", "chaos", "security"]' || '["smoke"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 340
+    container:
+      image: swift:6.3-bookworm
+      options: --init --privileged
+    defaults:
+      run: {shell: bash}
+    env:
+      STAGE: ${{ matrix.stage }}
+    steps:
+      - uses: actions/checkout@v5
+        with: {fetch-depth: 0, persist-credentials: false}
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/download-artifact@v5
+        with: {name: release, path: .build/packages}
+      - if: matrix.stage == 'security'
+        uses: mamba-org/setup-micromamba@v2
+      - name: Install the clients and tools of the tests
+        if: matrix.stage != 'smoke'
+        run: .ci/test
+      - name: Measure the baseline on this runner
+        continue-on-error: true  # only its figures matter, and the next step fails without them
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.ref_type == 'branch' && github.event.before || '' }}
+        run: |
+          git worktree add --detach ../baseline "${BASE:-$(git rev-list -1 --before='1 week ago' HEAD)}"
+          source .ci/setup.sh
+          prepare_build
+          compile --package-path ../baseline -c release --product vencejo
+          .ci/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
+      - run: .ci/stage "$STAGE" --baseline report/baseline/report.json --sbom .build/packages/*.cdx.json --output report
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: stage-${{ matrix.stage }}
+          path: report
+
   publish:
     if: github.ref_type == 'tag'
     needs: [test, scan]

@@ -43,6 +43,8 @@ class Client implements WebSocket.Listener {
         null
     }
 
+    void onError(WebSocket from, Throwable cause) { lines.add(JsonOutput.toJson([error: "closed by $cause"])) }
+
     void open(String token) {
         def builder = http.newWebSocketBuilder()
         if (token) builder.header('Authorization', "Bearer $token")

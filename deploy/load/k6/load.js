@@ -46,7 +46,7 @@ export function optionsWith(thresholds) {
   const required = Math.ceil(clients * (1 - Number(__ENV.ERROR_RATIO || 0.001)));
   return {
     scenarios: { [shape]: { executor: "per-vu-iterations", vus: clients, iterations: 1, maxDuration } },
-    summaryTrendStats: ["avg", "p(95)", "p(99)", "max", "count"],
+    summaryTrendStats: ["min", "avg", "p(95)", "p(99)", "max", "count"],
     thresholds: {
       clients_completed: [`count>=${required}`],
       ws_connecting: [`p(95)<=${parameter("HANDSHAKE_P95_MS", 250)}`],
