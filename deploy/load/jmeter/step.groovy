@@ -19,14 +19,14 @@ class Client implements WebSocket.Listener {
     long timeoutMs, departure
     WebSocket socket
     private final LinkedBlockingQueue<String> lines = new LinkedBlockingQueue<>()
-    private final StringBuilder frame = new StringBuilder()
+    private String frame = ''
     private long lastId, offset, sent, received, pongs, scheduled, reminders, replies
 
     CompletionStage onText(WebSocket from, CharSequence text, boolean isLast) {
-        frame.append(text)
+        frame += text
         if (isLast) {
-            lines.addAll(frame.toString().tokenize('\n'))
-            frame.setLength(0)
+            lines.addAll(frame.tokenize('\n'))
+            frame = ''
         }
         from.request(1)
         null
