@@ -8,8 +8,8 @@ struct Utilization {
     var busiestThread = 0.0
     /// For each node, by name. Threads of the same name are added up.
     var threads: [[String: Double]] = []
-    /// The part of `nodes` that was spent in the kernel.
-    var kernel = 0.0
+    /// The share of `nodes` that was spent in the kernel.
+    var kernelShare: Double?
     var machine = 0.0
     var machineCores = Double(sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     /// The fullest node's share of its limit of open files.
@@ -34,7 +34,7 @@ struct Utilization {
         if descriptors > 0.9 { return "file descriptors: raise ulimit -n, or add nodes" }
         if generators.max() ?? 0 > Self.saturation { return "a load generator, not the cluster: raise --generators" }
         if busiestThread > Self.saturation {
-            return kernel > nodeCores / 2 ? "an event loop, mostly in the kernel's network stack" : "an event loop"
+            return kernelShare ?? 0 > 0.5 ? "an event loop, mostly in the kernel's network stack" : "an event loop"
         }
         if machine > Self.saturation * machineCores {
             let load = generators.reduce(0, +)
@@ -52,11 +52,11 @@ struct UtilizationMeter {
     private let nodes: [ServerProcess]
     private let generators: [ServerProcess]
     private let start = Clock.now()
+    private let split: ProcessorMeter
     /// All in microseconds.
     private let machineTime = Processors.busyTicks() * 10_000
     private let nodeTimes: [UInt64]
     private let generatorTimes: [UInt64]
-    private let kernelTimes: [UInt64]
     private let threadTimes: [[String: (name: String, microseconds: UInt64)]]
 
     init(nodes: [ServerProcess], generators: [ServerProcess]) {
@@ -64,7 +64,7 @@ struct UtilizationMeter {
         self.generators = generators
         nodeTimes = nodes.map { $0.processorMicroseconds() }
         generatorTimes = generators.map { $0.processorMicroseconds() }
-        kernelTimes = nodes.map { $0.processorTime().kernel }
+        split = ProcessorMeter(nodes)
         threadTimes = nodes.map { $0.threads() }
     }
 
@@ -78,7 +78,7 @@ struct UtilizationMeter {
         var use = Utilization()
         use.nodes = zip(nodeTimes, end.nodeTimes).map(cores)
         use.generators = zip(generatorTimes, end.generatorTimes).map(cores)
-        use.kernel = zip(kernelTimes, end.kernelTimes).map(cores).reduce(0, +)
+        use.kernelShare = split.kernelShare
         for (before, after) in zip(threadTimes, end.threadTimes) {
             let threads = after.map { ($1.name, cores(before[$0]?.microseconds ?? 0, $1.microseconds)) }
             use.busiestThread = threads.reduce(use.busiestThread) { max($0, $1.1) }

@@ -52,11 +52,14 @@ struct PeerRun {
             // A used server would serve the connections from memory that it already has.
             let contenders = try [scene.vencejo()] + scene.uWebSockets()
             for contender in contenders.turns(in: round).map({ contenders[$0] }) {
+                // These clients stay, and bear what a server allocates only once.
+                let (early, earlyLoop) = (room(at: contender, subscribers: count / 20), try LoadLoop())
+                _ = try early.connect(earlyLoop)
                 rest()
                 let (server, loop) = (contender.deployment.servers[0], try LoadLoop())
                 let (bytes, descriptors) = (Double(server.ownBytes()), server.descriptorCount())
                 let (load, meter) = (room(at: contender, subscribers: count), ProcessorMeter([server]))
-                defer { withExtendedLifetime(load) {} }
+                defer { withExtendedLifetime((load, early, earlyLoop)) {} }
                 _ = try load.connect(loop)
                 _ = loop.turn(seconds: scale / 2) { false }
                 let growth = Double(server.ownBytes()) - bytes
@@ -167,7 +170,8 @@ struct PeerRun {
         let figure = PeerFigure("CPU of the busiest of 8 shards", "x mean", .absolute(.atMost(1.5)))
         for imbalance in uses.compactMap(\.shardImbalance) { table.add(figure, imbalance) }
         let nodes = uses[0].threads.indices
-        let rows: [[String]] = Set(uses[0].threads.flatMap(\.keys)).sorted().map { name in
+        let active = Set(uses.flatMap(\.threads).joined().filter { $0.value > 0 }.map(\.key))
+        let rows: [[String]] = active.sorted().map { name in
             [name] + nodes.map { node in format(100 * (median(uses.compactMap { $0.threads[node][name] }) ?? 0)) }
         }
         let columns = ["thread"] + nodes.map { "n\($0 + 1)" }
@@ -179,7 +183,7 @@ struct PeerRun {
         let name = "\(scaled(49_500)) connections, \(scaled(1000)) publishes/s, p95"
         for phase in try publish(in: run, seconds: 3 * scale) {
             let figure = PeerFigure(name, "ms", .absolute(.atMost(10)))
-            table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernel / phase.use.nodeCores)
+            table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare)
         }
     }
 

@@ -19,6 +19,6 @@ struct ProcessorMeter {
     var kernelShare: Double? {
         let end = ProcessorMeter(servers)
         let (inKernel, inUser) = (end.kernel - kernel, end.user - user)
-        return inKernel + inUser > 0 ? inKernel / (inKernel + inUser) : nil
+        return inKernel + inUser >= 50_000 ? inKernel / (inKernel + inUser) : nil
     }
 }
