@@ -126,6 +126,7 @@ struct List: ParsableCommand {
                     "hot", "all rooms with traffic at one owner of three, auto_balance on",
                     "latency before and after leaderships moved",
                 ],
+                ["overload", "three times the capacity at low priority", "critical p99, losses, time to recover"],
                 ["capacity ramp", "more connections, then higher rates", "the limit within [slo], and its bottleneck"],
                 ["capacity hold", "a surge, steady load or a soak, kill -9", "objectives, drift, time to resume"],
                 ["capacity heartbeats", "packet loss and jitter", "false closes, time to detect dead clients"],

@@ -1,0 +1,94 @@
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+@testable import Broker
+
+@Suite struct LoadShedderTests {
+    /// A shedder in front of a queue that serves 60 messages per tick.
+    private final class Model {
+        let shedder = LoadShedder()
+        private var now = Instant.zero
+        private var gauge = PressureGauge()
+        private var queue = 0
+
+        init(_ priorities: [RoomPriority] = RoomPriority.allCases) {
+            shedder.follow(
+                NamespaceTable(priorities.map { NamespacePolicy(prefix: Array("\($0)".utf8), priority: $0) })
+            )
+        }
+
+        /// Returns the admitted messages per tick, and the longest wait in milliseconds.
+        @discardableResult
+        func run(ticks: Int, _ offered: [RoomPriority: Int], under pressure: Pressure = .calm)
+            -> (admitted: [RoomPriority: Int], delay: Int)
+        {
+            var (admitted, longest) = (offered.mapValues { _ in 0 }, 0)
+            for _ in 0..<ticks {
+                for (priority, count) in offered {
+                    let room = RoomName("\(priority)")
+                    for _ in 0..<count {
+                        let admission = shedder.admit(room, bytes: 100)
+                        if admission.isRejected { break }
+                        admitted[priority]! += 1
+                        queue += 1
+                        if admission.mustPause { break }
+                    }
+                }
+                queue = max(0, queue - 60)
+                longest = max(longest, queue / 6)
+                now = now + .milliseconds(10)
+                if gauge.add(.init(log: Double(queue) / 150), at: now) { shedder.note(gauge.pressure(at: .log)) }
+                shedder.note(pressure)
+                shedder.tick(at: now)
+            }
+            return (admitted.mapValues { $0 / ticks }, longest)
+        }
+    }
+
+    @Test("a low-priority flood gets most of the spare capacity, the queue stays short, and the limit ends by itself")
+    func flood() {
+        let model = Model()
+        let load: [RoomPriority: Int] = [.critical: 2, .normal: 8, .low: 180]
+        model.run(ticks: 200, load)
+        let (admitted, delay) = model.run(ticks: 500, load)
+        #expect(admitted[.critical] == 2 && admitted[.normal] == 8 && admitted[.low]! >= 33, "\(admitted)")
+        #expect(delay < 80 && model.shedder.limited == [.low])
+        model.run(ticks: 250, [.low: 20])
+        #expect(model.shedder.limited.isEmpty)
+    }
+
+    @Test("normal priority is slowed only by lasting pressure, before high priority, and is never rejected")
+    func order() {
+        let model = Model()
+        let load: [RoomPriority: Int] = [.critical: 2, .high: 25, .normal: 30]
+        model.run(ticks: 100, load, under: .mild)
+        model.run(ticks: 30, load, under: .severe)
+        #expect(model.shedder.limited.isEmpty)
+        model.run(ticks: 10, load, under: .severe)
+        #expect(model.shedder.limited == [.normal])
+        model.run(ticks: 100, load, under: .severe)
+        #expect(model.run(ticks: 100, load, under: .severe).admitted == [.critical: 2, .high: 20, .normal: 20])
+        #expect(model.shedder.rejected == 0)
+    }
+
+    @Test("light traffic and the highest priority in use are not limited, whatever the pressure")
+    func exempt() {
+        let model = Model([.normal, .low])
+        model.run(ticks: 100, [.normal: 50, .low: 1], under: .severe)
+        #expect(model.shedder.limited.isEmpty && model.shedder.isEnabled)
+        #expect(!Model([.normal]).shedder.isEnabled)
+    }
+
+    @Test("a stall or a burst is no pressure, but a standing queue is")
+    func gauge() {
+        func pressures(_ samples: [PressureGauge.Sample]) -> [Pressure] {
+            var gauge = PressureGauge()
+            for sample in samples { _ = gauge.add(sample, at: .zero + .seconds(1)) }
+            return Bottleneck.allCases.map(gauge.pressure)
+        }
+        #expect(pressures([.init(cpu: 99, log: 9), .init(log: 9, link: 9), .init(link: 9)]) == [.calm, .calm, .calm])
+        #expect(pressures(Array(repeating: .init(cpu: 3, log: 1.5, link: 0.9), count: 3)) == [.severe, .mild, .calm])
+    }
+}

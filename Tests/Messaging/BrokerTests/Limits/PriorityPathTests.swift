@@ -1,0 +1,131 @@
+import Hubs
+import OwnThread
+import PeerProtocol
+import Primitives
+import Rooms
+import Testing
+
+@testable import Broker
+
+@Suite(.ownThread(nice: 5)) struct PriorityPathTests {
+    private final class Count: SharedCount {
+        var value = 0
+        func add(_ delta: Int) { value += delta }
+    }
+
+    private struct Scene {
+        let cluster: MiniCluster
+        let owner: Int
+        var other: Int { owner % 3 + 1 }
+
+        init(level: UInt16 = 4, delay: Interval = .milliseconds(25)) throws {
+            let policies = RoomPriority.allCases.flatMap {
+                [
+                    NamespacePolicy(prefix: Array("\($0)".utf8), priority: $0),
+                    NamespacePolicy(prefix: Array("be:\($0)".utf8), deliveryClass: .bestEffort, priority: $0),
+                ]
+            }
+            cluster = try MiniCluster(partitions: 1) {
+                $0.hub.namespaces = NamespaceTable(policies)
+                $0.hub.overloadDelay = delay
+                $0.pendingPublishes = 40
+            }
+            cluster.announceLevels([1: level, 2: level, 3: level])
+            cluster.run(milliseconds: 5000)
+            owner = try #require(cluster.owner(of: "a"))
+        }
+
+        func fillLink(from: Int, to: Int, bytes: (LinkLimits) -> Int) -> Count {
+            let count = Count()
+            count.value = bytes(cluster.broker(from).settings.link)
+            cluster.broker(from).context.links.watch(NodeID(UInt64(to)), waiting: count)
+            return count
+        }
+
+        func run(_ milliseconds: Int, _ clients: MiniClient...) {
+            cluster.run(milliseconds: milliseconds)
+            MiniClient.deliver(cluster, clients)
+        }
+
+        func status(_ node: Int) -> OverloadStatus { cluster.broker(node).status().overload }
+    }
+
+    @Test(
+        "one node's standing queue makes the others shed, from feature level 4 and unless disabled",
+        arguments: [(4, 25, true), (3, 25, false), (4, 0, false)] as [(UInt16, UInt64, Bool)]
+    )
+    func reports(level: UInt16, delay: UInt64, sheds: Bool) throws {
+        let scene = try Scene(level: level, delay: .milliseconds(delay))
+        let publisher = MiniClient(scene.cluster, on: scene.other)
+        let link = scene.fillLink(from: scene.owner, to: scene.other % 3 + 1, bytes: \.commands)
+        for _ in 0..<30 {
+            for _ in 0..<10 { _ = publisher.publishCounted("be:low", "x") }
+            scene.run(10, publisher)
+        }
+        let rejected = UInt64(publisher.counted.values.count { $0 == .failure(.busy) })
+        #expect((rejected > 0) == sheds)
+        #expect(scene.status(scene.other) == OverloadStatus(limited: sheds ? [.low] : [], rejected: rejected))
+        #expect(scene.status(scene.owner).bottlenecks == (delay > 0 ? [.link] : []))
+        link.value = 0
+        scene.run(3200)
+        #expect(scene.status(scene.other).limited.isEmpty && scene.status(scene.owner) == OverloadStatus())
+    }
+
+    @Test("a filling backlog closes to one priority after the other, and the reserve is bounded")
+    func backlog() throws {
+        let scene = try Scene()
+        let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
+        scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
+        func rejections(_ room: String, of count: Int) -> Int {
+            let commands = (0..<count).map { _ in publisher.publish(room, "x") }
+            scene.run(150, publisher)
+            return commands.count { publisher.published[$0] == .failure(.busy) }
+        }
+        #expect(rejections("normal", of: 5) == 0)
+        #expect(RoomPriority.allCases.filter(hub.isBackedUp(for:)) == [.low])
+        #expect(scene.status(scene.other) == OverloadStatus(), "a few slow publishes are no overload")
+        #expect(rejections("normal", of: 30) == 0)
+        #expect(scene.status(scene.other) == OverloadStatus(limited: [.low], bottlenecks: [.log]))
+        #expect(rejections("normal", of: 8) == 3)
+        #expect(rejections("critical", of: 12) == 2)
+        scene.cluster.isLost = { _, _, _ in false }
+        scene.run(4000, publisher)
+        #expect(publisher.published.values.count { (try? $0.get()) != nil } == 50)
+    }
+
+    @Test("urgent best-effort messages overtake those that wait for a link, and keep their own order")
+    func heldMessages() throws {
+        let scene = try Scene()
+        let publisher = MiniClient(scene.cluster, on: scene.other)
+        var sent: [UInt8] = []
+        scene.cluster.isLost = { _, _, message in
+            if case .announce(_, _, let body) = message { sent += body.suffix(1) }
+            return false
+        }
+        for _ in 1...2 {
+            let link = scene.fillLink(from: scene.other, to: scene.owner) { 2 * $0.reserve }
+            for text in ["3", "1", "4", "2"] { publisher.publish(text < "3" ? "be:critical" : "be:normal", text) }
+            scene.run(20)
+            link.value = 0
+            scene.run(20)
+        }
+        #expect(String(decoding: sent, as: UTF8.self) == "12341234")
+    }
+
+    @Test("a filling link drops the messages of lower priorities first")
+    func link() throws {
+        let scene = try Scene()
+        let (publisher, reader) = (
+            MiniClient(scene.cluster, on: scene.owner), MiniClient(scene.cluster, on: scene.other)
+        )
+        let rooms = ["be:low", "be:normal", "be:critical"]
+        for room in rooms { reader.subscribe(room) }
+        scene.run(50, reader)
+        for excess in [0, 1] {
+            _ = scene.fillLink(from: scene.owner, to: scene.other) { $0.publications + excess }
+            for room in rooms { publisher.publish(room, "x") }
+            scene.run(20, reader)
+        }
+        #expect(rooms.map { reader.received[$0]?.count ?? 0 } == [0, 1, 2])
+    }
+}
