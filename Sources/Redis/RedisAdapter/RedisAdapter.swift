@@ -21,6 +21,8 @@ package final class RedisAdapter: @unchecked Sendable {
     private var links: [(server: BackplaneServer, link: RedisLink)] = []
     /// The totals of servers that are no longer used.
     private var retired = RedisAdapterStatus()
+    /// The last event about the links said that all of them are up.
+    private var isReportedUp = false
     private var isStopped = false
 
     /// - Parameters:
@@ -132,20 +134,35 @@ package final class RedisAdapter: @unchecked Sendable {
 
     private func open(_ server: BackplaneServer) {
         let listener = RedisLink.Listener(hub: hub) { [unowned self] event in
-            switch event {
-            case .lost(let reason): note(.lost(attribute(reason, to: server)))
-            case .fallback(let reason): note(.fallback(attribute(reason, to: server)))
-            case .refused(let reason): note(.refused(attribute(reason, to: server)))
-            // These announce that all rooms work.
-            case .up, .recovered: if router.masters.allSatisfy({ $0.core.link.phase == .up }) { note(event) }
-            default: note(event)
-            }
+            report(event, from: server)
         } call: { [unowned self] question, isScoped in
             if router.acceptsCalls(from: server) { onCall?(question, isScoped) }
         }
         let connects = router.needsConnections(server)
         let link = RedisLink(server, connects: connects, settings: settings, flushers: flushers, listener: listener)
         links.append((server, link))
+    }
+
+    private func report(_ event: BackplaneEvent, from server: BackplaneServer) {
+        guard !isSingle else { return note(event) }
+        switch event {
+        case .lost(let reason):
+            // A master that gives away its last slot becomes a replica.
+            guard server.slotCount > 0 else { return }
+            isReportedUp = false
+            note(.lost(attribute(reason, to: server)))
+        case .fallback(let reason):
+            guard server.slotCount > 0 else { return }
+            isReportedUp = false
+            note(.fallback(attribute(reason, to: server)))
+        case .refused(let reason): note(.refused(attribute(reason, to: server)))
+        case .up:
+            guard !isReportedUp, router.masters.allSatisfy({ $0.core.link.phase == .up }) else { return }
+            isReportedUp = true
+            note(event)
+        case .recovered: if isReportedUp { note(event) }
+        default: note(event)
+        }
     }
 
     private func attribute(_ text: String, to server: BackplaneServer) -> String {

@@ -55,13 +55,13 @@ import Testing
         let cluster = ModelCluster(seed: seed)
         for node in cluster.nodes { node.subscribe("best:a") }
         cluster.run(20)
-        for number in 1...50 {
+        for number in 1...130 {
             cluster.nodes[0].router.receive(.announce(partition, RoomName("best:a"), body: body("\(number)")))
             if number == 5 { cluster.assign(to: 2) }
             cluster.run(10, steps: 8)
         }
         cluster.run(300)
-        for node in cluster.nodes { #expect(payloads(node.messages) == (1...50).map(String.init)) }
+        for node in cluster.nodes { #expect(payloads(node.messages) == (1...130).map(String.init)) }
     }
 
     @Test("a failover that loses messages starts a new epoch after the survivors")

@@ -13,6 +13,7 @@ final class PeerRegistry {
     private let calls: CallChannel
     /// Peers that were found unregistered at least once. Once is not proof, because they may have only just started.
     private var suspects: [String] = []
+    private var lastTag = ""
     private var nextRegistration = Instant.zero
     private var nextListing = Instant.zero
 
@@ -37,6 +38,8 @@ final class PeerRegistry {
     func registerIfDue() {
         guard context.now >= nextRegistration, let tag = context.localTag else { return }
         nextRegistration = context.now + .seconds(5)
+        // Resharding can change the keys, and the peers need time to write their new ones.
+        if tag != lastTag { (lastTag, suspects) = (tag, []) }
         let key = RESPArgument(context.names.node(tag + context.settings.node))
         let peerKeys = context.settings.peers.map { RESPArgument(context.names.node(tag + $0)) }
         // The time marks a node without a call channel (`CallAudience`). Others of the same name leave it alone.

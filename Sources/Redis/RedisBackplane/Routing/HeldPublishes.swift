@@ -6,7 +6,7 @@ import Rooms
 struct HeldPublishes {
     typealias Message = (room: RoomName, body: ArraySlice<UInt8>)
 
-    static let delay = Interval.milliseconds(250)
+    static let delay = Interval.seconds(1)
 
     /// `returned` was sent to the slot's former master, and is older than `new`.
     private var slots: [Int: (returned: [Message], new: [Message])] = [:]

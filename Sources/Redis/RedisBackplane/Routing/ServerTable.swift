@@ -20,6 +20,8 @@ package final class BackplaneServer {
 final class ServerTable {
     /// How long news of a move may take to reach every cluster node.
     private static let settlingTime = Interval.seconds(1)
+    /// The slots of the hash tags `{0}`, `{1}` and so on.
+    private static let tagSlots = (0..<256).map { Int(HashSlot.slot(of: String($0).utf8)) }
 
     private(set) var servers: [BackplaneServer] = []
     /// Counts the changes that may have moved rooms.
@@ -133,9 +135,9 @@ final class ServerTable {
         // Every node finds the same tag for a master: the lowest number that hashes to one of its slots.
         var untagged = servers.filter { $0.slotCount > 0 }
         for server in servers { server.core.use(localTag: nil) }
-        for number in 0..<4096 {
+        for (number, slot) in Self.tagSlots.enumerated() {
             guard !untagged.isEmpty else { break }
-            let owner = owners[Int(HashSlot.slot(of: String(number).utf8))]
+            let owner = owners[slot]
             guard let index = untagged.firstIndex(where: { $0 === owner }) else { continue }
             untagged.remove(at: index).core.use(localTag: "{\(number)}")
         }

@@ -129,7 +129,7 @@ class Nodes:
             retry_max = "500ms"
             {extra}
         """
-        for prefix, kind in (("", "guaranteed"), ("best:", "best_effort")):
+        for prefix, kind in (("", "guaranteed"), ("best:", "best_effort"), ("ws_broadcast", "best_effort")):
             text += f'[[namespace]]\nprefix = "{prefix}"\nclass = "{kind}"\npublish_rate = 0\n'
             text += "anonymous_subscribe = true\nanonymous_publish = true\n"
         for index, gateway in enumerate(self.gateways):
