@@ -79,9 +79,11 @@ package struct RESPRequestParser: Sendable {
     ) throws(RESPProtocolError) -> Outcome {
         guard bytes.count >= needed, !bytes.isEmpty else { return .incomplete }
         needed = 0
-        arguments.removeAll(keepingCapacity: true)
         isInline = bytes[0] != UInt8(ascii: "*")
         if isInline { return try parseInline(bytes, limits) }
+        // The last command's ranges are overwritten, because the next one usually has as many.
+        var found = 0
+        defer { if arguments.count > found { arguments.removeLast(arguments.count - found) } }
 
         guard let head = RESPRequestParser.number(bytes, from: 1, limits.line) else {
             // The end of the line may still be within the limit. The result must not depend on how the input was split.
@@ -111,7 +113,8 @@ package struct RESPRequestParser: Sendable {
                 needed = stop + 2
                 return .incomplete
             }
-            arguments.append(start..<stop)
+            if found < arguments.count { arguments[found] = start..<stop } else { arguments.append(start..<stop) }
+            found += 1
             position = stop + 2
         }
         return .command(consumed: position)
@@ -152,6 +155,7 @@ package struct RESPRequestParser: Sendable {
         _ bytes: UnsafeRawBufferPointer,
         _ limits: RESPLimits
     ) throws(RESPProtocolError) -> Outcome {
+        arguments.removeAll(keepingCapacity: true)
         guard let feed = bytes.firstIndex(of: 10) else {
             if bytes.count > limits.line { throw .inlineTooBig }
             return .incomplete

@@ -63,6 +63,13 @@ package struct RESPWriter: Sendable {
     }
 
     package mutating func bulk(_ content: UnsafeBufferPointer<UInt8>) {
+        // One append instead of three.
+        guard content.count > 48 else {
+            return shortBulk { text, end in
+                _ = UnsafeMutableBufferPointer(rebasing: text[(end - content.count)...]).initialize(fromContentsOf: content)
+                return end - content.count
+            }
+        }
         line(UInt8(ascii: "$"), Int64(content.count))
         bytes.append(contentsOf: content)
         endLine()

@@ -49,7 +49,7 @@ struct ListenerRole {
     /// Returns why this listener, or the cluster's feature level, does not allow the command.
     func refusal(of command: ParsedCommand) -> String? {
         let row = shard.registry.rows[command.row]
-        if row.flags.contains(.write), isReadOnly { return ListenerRole.readOnly }
+        if isReadOnly, row.flags.contains(.write) { return ListenerRole.readOnly }
         guard row.traits.contains(.leveled) else { return nil }
         return shard.registry.commands[command.row].refusal(command.arguments, clusterLevel: shard.broker.featureLevel)
     }
@@ -68,7 +68,7 @@ struct ListenerRole {
         let row = shard.registry.rows[command.row]
         guard row.hasOneKey else { return route(command.row, command.arguments, readsReplicas: readsReplicas) }
         let slot = HashSlot.slot(of: command[1])
-        return route(of: slot, mayReadReplica: readsReplicas && row.flags.contains(.readonly))
+        return route(of: slot, mayReadReplica: readsReplicas && row.isReadOnly)
     }
 
     /// `arguments` begins with the command's name.
@@ -84,7 +84,7 @@ struct ListenerRole {
             let isTogether = kind == .cluster ? other == slot : partition(ofSlot: other) == partition(ofSlot: slot)
             if !isTogether { return .refused(ListenerRole.crossSlot) }
         }
-        return route(of: slot, mayReadReplica: readsReplicas && registry.rows[row].flags.contains(.readonly))
+        return route(of: slot, mayReadReplica: readsReplicas && registry.rows[row].isReadOnly)
     }
 
     /// On the cluster listener, a client is redirected unless this node serves the slot.

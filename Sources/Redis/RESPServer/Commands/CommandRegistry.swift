@@ -13,6 +13,9 @@ final class CommandRegistry: Sendable {
         let hasOneKey: Bool
         /// Its work can grow with the data.
         let mayBeSlow: Bool
+        /// Copies of the flags that every command is checked for. Testing `flags` here takes a generic call.
+        let isBlocking: Bool
+        let isReadOnly: Bool
         /// With at least this many arguments, the command may set a relative expiry.
         private let deadlineArguments: UInt8?
 
@@ -175,6 +178,8 @@ extension CommandRegistry.Row {
     fileprivate init(_ command: Command, _ own: ServerCommand?) {
         arity = command.arity
         flags = command.flags
+        isBlocking = command.flags.contains(.blocking)
+        isReadOnly = command.flags.contains(.readonly)
         mayBeSlow = Array(command.name.utf8).withUnsafeBytes(KeyBatch.mayBeSlow)
         deadlineArguments =
             switch command.name {

@@ -30,7 +30,7 @@ extension RESPConnection {
             runLong(command.row, command.arguments, home)
             return true
         }
-        let mayBlock = row.flags.contains(.blocking) && asksToBlock(command)
+        let mayBlock = row.isBlocking && asksToBlock(command)
         if mayBlock || home != pipeline.partition, !settle() { return false }
         if pipeline.isGathering, output.skipsReply || pipeline.isBatchFull(for: command, shard.budget) {
             sendBatch()

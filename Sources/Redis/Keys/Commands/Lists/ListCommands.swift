@@ -220,7 +220,7 @@ extension Keyspace {
         _ reply: inout RESPWriter
     ) throws(CommandError) {
         let length = try modify(ListValue.self, call, call[1], creating: creating) { list, _ in
-            for element in call.arguments[2...] { list.push(element, end) }
+            for index in 2..<call.count { list.push(call[index], end) }
             return list.count
         }
         guard let length else { return reply.integer(0) }
