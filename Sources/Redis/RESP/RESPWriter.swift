@@ -66,7 +66,9 @@ package struct RESPWriter: Sendable {
         // One append instead of three.
         guard content.count > 48 else {
             return shortBulk { text, end in
-                _ = UnsafeMutableBufferPointer(rebasing: text[(end - content.count)...]).initialize(fromContentsOf: content)
+                _ = UnsafeMutableBufferPointer(rebasing: text[(end - content.count)...]).initialize(
+                    fromContentsOf: content
+                )
                 return end - content.count
             }
         }

@@ -18,6 +18,10 @@ import WebSocket
 package final class ClientEdge {
     package let configuration: GatewayConfiguration
     let broker: any EdgeBroker
+    // Derived once, because a computed property of `configuration` may copy all of it.
+    let knowsUsers: Bool
+    let verifiesTokens: Bool
+    let queueBytes: Int
     let protocolLimits: ClientProtocolLimits
     let namespaces: NamespaceIndex
     /// The heartbeat of connections without a room that requires a tighter one.
@@ -67,6 +71,9 @@ package final class ClientEdge {
         precondition(configuration.pingInterval > .zero && configuration.pingTimeout > .zero)
         self.configuration = configuration
         self.broker = broker
+        knowsUsers = configuration.knowsUsers
+        verifiesTokens = configuration.tokens != nil
+        queueBytes = configuration.queueBytes
         apiKeys = configuration.apiKey.isEmpty ? [] : [BackendKey(secret: configuration.apiKey)]
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes

@@ -307,7 +307,7 @@ class ClientSession {
     /// If this is false, the session is resumed when the client has read some of its replies.
     final func hasSpace(forReplyOf bytes: Int) -> Bool {
         guard let waiting = backlog?.requestedBytes, waiting > 0 else { return true }
-        return waiting + bytes <= edge.configuration.queueBytes
+        return waiting + bytes <= edge.queueBytes
     }
 
     final func enqueue(_ frame: OutboundFrame) {
@@ -334,9 +334,9 @@ class ClientSession {
         let queue = openBacklog()
         let before = queue.bytes
         defer { edge.metrics.queuedBytes += queue.bytes - before }
-        let configuration = edge.configuration
+        let (maxBytes, maxFrames) = (edge.queueBytes, edge.configuration.writeMessages)
         while !queue.isEmpty,
-            queue.bytes + frame.count > configuration.queueBytes || queue.count >= configuration.writeMessages
+            queue.bytes + frame.count > maxBytes || queue.count >= maxFrames
         {
             if let dropped = queue.dropBestEffort(notBetterThan: frame.rank) {
                 countDrop(dropped)
@@ -346,7 +346,7 @@ class ClientSession {
                 return pause(frame.room, nextOffset: frame.offset)
             } else if frame.isReply {
                 let others = queue.bytes - queue.requestedBytes + (frame.isRequested ? 0 : frame.count)
-                if others <= configuration.queueBytes, queue.count < configuration.writeMessages { break }
+                if others <= maxBytes, queue.count < maxFrames { break }
                 return edge.deferred.close(self, with: .slow)
             } else {
                 return countDrop(frame)
@@ -419,6 +419,14 @@ class ClientSession {
     final func hold() {
         phase.hold()
         openBacklog()
+    }
+
+    /// Ends a hold early if it has held nothing back, so that the reply need not go through the queue.
+    final func releaseIfUnused() {
+        guard phase == .held, backlog?.isEmpty == true, isWritable, $congestion == nil else { return }
+        phase.release()
+        backlog = nil
+        edge.dispatcher.delivery.setDirect(id.slot, true)
     }
 
     /// Sends the output that was held back, at the end of this turn.

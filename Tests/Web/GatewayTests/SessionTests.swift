@@ -145,6 +145,20 @@ import WebSocket
         #expect(node.loop.flushTime == nil)
     }
 
+    @Test(
+        "a server-side room is left out of the connect reply if the same frame subscribes to it",
+        arguments: ["ws_broadcast", #"ws\u005fbroadcast"#, "other"]
+    )
+    func pipelinedSubscribe(channel: String) {
+        let node = Node()
+        let commands = [#"{"id":1,"connect":{}}"#, #"{"id":2,"subscribe":{"channel":"\#(channel)"}}"#]
+        node.stream.receive(SessionTests.upgrade + SessionTests.frame(.text, commands.joined(separator: "\n")))
+        node.settle()
+        let replies = String(decoding: node.stream.last, as: UTF8.self)
+        #expect(replies.contains(#""id":1,"connect""#) && replies.contains(#""id":2,"subscribe""#))
+        #expect(replies.contains(#""subs":"#) == (channel == "other"))
+    }
+
     @Test("long turns do not starve a fan-out")
     func slicesGrow() {
         let node = Node()

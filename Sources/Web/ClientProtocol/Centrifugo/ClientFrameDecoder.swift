@@ -44,6 +44,16 @@ package struct ClientFrameDecoder {
     /// True if all commands were read.
     package var isAtEnd: Bool { position == frame.count }
 
+    /// Returns false if none of the remaining commands contains this text. It is cheaper than decoding them.
+    package func mayMention(_ text: ArraySlice<UInt8>) -> Bool {
+        let rest = frame.dropFirst(position)
+        guard let first = text.first else { return true }
+        // With escapes, JSON has many spellings of a text.
+        return rest.indices.contains {
+            rest[$0] == UInt8(ascii: "\\") || rest[$0] == first && rest[$0...].starts(with: text)
+        }
+    }
+
     /// Returns the next command, or nil at the end of the frame. Must not be called again after an error.
     package mutating func next() throws(ClientFrameError) -> ClientCommand? {
         if format == .protobuf { return try nextProtobuf() }

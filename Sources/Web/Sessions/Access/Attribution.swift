@@ -22,7 +22,7 @@ struct Attribution {
             return MessageBody.Sender(user: identity.user[...], client: client[...], info: identity.info[...])
         }
         // Without a sender, the message would look like one from a backend, which may name any user.
-        let needsOne = edge.configuration.knowsUsers && PlainAttribution.isMessage(request.data)
+        let needsOne = edge.knowsUsers && PlainAttribution.isMessage(request.data)
         return needsOne ? MessageBody.Sender(user: [], client: [], info: []) : nil
     }
 }

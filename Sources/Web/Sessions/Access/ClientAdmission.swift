@@ -92,26 +92,25 @@ struct ClientAdmission {
 
     /// Only identifies the client, for a request that opens no session.
     func identify(_ done: @escaping (AdmittedClient) -> Void) {
-        let configuration = edge.configuration
-        guard configuration.allowsAnonymous || configuration.knowsUsers else {
+        guard edge.configuration.allowsAnonymous || edge.knowsUsers else {
             return request.refuseToken("anonymous clients are not allowed, and this server has no keys for tokens")
         }
         let token: ArraySlice<UInt8>?
         let user: [UInt8]
         do throws(HTTPError) {
-            token = configuration.tokens == nil ? nil : try findToken()
+            token = edge.verifiesTokens ? try findToken() : nil
             // With authentication configured, the name that a client claims is ignored.
-            user = configuration.knowsUsers ? [] : try head.queryValue("user") ?? []
+            user = edge.knowsUsers ? [] : try head.queryValue("user") ?? []
         } catch {
             return request.refuse(error.status, error.reason)
         }
-        guard ClientAdmission.isName(user, limit: configuration.roomNameBytes - 1) else {
+        guard ClientAdmission.isName(user, limit: edge.configuration.roomNameBytes - 1) else {
             return request.refuse(.badRequest, "user must be a name without control characters")
         }
         if let token { return verify(token, done) }
         if let claims = proxiedClaims { return done(client(claims)) }
         // SDKs send more details, and possibly a token, in their connect command.
-        if !tokenMayFollow || configuration.needsTokenAtUpgrade, let authorizer = edge.authorizer {
+        if !tokenMayFollow || edge.configuration.needsTokenAtUpgrade, let authorizer = edge.authorizer {
             return ask(authorizer, done)
         }
         guard !needsToken else { return request.refuseToken("a token is needed: clients without one are not allowed") }

@@ -304,8 +304,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         connecting.data = data
         // The client only supplies positions. A room that is no longer among its server-side rooms is left out of the
         // reply, and the SDK then forgets it.
-        let asked = subscriptions(in: rest)
-        for name in edge.policy.serverRooms(of: identity) where !asked.contains(name) {
+        let given = edge.policy.serverRooms(of: identity)
+        let asked = given.count > 2 || given.contains { rest.mayMention($0.bytes) } ? subscriptions(in: rest) : []
+        for name in given where !asked.contains(name) {
             connecting.rooms.append(
                 .init(name: name, known: request.subscriptions.first { RoomName($0.channel) == name })
             )
@@ -330,11 +331,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// Returns the rooms to which the client itself subscribes in the rest of the frame. centrifuge-js sends all its
     /// subscribes together with the connect command. If it also had a server-side subscription to such a room, it would
     /// get every message twice after a reconnect.
-    private func subscriptions(in rest: ClientFrameDecoder) -> [RoomName] {
+    private func subscriptions(in rest: ClientFrameDecoder) -> Set<RoomName> {
         var rest = rest
-        var rooms: [RoomName] = []
+        var rooms: Set<RoomName> = []
         while !rest.isAtEnd, let command = try? rest.next() {
-            if case .subscribe(let request) = command.method { rooms.append(RoomName(request.channel)) }
+            if case .subscribe(let request) = command.method { rooms.insert(RoomName(request.channel)) }
         }
         return rooms
     }
@@ -384,7 +385,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         for room in connecting.rooms {
             result.subscriptions.append(.init(channel: room.name.bytes, result: room.result ?? promise(room)))
         }
-        sendRequested { ReplyEncoder.appendConnect(id: connecting.id, result, as: format, to: &$0) }
+        releaseIfUnused()
+        sendRequested(expecting: 240) { ReplyEncoder.appendConnect(id: connecting.id, result, as: format, to: &$0) }
         for room in connecting.rooms { dataWasSent(of: room.name) }
         for missed in connecting.gaps { send(missed.gap, missed.room.bytes, epoch: missed.epoch) }
         // This closes the session if the gaps did not fit into the queue.

@@ -66,7 +66,7 @@ final class MapSubscriptions: CommandHandler {
     /// the queue.
     private var pageBytes: Int {
         let others = session.outstanding
-        return max(1024, (edge.configuration.queueBytes / 2 - session.waitingBytes) >> (others == 0 ? 0 : others + 1))
+        return max(1024, (edge.queueBytes / 2 - session.waitingBytes) >> (others == 0 ? 0 : others + 1))
     }
 
     private func query(_ room: RoomName, _ request: MapRequest) -> TableQuery {

@@ -83,7 +83,7 @@ struct ProcedureCalls: CommandHandler {
     }
 
     private func send(_ data: [UInt8], to id: UInt32) {
-        let limit = edge.configuration.queueBytes / 2
+        let limit = edge.queueBytes / 2
         guard data.count <= limit else {
             return reply(
                 id,

@@ -30,7 +30,7 @@ final class RoomQueries: CommandHandler {
 
     init(_ session: CentrifugoSession) { self.session = session }
 
-    private var replyBytes: Int { edge.configuration.queueBytes / 2 }
+    private var replyBytes: Int { edge.queueBytes / 2 }
 
     // MARK: Commands
 

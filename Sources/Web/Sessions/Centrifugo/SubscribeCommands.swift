@@ -175,7 +175,7 @@ struct SubscribeCommands: CommandHandler {
         room: HubRoomID
     ) {
         guard result.recovered else { return }
-        let queue = edge.configuration.queueBytes
+        let queue = edge.queueBytes
         var budget = min(queue / 4, queue / 2 - session.waitingBytes)
         result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {

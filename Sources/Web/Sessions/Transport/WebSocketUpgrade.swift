@@ -20,7 +20,7 @@ struct WebSocketUpgrade {
             return nil
         }
         self.request = request
-        let offered = request.edge.configuration.tokens == nil ? [] : handshake.subprotocols
+        let offered = request.edge.verifiesTokens ? handshake.subprotocols : []
         tokenCarrier = offered.first { $0.hasPrefix(WebSocketUpgrade.tokenPrefix) }
     }
 
@@ -36,10 +36,9 @@ struct WebSocketUpgrade {
     func accept(subprotocol: String? = nil) -> SessionLink? {
         guard let id = request.handOver(response(subprotocol)) else { return nil }
         request.connection.stream.flush()
-        let configuration = request.edge.configuration
         let transport = WebSocketTransport(
-            maxMessageSize: configuration.maxSize,
-            windowBits: deflate.map { min($0.windowBits, configuration.compressionWindowBits) }
+            maxMessageSize: request.edge.configuration.maxSize,
+            windowBits: deflate.map { min($0.windowBits, request.edge.configuration.compressionWindowBits) }
         )
         return SessionLink(connection: request.connection, id: id, transport: transport, head: request.head)
     }
