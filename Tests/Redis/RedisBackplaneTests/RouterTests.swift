@@ -64,6 +64,21 @@ import Testing
         for node in cluster.nodes { #expect(payloads(node.messages) == (1...130).map(String.init)) }
     }
 
+    @Test("a best-effort message that a hung master publishes late arrives once")
+    func latePublish() {
+        let cluster = ModelCluster(seed: 1)
+        let node = cluster.nodes[0]
+        node.subscribe("best:a")
+        cluster.run(20)
+        node.router.receive(.announce(partition, RoomName("best:a"), body: body("1")))
+        node.settle()
+        cluster.disconnect(node.servers[0])
+        cluster.run(300)
+        _ = cluster.answer(RESPCommand("SPUBLISH", "chat_system:best:a", "1"), at: 1)
+        cluster.run(10)
+        #expect(payloads(node.messages) == ["1"])
+    }
+
     @Test("a failover that loses messages starts a new epoch after the survivors")
     func failover() throws {
         let cluster = ModelCluster(seed: 1)

@@ -50,9 +50,12 @@ final class PubSubRooms {
     }
 
     func onLinkLost() {
-        let retries = context.settings.retryOnTimeout
+        let retries = context.settings.retryOnTimeout && !context.isCluster
         if retries { context.counters.retried += UInt64(queue.sentCount) }
-        deliverLocally(queue.lost(retry: retries))
+        let unanswered = queue.lost(retry: retries)
+        // A frozen master publishes these when it wakes up, and the cluster bus carries them to its successor's
+        // subscribers. Any other delivery would make that a duplicate.
+        if !context.isCluster { deliverLocally(unanswered) }
         if context.link.isFallback { deliverLocally(queue.drain()) }
         pausedUntil = .zero
     }
