@@ -3,7 +3,7 @@ import Raft
 import Rooms
 
 /// The two queues of a link. Messages in the same queue stay in order.
-package enum PeerLane: Sendable {
+@usableFromInline package enum PeerLane: Sendable {
     /// Messages that someone is waiting for, or whose order matters.
     case live
     /// Bulk data, which live messages may overtake. It may be dropped, and the receiver then asks for it again.

@@ -4,6 +4,8 @@ import Rooms
 
 /// All messages between nodes over a mesh link. Links use TCP: they deliver messages in order until they are reset.
 /// After a reset, both sides continue from their last known positions.
+///
+/// Large, infrequent cases are indirect, because every message is as costly to move as the largest case.
 package enum PeerMessage: Equatable, Sendable {
     case raft(GroupID, RaftMessage)
 
@@ -18,8 +20,8 @@ package enum PeerMessage: Equatable, Sendable {
     case announce(PartitionID, RoomName, body: ArraySlice<UInt8>)
 
     /// Asks the owner for a room's position, messages and cursors, and can register the sender for later messages.
-    case fetch(FetchRequest)
-    case fetched(FetchReply)
+    indirect case fetch(FetchRequest)
+    indirect case fetched(FetchReply)
     /// The sender has no more subscribers in the room.
     case uninterested(PartitionID, RoomName)
     /// New messages of a room, from the owner to the nodes with subscribers.
@@ -44,7 +46,7 @@ package enum PeerMessage: Equatable, Sendable {
     case digestRequest(GroupID, at: LogIndex, from: LogIndex)
     /// The reply to a leader's `digestRequest` or barrier entry. Its index is 0 if the replica is not at the requested
     /// index.
-    case digest(ReplicaDigest)
+    indirect case digest(ReplicaDigest)
     /// From the leader: the digest of the receiver's replica at this index differs from those of a majority.
     case outvoted(GroupID, at: LogIndex)
     /// Shows that the sender is alive.
@@ -52,16 +54,16 @@ package enum PeerMessage: Equatable, Sendable {
     /// Whether the sender accepts leaderships. It does not while it drains. The default is true.
     case standing(mayLead: Bool)
     /// Only sent if the cluster's feature level is 2 or higher.
-    case pulse(NodePulse)
+    indirect case pulse(NodePulse)
     /// The load of each partition that the sender owns, for the leader of the control group. Sent every second.
     case loads([PartitionLoad])
 
     /// The shared settings in the sender's configuration file, for the leader of the control group. Since feature level
     /// 3.
-    case settings(SharedSettings)
+    indirect case settings(SharedSettings)
 
     /// Part of a snapshot transfer from the leader to a follower.
-    case snapshotChunk(SnapshotChunk)
+    indirect case snapshotChunk(SnapshotChunk)
     /// How much of a transfer the follower has received. Also asks for the next part.
     case snapshotProgress(GroupID, index: LogIndex, received: UInt64)
     /// The sender's replica is damaged or empty, and needs a snapshot.
@@ -73,15 +75,15 @@ package enum PeerMessage: Equatable, Sendable {
     case retire(GroupID, version: UInt64, term: Term)
 
     /// For the leader of the control group, which answers with `controlReply`.
-    case controlRequest(token: UInt64, ControlRequest)
-    case controlReply(token: UInt64, ControlReply)
+    indirect case controlRequest(token: UInt64, ControlRequest)
+    indirect case controlReply(token: UInt64, ControlReply)
 
     /// An operator's request that another node's admin port has received. The receiver answers with `adminReply`. Since
     /// feature level 2, and only sent to nodes that are known to support it.
-    case adminRequest(token: UInt64, AdminRequest)
-    case adminReply(token: UInt64, AdminReply)
+    indirect case adminRequest(token: UInt64, AdminRequest)
+    indirect case adminReply(token: UInt64, AdminReply)
     /// Since feature level 4, and only from nodes that have cluster-wide quotas.
-    case quotaUsage(QuotaUsage)
+    indirect case quotaUsage(QuotaUsage)
     /// A client's commands for its HTTP stream at the receiver, or the receipt for them. Since feature level 4.
     case emulation([UInt8])
     /// The sender has standing queues, and asks all nodes to admit less. Since feature level 4.
@@ -109,11 +111,11 @@ package enum PeerMessage: Equatable, Sendable {
     /// A best-effort publish whose sender wants to know the number of receivers. Answered by `received`.
     case announceCounted(PartitionID, token: UInt64, RoomName, body: ArraySlice<UInt8>)
     case received(PartitionID, token: UInt64, UInt32)
-    case channelQuery(PartitionID, token: UInt64, ChannelQuery)
-    case channelReply(PartitionID, token: UInt64, ChannelReply)
+    indirect case channelQuery(PartitionID, token: UInt64, ChannelQuery)
+    indirect case channelReply(PartitionID, token: UInt64, ChannelReply)
 
     /// About the members of the partition's rooms, between its owner and a relay. Since feature level 3.
-    case presence(PartitionID, PresenceMessage)
+    indirect case presence(PartitionID, PresenceMessage)
 
     /// An owned partition, and the term in which the sender became its owner.
     package struct Ownership: Equatable, Sendable {

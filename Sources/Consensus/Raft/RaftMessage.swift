@@ -30,7 +30,7 @@ package struct RaftMessage: Equatable, Sendable {
         case heartbeatReply(context: UInt64)
         /// The leader streams this snapshot, or is about to. The shell creates this message, because only it knows
         /// which snapshots exist. The core treats it as a sign of life, and checks its term.
-        case snapshot(SnapshotDescriptor)
+        indirect case snapshot(SnapshotDescriptor)
         /// Transfers the leadership: the receiver must start an election now, without PreVote (Raft thesis, 3.10).
         case timeoutNow
     }

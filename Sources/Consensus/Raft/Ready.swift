@@ -1,7 +1,7 @@
 import Primitives
 
 /// The role of a replica in its current term.
-package enum Role: Equatable, Sendable {
+@usableFromInline package enum Role: Equatable, Sendable {
     case follower
     case preCandidate
     case candidate

@@ -1,12 +1,12 @@
 /// A time of the monotonic clock, in nanoseconds since an arbitrary start. Cores get it as an argument, and never read
 /// a clock.
-package struct Instant: Hashable, Comparable, Sendable {
-    package var nanoseconds: UInt64
+@usableFromInline package struct Instant: Hashable, Comparable, Sendable {
+    @usableFromInline package var nanoseconds: UInt64
 
     @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
-    package static let zero = Instant(nanoseconds: 0)
-    package static let distantFuture = Instant(nanoseconds: .max)
+    @inlinable package static var zero: Instant { Instant(nanoseconds: 0) }
+    @inlinable package static var distantFuture: Instant { Instant(nanoseconds: .max) }
 
     // `Comparable` would derive three of these, by a call through its witness table.
     @inlinable package static func < (a: Instant, b: Instant) -> Bool { a.nanoseconds < b.nanoseconds }
@@ -27,12 +27,12 @@ package struct Instant: Hashable, Comparable, Sendable {
 }
 
 /// A duration in nanoseconds, never negative. `Duration` is signed and has 128 bits, which the cores do not need.
-package struct Interval: Hashable, Comparable, Sendable {
-    package var nanoseconds: UInt64
+@usableFromInline package struct Interval: Hashable, Comparable, Sendable {
+    @usableFromInline package var nanoseconds: UInt64
 
     @inlinable package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
-    package static let zero = Interval(nanoseconds: 0)
+    @inlinable package static var zero: Interval { Interval(nanoseconds: 0) }
     @inlinable package static func seconds(_ n: UInt64) -> Interval { Interval(nanoseconds: n &* 1_000_000_000) }
     @inlinable package static func milliseconds(_ n: UInt64) -> Interval { Interval(nanoseconds: n &* 1_000_000) }
     @inlinable package static func microseconds(_ n: UInt64) -> Interval { Interval(nanoseconds: n &* 1000) }

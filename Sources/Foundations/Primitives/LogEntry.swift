@@ -1,5 +1,5 @@
 /// The type of a log entry.
-package enum EntryKind: UInt8, Sendable {
+@usableFromInline package enum EntryKind: UInt8, Sendable {
     /// The empty entry with which a leader begins its term.
     case noop = 0
     /// A command for the group's state machine.
@@ -9,11 +9,11 @@ package enum EntryKind: UInt8, Sendable {
 }
 
 /// One entry of a Raft group's log.
-package struct Entry: Equatable, Sendable {
-    package var term: Term
-    package var index: LogIndex
-    package var kind: EntryKind
-    package var data: [UInt8]
+@usableFromInline package struct Entry: Equatable, Sendable {
+    @usableFromInline package var term: Term
+    @usableFromInline package var index: LogIndex
+    @usableFromInline package var kind: EntryKind
+    @usableFromInline package var data: [UInt8]
 
     @inlinable package init(term: Term, index: LogIndex, kind: EntryKind = .command, data: [UInt8] = []) {
         self.term = term
@@ -24,12 +24,12 @@ package struct Entry: Equatable, Sendable {
 }
 
 /// Raft's persistent state, which must be on disk before a replica replies. Also contains the commit index as a hint.
-package struct HardState: Equatable, Sendable {
-    package var term: Term
-    package var vote: NodeID?
-    package var commit: LogIndex
+@usableFromInline package struct HardState: Equatable, Sendable {
+    @usableFromInline package var term: Term
+    @usableFromInline package var vote: NodeID?
+    @usableFromInline package var commit: LogIndex
 
-    package init(term: Term = 0, vote: NodeID? = nil, commit: LogIndex = 0) {
+    @inlinable package init(term: Term = 0, vote: NodeID? = nil, commit: LogIndex = 0) {
         self.term = term
         self.vote = vote
         self.commit = commit

@@ -26,8 +26,8 @@ package typealias HubRoomID = Int32
 /// An event for this shard's client connections.
 package enum EdgeDirective: Sendable {
     case published(RequestToken, Result<PublishOutcome, RequestError>)
-    case subscribed(RequestToken, RoomName, Result<SubscribeResult, RequestError>)
-    case history(RequestToken, RoomName, Result<HistoryResult, RequestError>)
+    indirect case subscribed(RequestToken, RoomName, Result<SubscribeResult, RequestError>)
+    indirect case history(RequestToken, RoomName, Result<HistoryResult, RequestError>)
     /// A live message for every session in `Hub.liveSubscribers(of:)`. It is encoded once and queued for each of them.
     case broadcast(HubRoomID, Publication)
     /// Messages for one session that is catching up, or that uses acknowledgements.
@@ -55,5 +55,5 @@ package enum EdgeDirective: Sendable {
     case patternSubscribed(RequestToken, Glob)
     /// A message of a room that matches one of this shard's patterns.
     case patternMessage(RoomName, Publication)
-    case channels(RequestToken, Result<ChannelReply, RequestError>)
+    indirect case channels(RequestToken, Result<ChannelReply, RequestError>)
 }

@@ -12,14 +12,14 @@ package enum HubMessage: Sendable {
     case publications(RoomName, epoch: UInt64, [Publication])
     /// Messages of a room that matches one of this hub's patterns.
     case patternPublications(RoomName, [Publication])
-    case fetched(token: UInt64, RoomName, Result<FetchReply, RequestError>)
+    indirect case fetched(token: UInt64, RoomName, Result<FetchReply, RequestError>)
     /// The room was registered with an owner again. It continues at `next`, and earlier messages that were not
     /// delivered are lost.
     case resumed(RoomName, epoch: UInt64, next: UInt64)
     /// The room's history has restarted in a new epoch.
     case roomReset(RoomName)
     case counted(token: UInt64)
-    case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
+    indirect case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
     /// Members have joined or left a room that the hub watches under this serial number.
     case presenceChanged(RoomName, serial: UInt64, [PresenceEvent])
     /// All members of a room that the hub follows under this serial number. Changes follow.

@@ -24,12 +24,12 @@ package enum RoomRequest: Sendable {
     case subscriberCount(hub: Int, PartitionID, RoomName, delta: Int32, token: UInt64)
     /// The new numbers of subscribers of patterns. Answered by `.counted`.
     case patterns(hub: Int, PartitionID, [PatternCount], token: UInt64)
-    case channelQuery(hub: Int, token: UInt64, PartitionID, ChannelQuery)
-    case fetch(hub: Int, Fetch)
+    indirect case channelQuery(hub: Int, token: UInt64, PartitionID, ChannelQuery)
+    indirect case fetch(hub: Int, Fetch)
     /// Stores the position of a named consumer. Unless it is urgent, it is briefly delayed and batched with others.
     case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
-    case presence(PartitionID, PresenceRequest)
-    case lifecycle(PartitionID, VisitChange)
+    indirect case presence(PartitionID, PresenceRequest)
+    indirect case lifecycle(PartitionID, VisitChange)
 
     /// A read from a room's owner.
     package struct Fetch: Sendable {

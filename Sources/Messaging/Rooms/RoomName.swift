@@ -2,16 +2,16 @@ import Primitives
 
 /// The name of a room: 1 to 255 bytes of UTF-8 by default. It is stored as a slice, so that a name inside a frame or a
 /// log entry can be looked up without a copy. `compacted()` makes a copy that does not keep the frame in memory.
-package struct RoomName: Hashable, Sendable, CustomStringConvertible {
-    package let bytes: ArraySlice<UInt8>
+@usableFromInline package struct RoomName: Hashable, Sendable, CustomStringConvertible {
+    @usableFromInline package let bytes: ArraySlice<UInt8>
 
     @inlinable package init(_ bytes: ArraySlice<UInt8>) { self.bytes = bytes }
     @inlinable package init(_ bytes: [UInt8]) { self.bytes = bytes[...] }
     package init(_ text: String) { self.bytes = Array(text.utf8)[...] }
 
-    package var description: String { String(decoding: bytes, as: UTF8.self) }
+    @usableFromInline package var description: String { String(decoding: bytes, as: UTF8.self) }
 
-    package var count: Int { bytes.count }
+    @inlinable package var count: Int { bytes.count }
 
     /// Whether the room is a channel of Redis's sharded Pub/Sub. Patterns do not match such rooms.
     package var isHidden: Bool { bytes.first == 1 }
@@ -21,7 +21,7 @@ package struct RoomName: Hashable, Sendable, CustomStringConvertible {
 
     package var slot: UInt32 { bytes.withUnsafeBytes { HashSlot.slot(of: $0) } }
 
-    package static func == (a: RoomName, b: RoomName) -> Bool {
+    @usableFromInline package static func == (a: RoomName, b: RoomName) -> Bool {
         a.bytes.withUnsafeBytes { left in
             b.bytes.withUnsafeBytes { right in left.count == right.count && isEqual(left, right) }
         }
@@ -42,7 +42,7 @@ package struct RoomName: Hashable, Sendable, CustomStringConvertible {
         return true
     }
 
-    package func hash(into hasher: inout Hasher) {
+    @usableFromInline package func hash(into hasher: inout Hasher) {
         bytes.withUnsafeBytes { hasher.combine(bytes: $0) }
     }
 

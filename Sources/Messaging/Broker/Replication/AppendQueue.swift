@@ -59,7 +59,7 @@ final class AppendQueue {
             PendingAppend.Part(
                 replica: replica,
                 term: replica.raft.term,
-                index: replica.ready.entries.last?.index ?? replica.raft.lastIndex,
+                index: replica.ready.entries.last?.index ?? replica.withRaft { $0.lastIndex },
                 messages: replica.ready.messagesAfterAppend
             )
         )

@@ -43,10 +43,11 @@ final class Quiescence {
         if isRenewalDue { nextRenewal = now + context.settings.quiesceAfter }
         for replica in context.replicas.all {
             let row = rows[replica.row]
+            let lastIndex = replica.withRaft { $0.lastIndex }
             let hasExpired = row.quietUntil.map { $0 < now } ?? false
-            if !isAllowed || hasExpired || row.lastIndex != replica.raft.lastIndex || isBusy(replica) {
+            if !isAllowed || hasExpired || row.lastIndex != lastIndex || isBusy(replica) {
                 wake(replica)
-                rows[replica.row] = Row(lastIndex: replica.raft.lastIndex, unchangedSince: now)
+                rows[replica.row] = Row(lastIndex: lastIndex, unchangedSince: now)
             } else if isQuiet(replica) ? isRenewalDue : now - row.unchangedSince >= context.settings.quiesceAfter {
                 if replica.raft.role == .leader { quiesceIfReplicated(replica) }
                 // Snapshots fall due with time, too.

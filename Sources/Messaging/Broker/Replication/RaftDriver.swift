@@ -90,7 +90,7 @@ final class RaftDriver {
         replica.watchReplay()
         ownerships.serveIfTimeIsKnown(replica, owner)
         owner.housekeep()
-        if owner.hasQueued || replica.raft.isThrottled { replica.mark() }
+        if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.mark() }
         if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
             !tableBacklogs.contains(where: { $0 === rooms })
         {

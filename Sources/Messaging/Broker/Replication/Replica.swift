@@ -88,6 +88,9 @@ final class Replica {
         receiver = SnapshotReceiver(self, context)
     }
 
+    /// Reads Raft's computed properties in place. `raft.lastIndex` would retain all of the node's buffers first.
+    func withRaft<R>(_ body: (inout RaftNode) -> R) -> R { body(&raft) }
+
     /// Schedules the replica for this turn's work.
     func mark() {
         // A late answer from the disk may concern a replica that was removed in the meantime.
@@ -99,8 +102,8 @@ final class Replica {
     /// Called with every tick.
     func watchReplay() {
         // A damaged replica applies nothing, and is counted as missing anyway.
-        let applied = isFaulty ? raft.commitIndex : raft.appliedIndex
-        if replay.note(applied: applied, committed: raft.commitIndex, hasLeader: hasHadLeader, at: context.now) {
+        let (applied, committed) = withRaft { (isFaulty ? $0.commitIndex : $0.appliedIndex, $0.commitIndex) }
+        if replay.note(applied: applied, committed: committed, hasLeader: hasHadLeader, at: context.now) {
             reportReplay()
         }
     }

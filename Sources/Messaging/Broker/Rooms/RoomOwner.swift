@@ -181,14 +181,19 @@ final class RoomOwner: Owner {
 
     override func take(_ message: PublishStream) {
         makeSpace(for: message.commands.count)
-        for (offset, command) in message.commands.enumerated() {
-            gather {
-                $0.publish(
-                    relay: message.relay,
-                    sequence: message.first + UInt64(offset),
-                    acknowledgedBelow: message.acknowledgedBelow,
-                    command: command
-                )
+        let (commands, limit) = (message.commands, context.settings.batchBytes)
+        var next = 0
+        while next < commands.count, acceptsWrites {
+            gather { batch in
+                repeat {
+                    batch.publish(
+                        relay: message.relay,
+                        sequence: message.first + UInt64(next),
+                        acknowledgedBelow: message.acknowledgedBelow,
+                        command: commands[next]
+                    )
+                    next += 1
+                } while next < commands.count && batch.byteCount < limit
             }
         }
     }
@@ -245,10 +250,13 @@ final class RoomOwner: Owner {
             }
             let receivers = UInt32(clamping: row.map { rooms[$0].receivers } ?? 0)
             let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
-            if let row = results.firstIndex(where: { $0.relay == relay }) {
+            if let row = results.indices.first(where: { results[$0].relay == relay }) {
                 results[row].results.append(result)
             } else {
-                results.append(PublishedResults(partition: partition, relay: relay, results: [result]))
+                var list: [PublishedResults.Result] = []
+                list.reserveCapacity(min(effects.count, 16))
+                list.append(result)
+                results.append(PublishedResults(partition: partition, relay: relay, results: list))
             }
         }
         tables?.note(effects)

@@ -140,7 +140,7 @@ class Owner {
 
     // MARK: Regions
 
-    final var hasAppliedAll: Bool { replica.raft.appliedIndex == replica.raft.lastIndex }
+    final var hasAppliedAll: Bool { replica.withRaft { $0.appliedIndex == $0.lastIndex } }
 
     /// Stops or resumes writes after a change of the cluster's role or the partition's mode.
     final func updateWrites() {

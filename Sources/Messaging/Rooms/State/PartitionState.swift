@@ -59,6 +59,8 @@ package struct PartitionState: Sendable {
     var rooms: [Room] = []
     var freeSlots: [Int32] = []
     var roomIndex: [RoomName: Int] = [:]
+    /// The result of the last lookup, which spares a run of messages to one room the hashing.
+    private var lastSlot = 0
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
@@ -334,13 +336,15 @@ package struct PartitionState: Sendable {
         let outcome: PublishOutcome
         var publication: Publication?
         if let slot = room(command.room, by: command.author) {
-            if let verdict = rooms[slot].producers.verdict(
-                producer: command.producer,
-                key: command.idempotencyKey,
-                of: command.author.user,
-                epoch: rooms[slot].epoch,
-                limits: limits
-            ) {
+            if command.producer != nil || !command.idempotencyKey.isEmpty,
+                let verdict = rooms[slot].producers.verdict(
+                    producer: command.producer,
+                    key: command.idempotencyKey,
+                    of: command.author.user,
+                    epoch: rooms[slot].epoch,
+                    limits: limits
+                )
+            {
                 outcome = verdict
             } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
                 outcome = refusal
@@ -382,7 +386,11 @@ package struct PartitionState: Sendable {
 
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
     mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
-        if let slot = roomIndex[name] { return slot }
+        if lastSlot < rooms.count, rooms[lastSlot].epoch != 0, rooms[lastSlot].name == name { return lastSlot }
+        if let slot = roomIndex[name] {
+            lastSlot = slot
+            return slot
+        }
         guard refusalOfRoom(by: author) == nil else { return nil }
         let owned = name.compacted()
         let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
