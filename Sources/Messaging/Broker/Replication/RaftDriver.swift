@@ -64,6 +64,10 @@ final class RaftDriver {
                 replica.mark()
             }
             doubt.tick()
+            // An idle shard has nothing to catch up on.
+            if nextRaftTick <= context.now, context.replicas.all.allSatisfy(quiescence.isQuiet) {
+                nextRaftTick = context.now + context.settings.raftTick
+            }
         }
     }
 
@@ -77,7 +81,7 @@ final class RaftDriver {
         for replica in context.replicas.all {
             elections.campaignIfDue(replica)
             if quiescence.isQuiet(replica), replica.raft.role == .follower { continue }
-            if replica.raft.releaseDeferred() || replica.raft.awaitsPromise { replica.mark() }
+            if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.mark() }
             housekeep(replica)
             installer.fillIfNeeded(replica)
         }

@@ -108,6 +108,7 @@ final class NodeGossip: @unchecked Sendable {
         }
         let shard = runtimes[0].shard
         try await shard.loop.submit { [self] in shard.atEveryTick { now, _ in self.tick(now) } }.get()
+        for runtime in runtimes { runtime.post(.call(reportConnections)) }
         guard node.storage.keyring == nil else { return }
         node.setup.live.add(["gossip.keys"]) { [gossip] new in
             let keyring = try GossipKeyring(new)
@@ -178,17 +179,19 @@ final class NodeGossip: @unchecked Sendable {
         }
     }
 
+    /// Has a shard publish its number of clients. Polling would wake idle shards.
+    private func reportConnections(of runtime: ShardRuntime) {
+        var reported = 0
+        runtime.shard.atEveryTick { [self] _, _ in
+            let count = runtime.gateway.clientsLeft
+            guard count != reported else { return }
+            reported = count
+            connections.withLock { $0[runtime.shard.index] = count }
+        }
+    }
+
     /// Updates the metadata that this node announces.
     private func announce(_ now: Instant) {
-        for index in runtimes.indices {
-            runtimes[0].deliver(
-                .call { [self] runtime in
-                    let count = runtime.gateway.clientsLeft
-                    connections.withLock { $0[index] = count }
-                },
-                to: index
-            )
-        }
         let count = connections.withLock { $0.reduce(0, +) }
         var metadata = gossip.node.me.metadata
         metadata.connections = UInt32(clamping: count)
@@ -216,6 +219,7 @@ final class NodeGossip: @unchecked Sendable {
                     )
                 }
         )
+        guard targets != runtimes[0].gateway.redirectTargets else { return }
         for shard in runtimes.indices { runtimes[0].deliver(.call { $0.gateway.redirectTargets = targets }, to: shard) }
     }
 

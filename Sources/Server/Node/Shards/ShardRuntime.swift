@@ -49,7 +49,7 @@ final class ShardRuntime: @unchecked Sendable {
     let operatorRequests = OperatorRequests()
     let probe: DeliveryProbe
     private let node: NodeRuntime
-    private var nextOwnership = Instant.zero
+    private var keysObservedAt = Instant.zero
     private var control = ControlRequests()
     private var forwarders: ShardForwarders?
     /// Frees large values.
@@ -133,8 +133,9 @@ final class ShardRuntime: @unchecked Sendable {
             retryDisk(now)
             checkDisk(now)
             descriptors.check(gateway, resp)
-            observeKeys(now)
-            shard.postponeTick(for: idlePause)
+            let pause = idlePause
+            if now - keysObservedAt >= (pause == .zero ? .milliseconds(50) : .seconds(1)) { observeKeys(now) }
+            shard.postponeTick(for: pause)
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
@@ -148,11 +149,10 @@ final class ShardRuntime: @unchecked Sendable {
     }
 
     private func observeKeys(_ now: Instant) {
-        guard now >= nextOwnership else { return }
-        nextOwnership = now + .milliseconds(50)
+        keysObservedAt = now
         let owners = broker.keyOwnerships()
         let respServer = node.respServer
-        respServer.observe(owners, at: now)
+        if !owners.isEmpty { respServer.observe(owners, at: now) }
         respServer.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
         if let progress = broker.keyProgress(0) { respServer.observe(progress) }
         guard shard.index == 0 else { return }
