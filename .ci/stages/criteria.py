@@ -123,7 +123,7 @@ CHAOS = [
     Criterion(
         "Overload degrades service gracefully, and critical messages go first",
         *tests("DeliveryTests/priorities DeliveryTests/stalledStored DeliveryTests/backedUp UpgradeTests/ceiling"),
-        AtMost(OVERLOAD, "alerts", "errors", 0),
+        AtMost(OVERLOAD, "alerts, flood at low priority", "errors", 0),
         Succeeds(OVERLOAD),
     ),
     Criterion("Clients without WebSockets fall back to HTTP", Test("FallbackTests/wire"), phase="phase3"),
