@@ -1,5 +1,6 @@
 import Broker
 import PeerProtocol
+import Placement
 import Primitives
 import Rooms
 
@@ -48,12 +49,17 @@ package struct ScaleRun {
         let (traffic, seconds) = measure { _ = simulation.wait(.seconds(30), "formation") { simulation.isQuiet } }
         note("formation: ms", Int(seconds * 1000))
         note("formation: bytes per node", traffic.bytes / simulation.nodes.count)
-        let owners = (0..<simulation.swarm.partitions).map { simulation.owner(of: $0)?.id }
-        note("most partitions of one owner", Dictionary(grouping: owners) { $0 }.values.map(\.count).max() ?? 0)
+        _ = simulation.wait(.seconds(60), "the preferred owners take over") {
+            simulation.latestControl?.placement?.replicas.enumerated().allSatisfy { partition, nodes in
+                simulation.oracle.owners[partition] == nodes.first
+            } == true
+        }
+        let shares = Dictionary(grouping: simulation.oracle.owners) { $0 }.values.map(\.count)
+        note("most partitions of one owner", shares.max() ?? 0)
     }
 
     private mutating func idle() {
-        pass(.seconds(3))
+        pass(.seconds(2))
         let (traffic, seconds) = measure { pass(.seconds(2)) }
         noteRates("idle", traffic, seconds)
     }

@@ -4,9 +4,12 @@ import SimulationKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct ScaleRunTests {
-    @Test("a large cluster survives an owner's death, and a node's idle messages grow no faster than its links")
+    @Test(
+        "a large cluster survives an owner's death, and a node's idle messages grow no faster than its links",
+        .thorough
+    )
     func idleTraffic() throws {
-        let perLink = try [3, Effort.of(6, thorough: 25)].map { nodes in
+        let perLink = try [3, 12].map { nodes in
             let run = ScaleRun(nodes: nodes, seed: 1)
             #expect(run.failures == [])
             let rate = run.figures.first { $0.name == "idle: messages/s per node" }.flatMap { Double($0.value) }

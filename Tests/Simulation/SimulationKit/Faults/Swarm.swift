@@ -139,6 +139,8 @@ struct Swarm {
         (faults, operations, rooms) = ([], [.stampedPublish, .subscribe], ["room-0"])
         (tick, latency, syncTime) = (.milliseconds(20), .microseconds(500), .milliseconds(1))
         (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
+        // Simulated disks are in memory.
+        log.walFileSize = 256 << 10
         broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
         broker.keyPartitions = 0
     }
