@@ -106,7 +106,11 @@ struct Overload: ParsableCommand {
         defer { cluster.stop() }
         let ports = cluster.file.nodes.map(\.gatewayPort)
         let flood = try Flood(ports: ports, publishers: publishers, fanOut: fanOut, size: size)
-        return try body(flood, try AlertProbe(ports: ports))
+        let value = try body(flood, try AlertProbe(ports: ports))
+        if let dead = cluster.servers.first(where: { !$0.isRunning }) {
+            throw BenchError("\(dead.name) has exited:\n\(dead.logTail(lines: 60))")
+        }
+        return value
     }
 
     private func phase(_ name: String, _ rate: Double, _ seconds: Double, _ flood: Flood, _ probe: AlertProbe) -> Phase

@@ -24,6 +24,7 @@ final class OverloadMonitor {
     private let shedder: LoadShedder
     private var gauge = PressureGauge()
     private var lastReport = (pressure: Pressure.calm, at: Instant.zero)
+    private var repeatAt = Instant.zero
     private var lastSeen: [Bottleneck: Instant] = [:]
 
     init(_ context: ShardContext) {
@@ -44,7 +45,8 @@ final class OverloadMonitor {
             log: logDelay.seconds / target,
             link: Double(longestLinkQueue) / Double(max(1, context.settings.link.commands / 4))
         )
-        if gauge.add(sample, at: context.now) { report() }
+        // A loop with long turns needs several periods for a window, and its silence would pass for calm.
+        if gauge.add(sample, at: context.now) || context.now >= repeatAt { report() }
         shedder.tick(
             at: context.now,
             loopPressure: gauge.pressure(at: .cpu),
@@ -75,6 +77,7 @@ final class OverloadMonitor {
     }
 
     private func report() {
+        repeatAt = context.now + PressureGauge.window
         var pressure = Pressure.calm
         for bottleneck in Bottleneck.allCases where gauge.pressure(at: bottleneck) > .calm {
             lastSeen[bottleneck] = context.now

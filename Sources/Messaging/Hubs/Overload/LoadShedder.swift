@@ -44,7 +44,7 @@ package final class LoadShedder {
     private var lastTick = Instant.zero
     private var periodStart = Instant.zero
 
-    private static var unlimited: [AdaptiveRate] { [.infinity, 2000, 2000, 100].map { AdaptiveRate(floor: $0) } }
+    private static var unlimited: [AdaptiveRate] { [.infinity, 2000, 2000, 20].map { AdaptiveRate(floor: $0) } }
 
     package init() {}
 

@@ -76,7 +76,7 @@ import Testing
     @Test("light traffic and the highest priority in use are not limited, whatever the pressure")
     func exempt() {
         let model = Model([.normal, .low])
-        model.run(ticks: 100, [.normal: 50, .low: 1], under: .severe)
+        for tick in 0..<100 { model.run(ticks: 1, [.normal: 50, .low: tick % 10 / 9], under: .severe) }
         #expect(model.shedder.limited.isEmpty && model.shedder.isEnabled)
         #expect(!Model([.normal]).shedder.isEnabled)
     }
