@@ -11,12 +11,14 @@ final class AlertProbe {
 
     static let prefix = "alert:"
     private static let rooms = (0..<8).map { prefix + "\($0)" }
-    private static let interval: UInt64 = 10_000_000
 
+    /// In nanoseconds.
+    private let interval: UInt64
     private let loop: LoadLoop
     private var clients: [Connection] = []
 
-    init(ports: [UInt16]) throws {
+    init(ports: [UInt16], rate: Int) throws {
+        interval = 1_000_000_000 / UInt64(rate)
         loop = try LoadLoop()
         var missing = ports.count * AlertProbe.rooms.count
         loop.onReady = { [unowned loop] in for room in AlertProbe.rooms { loop.subscribe($0, room: room) } }
@@ -27,19 +29,22 @@ final class AlertProbe {
         guard loop.turn(seconds: 30, until: { missing == 0 }) else { throw BenchError("cannot subscribe to alerts") }
     }
 
+    /// Answers pings between runs.
+    func poll() { loop.turn(milliseconds: 0) }
+
     func run(seconds: Double, patience: Double) -> Outcome {
-        let (start, count, nodes) = (Clock.now(), Int(UInt64(seconds * 1e9) / AlertProbe.interval), clients.count)
+        let (start, count, nodes) = (Clock.now(), Int(UInt64(seconds * 1e9) / interval), clients.count)
         var arrivals = Array(repeating: 0, count: count * nodes)
         var latencies: [UInt64] = []
-        loop.onMessage = { connection, bytes in
+        loop.onMessage = { [interval] connection, bytes in
             var position = 0
             while let due = Payload.next(in: bytes, &position), due >= start {
-                arrivals[Int((due - start) / AlertProbe.interval) * nodes + connection.tag] += 1
+                arrivals[Int((due - start) / interval) * nodes + connection.tag] += 1
                 latencies.append(Clock.now() - due)
             }
         }
         for number in 0..<count {
-            let due = start + UInt64(number) * AlertProbe.interval
+            let due = start + UInt64(number) * interval
             while Clock.now() < due { loop.turn(milliseconds: 1) }
             let room = AlertProbe.rooms[number % AlertProbe.rooms.count]
             loop.publish(clients[number % nodes], room: Array(room.utf8), message: due, size: 256)

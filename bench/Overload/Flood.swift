@@ -106,11 +106,15 @@ final class Flood {
         return tally
     }
 
+    /// Reads what has arrived, and answers pings.
+    func poll() { loop.turn(milliseconds: 1) }
+
     /// Waits until all is answered and delivered, and all publishers may resume. Returns the seconds that this took.
-    func settle(within seconds: Double) -> Double? {
+    func settle(within seconds: Double, meanwhile: () -> Void) -> Double? {
         let start = Clock.now()
         let isSettled = loop.turn(seconds: seconds) {
-            unanswered.allSatisfy { $0 == 0 } && undelivered == 0 && awaitingNotice.isEmpty
+            meanwhile()
+            return unanswered.allSatisfy { $0 == 0 } && undelivered == 0 && awaitingNotice.isEmpty
         }
         return isSettled ? Double(Clock.now() - start) / 1e9 : nil
     }

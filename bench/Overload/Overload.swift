@@ -27,6 +27,8 @@ struct Overload: ParsableCommand {
     var fanOut = 24
     @Option(help: "Size of the flood's messages in bytes.")
     var size = 256
+    @Option(help: "Critical messages per second.")
+    var alertRate = 100
     @Option(help: "Limit for the p99 of critical messages during the flood, in milliseconds.")
     var criticalP99 = 100.0
     @Option(help: "Seconds to wait for late messages and for the recovery.")
@@ -45,7 +47,8 @@ struct Overload: ParsableCommand {
     func validate() throws {
         guard (1...9).contains(nodes), (1...64).contains(threads), (0.1...100).contains(factor),
             (1...3600).contains(seconds), (1...2000).contains(publishers), (1...1000).contains(fanOut),
-            (1...60_000).contains(size), criticalP99 > 0, (1...3600).contains(patience)
+            (1...60_000).contains(size), (4...10_000).contains(alertRate), criticalP99 > 0,
+            (1...3600).contains(patience)
         else { throw ValidationError("a number is out of range") }
     }
 
@@ -56,15 +59,15 @@ struct Overload: ParsableCommand {
             _ = flood.saturate(seconds: short / 3)
             let capacity = flood.saturate(seconds: short)
             guard capacity > 0 else { throw BenchError("the cluster has accepted nothing: raise --seconds") }
-            _ = flood.settle(within: patience)
+            _ = flood.settle(within: patience, meanwhile: probe.poll)
             return (capacity, phase("flood without priorities", capacity * factor, short, flood, probe))
         }
         let report = try withCluster(hasPriorities: true, workspace) { flood, probe in
             let before = phase("before the flood", capacity / 20, short, flood, probe)
             let during = phase("flood at low priority", capacity * factor, seconds, flood, probe)
-            let recovery = flood.settle(within: patience)
+            let recovery = flood.settle(within: patience, meanwhile: probe.poll)
             let after = phase("after the flood", capacity / 20, short, flood, probe)
-            _ = flood.settle(within: patience)
+            _ = flood.settle(within: patience, meanwhile: probe.poll)
             var report = makeReport([unprotected, before, during, after], capacity: capacity)
             let lost = [before, during, after].reduce(0) { $0 + $1.alerts.lost }
             let rejected = Double(after.flood.rejected) / Double(max(1, after.flood.rejected + after.flood.accepted))
@@ -106,7 +109,7 @@ struct Overload: ParsableCommand {
         defer { cluster.stop() }
         let ports = cluster.file.nodes.map(\.gatewayPort)
         let flood = try Flood(ports: ports, publishers: publishers, fanOut: fanOut, size: size)
-        let value = try body(flood, try AlertProbe(ports: ports))
+        let value = try body(flood, try AlertProbe(ports: ports, rate: alertRate))
         if let dead = cluster.servers.first(where: { !$0.isRunning }) {
             throw BenchError("\(dead.name) has exited:\n\(dead.logTail(lines: 60))")
         }
@@ -124,7 +127,7 @@ struct Overload: ParsableCommand {
             done.signal()
         }
         let tally = flood.offer(rate: rate, seconds: seconds)
-        done.wait()
+        while done.wait(timeout: .now()) == .timedOut { flood.poll() }
         return Phase(name: name, seconds: seconds, rate: rate, flood: tally, alerts: alerts)
     }
 

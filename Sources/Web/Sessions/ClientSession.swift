@@ -138,6 +138,9 @@ class ClientSession {
         pingTimer.answered(at: edge.now, &edge.metrics.pings[heartbeat, default: PingStatistics()])
     }
 
+    /// The client is alive, but its pong waits behind input that the node reads slowly.
+    final func extendPongDeadline() { pongDeadline = max(pongDeadline, edge.now + heartbeat.pingTimeout) }
+
     /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
     final var isBlocked: Bool { !mayRequest || dialect.hasPausedInput }
     final var mayRequest: Bool {

@@ -67,7 +67,9 @@ extension RealProcesses {
         @Test("a flooded cluster sheds low priority, loses nothing, and recovers", .thorough, .timeLimit(.minutes(5)))
         func flood() async throws {
             let result = try await BenchProgram.run(
-                ["overload", "--seconds", "6", "--fan-out", "6", "--critical-p99", "10000", "--patience", "60"],
+                ["overload", "--seconds", "6", "--fan-out", "6", "--publishers", "6", "--alert-rate", "10"] + [
+                    "--critical-p99", "10000", "--patience", "60",
+                ],
                 within: 280
             )
             // A busy machine may still be overloaded after the flood.

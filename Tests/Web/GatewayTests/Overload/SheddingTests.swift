@@ -9,8 +9,13 @@ import Testing
 
 @Suite(.serialized, .ownThread) struct SheddingTests {
     /// The shedder stays in this state, because nothing else ticks it.
-    private func start(loop: Pressure = .calm, isBacklogTight: Bool = false) async throws -> (TestNode, RawClient) {
-        let node = try await TestNode.start { ($0.writeMessages, $0.writeLimit) = (10_000, 4 << 20) }
+    private func start(loop: Pressure = .calm, isBacklogTight: Bool = false, pings: Bool = false) async throws -> (
+        TestNode, RawClient
+    ) {
+        let node = try await TestNode.start {
+            ($0.writeMessages, $0.writeLimit) = (10_000, 4 << 20)
+            if pings { ($0.pingInterval, $0.pingTimeout) = (.milliseconds(100), .seconds(1)) }
+        }
         await node.onLoop { broker, _ in
             broker.priorities = ["low": .low, "live:low": .low]
             let policies = broker.priorities.map { NamespacePolicy(prefix: Array($0.utf8), priority: $1) }
@@ -41,6 +46,15 @@ import Testing
         await node.onLoop { broker, _ in broker.shedder.tick(at: .zero) }
         #expect(client.text() == #"{"push":{"drain":{}}}"#)
         #expect(client.ask(publish(15, "low"), id: 15).contains(#""offset":1"#))
+        await node.stop()
+    }
+
+    @Test("a paused client is not closed for the pong that the node has not read yet")
+    func heartbeat() async throws {
+        let (node, client) = try await start(loop: .mild, isBacklogTight: true, pings: true)
+        // One command is read per tick, which takes longer than the timeout.
+        client.say((2...170).map { publish($0, "low") }.joined(separator: "\n"))
+        while try !#require(client.text()).hasPrefix(#"{"id":170,"#) {}
         await node.stop()
     }
 
