@@ -38,9 +38,11 @@ final class ShardSubscriptions {
         return true
     }
 
-    /// The slot has probably moved. The reply to another attempt says where to.
+    /// The slot has probably moved. The reply to another attempt says where to, unless the server has become a
+    /// replica of the new owner: it then accepts the subscription, and only the slot map tells.
     func onUnsubscribed(_ channel: [UInt8]) {
         guard isConfirmed(channel) else { return }
+        context.refer(.unsubscribed)
         channels[channel] = nil
         want(channel)
     }

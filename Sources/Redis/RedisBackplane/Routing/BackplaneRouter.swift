@@ -35,6 +35,7 @@ package final class BackplaneRouter {
     /// The table's last revision in which every room was where it belongs.
     private var balancedRevision = 0
     private var nextRebalance = Instant.zero
+    private var expectsMovesUntil = Instant.zero
     private var callSource: BackplaneServer?
 
     /// - Parameter addresses: the only server, all independent servers, or some nodes of a cluster.
@@ -170,7 +171,7 @@ package final class BackplaneRouter {
 
     private func discoverIfDue() {
         let connected = masters.filter(\.isUp)
-        let isUrgent = connected.count < masters.count
+        let isUrgent = connected.count < masters.count || table.now < expectsMovesUntil
         guard let query = discovery.queryIfDue(at: table.now, connected: connected.map(\.address), isUrgent: isUrgent)
         else { return }
         func onReply(_ result: RedisResult) {
@@ -208,6 +209,7 @@ package final class BackplaneRouter {
             case .redirect(let reply, let room):
                 guard let redirect = Redirect(reply, from: server.address) else { continue }
                 table.follow(redirect, from: server, room: room)
+            case .unsubscribed: expectsMovesUntil = table.now + .milliseconds(500)
             case .fetch(let attempt): pausedFetches.append(attempt)
             case .request(let id, let commands): request(commands) { server.core.onRoutedReply(id, try? $0.get()) }
             }

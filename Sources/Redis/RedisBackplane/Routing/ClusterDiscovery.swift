@@ -25,7 +25,7 @@ struct ClusterDiscovery {
 
     init(seeds: [RedisAddress]) { self.seeds = seeds }
 
-    /// - Parameter isUrgent: a master is unreachable, so a failover may be under way.
+    /// - Parameter isUrgent: a failover or a resharding may be under way.
     mutating func queryIfDue(at now: Instant, connected: [RedisAddress], isUrgent: Bool) -> Query? {
         let pause: UInt64 = !isUrgent ? 1000 : isWaiting ? 500 : connected.isEmpty ? 250 : 100
         if let lastQuery, now - lastQuery < .milliseconds(pause) { return nil }

@@ -33,6 +33,8 @@ struct Handover {
 enum Referral {
     /// A `MOVED` or `ASK` reply, and the room if it concerns a stream.
     case redirect(RESPValue, RoomName?)
+    /// The server has cancelled a subscription.
+    case unsubscribed
     /// A fetch to repeat wherever its room is now.
     case fetch(StreamFetcher.Attempt)
     /// A pool request whose keys may be on other servers.

@@ -87,7 +87,8 @@ final class ServerTable {
 
     func placement(of room: RoomName, on server: BackplaneServer) -> Handover.Placement {
         if home(of: room) === server { return .here }
-        return hasMoved(slot(of: room), within: Self.settlingTime) ? .justMoved : .elsewhere
+        // Subscriptions must have moved well before `HeldPublishes.delay` ends.
+        return hasMoved(slot(of: room), within: .milliseconds(400)) ? .justMoved : .elsewhere
     }
 
     // MARK: Changes

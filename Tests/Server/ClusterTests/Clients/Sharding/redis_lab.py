@@ -65,6 +65,7 @@ class Server:
         options = f"--port {self.port} --bind 127.0.0.1 --repl-diskless-sync-delay 0 --user {ACL}"
         if clustered:
             options += f" --cluster-enabled yes --cluster-port {self.bus} --cluster-node-timeout 3000"
+            options += " --cluster-allow-replica-migration no"
         self.arguments = [program, "--dir", str(self.directory), "--save", "", *options.split()]
         self.start()
 
