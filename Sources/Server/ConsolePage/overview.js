@@ -48,7 +48,8 @@ function regionState() {
     : total(copying) > 0 ? `copying ${plural(total(copying), "partition")}` : !isKnown ? "unknown"
     : lag > (ownScrape()?.sum("region_lag_objective_seconds") ?? NaN) ? "lagging" : "";
   const problems = [...new Set(reports.flatMap(({ problems }) => problems))];
-  return { ...reports[0], lag, lagBytes: isKnown ? total(lagBytes) : NaN, trouble, problems };
+  const knowsBacklog = isKnown && (role === "primary" || trouble !== "interrupted");
+  return { ...reports[0], lag, lagBytes: knowsBacklog ? total(lagBytes) : NaN, trouble, problems };
 }
 
 function regions() {

@@ -54,7 +54,8 @@ struct RegionSurvey {
             return ["The other cluster was promoted by force. To make this one its standby: vencejo region follow"]
         }
         let progress = report.progress
-        let bytes = SizeText.short(Int(clamping: progress.lagBytes))
+        let knowsBacklog = report.isInContact || report.role == .primary
+        let bytes = knowsBacklog ? SizeText.short(Int(clamping: progress.lagBytes)) : "size unknown"
         var lines: [String] = []
         if completeUntil != nil { lines.append("Lag: \(Double(progress.lagMilliseconds) / 1000) s, \(bytes)") }
         if progress.copying > 0 {

@@ -24,6 +24,9 @@ extension RealProcesses {
         @Test("a wrong address, secret, certificate or cluster is refused with the reason", .thorough)
         func refusals() async throws { try await run("refusals") }
 
+        @Test("a standby catches up after an outage, and a failed switch-over leaves the primary in place", .thorough)
+        func outage() async throws { try await run("outage") }
+
         @Test("centrifuge-python recovers and publishes in the other region", .thorough)
         func sdk() async throws { try await run("sdk") }
 

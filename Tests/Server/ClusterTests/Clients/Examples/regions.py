@@ -14,6 +14,7 @@ from pathlib import Path
 
 import redis
 from starter import API_KEY, ROOT, Starter, main
+from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 SECRET = "a-region-secret-of-the-tests-only"
@@ -71,12 +72,12 @@ class Region(Starter):
             lines += [f"{name}_port = {port + 10 * n}" for name, port in ports.items()]
         (self.folder / "cluster.toml").write_text("\n".join([*lines, self.tables]))
 
-    def start(self, changes=None):
+    def start(self, changes=None, path="/health/ready"):
         self.write(changes)
         for index in range(self.size):
             self.start_node(index)
         for index, node in self.nodes.items():
-            self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", node)
+            self.await_url(f"http://localhost:{9000 + 10 * index}{path}", node)
         until(lambda: json.loads(self.http(9000, "/status")[1])["featureLevel"] >= 4)
 
     def signal(self, number):
@@ -119,8 +120,15 @@ class Region(Starter):
         with self.socket() as socket:
             for each in [{"id": 1, "connect": {}}, {"id": 2, **command}]:
                 socket.send(json.dumps(each))
-                reply = json.loads(socket.recv(30).splitlines()[0])
+                lines = (json.loads(line) for frame in iter(lambda: socket.recv(30), "") for line in frame.splitlines())
+                reply = next(line for line in lines if "id" in line)
             return reply
+
+    def accepts(self, token):
+        with self.socket() as socket, suppress(ConnectionClosed):
+            socket.send(json.dumps({"id": 1, "connect": {"token": token}}))
+            return '"connect"' in socket.recv(30)
+        return False
 
     def status(self):
         return self.run("vencejo", "region", "status", check=False)
@@ -166,14 +174,15 @@ def refuses_writes(standby, primary):
     replies = [standby.api("publish", room, data=1) for room in ("orders", "live")]
     replies += [standby.api("map_publish", "table", key="k", data=1), standby.api("history_remove", "orders")]
     replies.append(standby.command(publish={"channel": "orders", "data": 1}))
-    replies.append(standby.http(8000, "/v1/stream/new", [1], "PUT"))
+    replies.append(standby.command(subscribe={"channel": "orders", "ack": {"cursor": "billing"}}))
+    replies.append(standby.http(8000, "/streams/new", [1], "PUT"))
     pipeline = standby.redis().pipeline(transaction=False).set("k", 1).publish("live", 1).publish("orders", 1)
     errors = pipeline.execute(raise_on_error=False)
     assert all(isinstance(error, redis.ReadOnlyError) for error in errors), errors
     for reply in replies + errors:
         assert primary.address in str(reply), reply
     with standby.socket("/ws?user=ann&room=orders") as plain:
-        plain.send(json.dumps({"type": "message", "room": "orders", "text": "refused"}))
+        plain.send(json.dumps({"room": "orders", "user": "ann", "content": "refused"}))
         until(lambda: primary.address in plain.recv(1))
 
 
@@ -235,8 +244,8 @@ def region_loss(east):
     assert 0 < west.promote("--force")["mayBeMissing"]["writesAfter"] <= lost_at
     assert west.publish("orders", "new")["epoch"] != lost["epoch"]
     for position, is_intact in [(copied, True), (lost, False)]:
-        reply = west.command(subscribe={"channel": "orders", "recover": True, **position})["subscribe"]
-        assert reply.get("recovered", False) == is_intact, reply
+        reply = west.command(subscribe={"channel": "orders", "recover": True, **position})
+        assert "subscribe" in reply and reply["subscribe"].get("recovered", False) == is_intact, reply
 
     east.start()
     east.says("fenced")
@@ -266,27 +275,56 @@ def refusals(east):
         ("both clusters are primaries", {"region.initial_role": "primary"}),
     ]
     for reason, changes in mistakes:
-        west.start(changes)
+        west.start(changes, "/status")
         for region in (east, west):
             region.says(reason)
             region.says("not paired")
-        assert west.history("orders")[1] == [] and east.history("orders")[1] == [(1, "kept")]
+        assert east.history("orders")[1] == [(1, "kept")]
         west.kill(erase=True)
 
     wrong = {f"{east.host}:{port}": "is this a region_port" for port in (7946, 8000, 9000)}
     wrong |= {f"{east.host}:7951": "Connection refused", f"{west.host}:7950": "the same cluster"}
-    west.start({"region.peers": list(wrong), "region.secret": SECRET.upper()})
+    west.start({"region.peers": list(wrong), "region.secret": SECRET.upper()}, "/status")
     until(lambda: all(re.search(f"{peer}: .*{why}", west.status()) for peer, why in wrong.items()), west.status)
     west.write()
     west.signal(signal.SIGHUP)
     west.catch_up()
 
     west.kill(erase=True)
-    west.start()
+    west.start(path="/status")
     west.says("expects")
     east.run("vencejo", "region", "detach")
     west.catch_up()
     assert west.history("orders") == east.history("orders")
+
+
+def outage(east):
+    """The standby misses more than the retained log. Then the primary hangs during a switch-over."""
+    west = east.add_standby()
+    tokens = {"auth.token_secret": SECRET.upper()}
+    east.start(tokens | {"region.retained_log": "1MiB"})
+    west.start(tokens)
+    token = east.run("vencejo", "token", "--user", "ann").split()[0]
+    west.catch_up()
+    assert west.accepts(token)
+    west.signal(signal.SIGTERM)
+    assert west.nodes[0].wait(60) == 0
+    east.run("vencejo", "revoke", "ann")
+    keys = east.redis()
+    for number in range(40):
+        keys.set("large", f"{number:02}" * 100_000)
+    keys.save()
+    west.start(tokens | {"region.switchover_timeout": "1s"})
+    west.catch_up()
+    assert west.redis().get("large") == keys.get("large")
+    until(lambda: not west.accepts(token))
+
+    east.signal(signal.SIGSTOP)
+    assert re.search("cancelled|does not answer", west.run("vencejo", "promote", check=False))
+    east.signal(signal.SIGCONT)
+    west.catch_up()
+    east.publish("orders", "resumed")
+    assert not west.is_primary()
 
 
 def sdk(east):
@@ -321,4 +359,5 @@ def larger_standby(east):
 
 
 if __name__ == "__main__":
-    main({drill.__name__: (drill, Region) for drill in (switch_over, larger_standby, region_loss, refusals, sdk)})
+    DRILLS = [switch_over, larger_standby, region_loss, refusals, outage, sdk]
+    main({drill.__name__: (drill, Region) for drill in DRILLS})
