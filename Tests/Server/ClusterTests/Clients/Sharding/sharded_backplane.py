@@ -165,7 +165,8 @@ class Load:
             if log is None:
                 own = self.numbers(seen)[node]
                 assert len(own) == len(set(own)), f"{room}: a duplicate on the publisher's node"
-                assert not is_lossless or self.numbers(seen) == everything, f"{room}: lost or reordered"
+                jumps = [[(a, b) for a, b in itertools.pairwise(run) if b != a + 1] for run in self.numbers(seen)]
+                assert not is_lossless or self.numbers(seen) == everything, f"{room} on node {node} jumps: {jumps}"
                 continue
             assert seen == log or (room in client.gaps and not is_lossless), f"{room}: differs without notice"
             for epoch, offset, data in views[node]:
