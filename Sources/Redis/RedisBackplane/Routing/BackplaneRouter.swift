@@ -174,9 +174,10 @@ package final class BackplaneRouter {
         let isUrgent = connected.count < masters.count || table.now < expectsMovesUntil
         guard let query = discovery.queryIfDue(at: table.now, connected: connected.map(\.address), isUrgent: isUrgent)
         else { return }
+        let asked = table.now
         func onReply(_ result: RedisResult) {
             do {
-                if let map = try discovery.onReply(to: query, result) { table.apply(map) }
+                if let map = try discovery.onReply(to: query, result) { table.apply(map, age: table.now - asked) }
             } catch {
                 table.standIn?.core.onLinkLost(error.description)
             }

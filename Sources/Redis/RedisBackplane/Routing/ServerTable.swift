@@ -95,13 +95,19 @@ final class ServerTable {
 
     /// Slots that have just moved are left alone, because the map may come from a node that does not know yet.
     /// Unassigned slots stay with some server, which answers `CLUSTERDOWN`.
-    func apply(_ map: SlotMap) {
+    ///
+    /// - Parameter age: how long ago the map was requested.
+    func apply(_ map: SlotMap, age: Interval = .zero) {
         guard map != applied else { return }
         applied = map
         let masters = map.masters.map(server)
         for (slot, index) in map.owners.enumerated() {
             guard index != nil || owners[slot] === standIn, owners[slot] !== masters[index ?? 0] else { continue }
-            if hasMoved(slot, within: Self.settlingTime) { applied = nil } else { move(slot, to: masters[index ?? 0]) }
+            if hasMoved(slot, within: Self.settlingTime + age) {
+                applied = nil
+            } else {
+                move(slot, to: masters[index ?? 0])
+            }
         }
         finishMoves()
     }
