@@ -53,7 +53,9 @@ final class RegionLoad {
         let end = first + Int(seconds * rate)
         while messages.count < end, !isDone() {
             let now = Clock.now()
-            while case let due = began + UInt64(Double(messages.count - first) / rate * 1e9), due <= now {
+            while case let due = began + UInt64(Double(messages.count - first) / rate * 1e9), due <= now,
+                messages.count < end
+            {
                 let number = messages.count
                 messages.append(Message(due: due))
                 let (publisher, room) = (publishers[number % publishers.count], rooms[number % rooms.count])
@@ -66,6 +68,9 @@ final class RegionLoad {
         _ = loop.turn(seconds: 15) { publishers.allSatisfy { $0.state != .ready || pending[$0.tag].isEmpty } }
         return first..<messages.count
     }
+
+    /// Keeps the connections open while another load runs.
+    func answerPings() { loop.turn(milliseconds: 0) }
 
     func awaitDelivery() { _ = loop.turn(seconds: 30) { undelivered == 0 } }
 

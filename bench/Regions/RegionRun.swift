@@ -11,9 +11,14 @@ struct RegionRun {
         var cpu: [Double] = []
 
         @discardableResult
-        mutating func measure(_ load: RegionLoad, at site: RegionScene.Site, seconds: Double) -> Range<Int> {
+        mutating func measure(_ load: RegionLoad, at site: RegionScene.Site, seconds: Double, idle: RegionLoad? = nil)
+            -> Range<Int>
+        {
             let meter = ProcessorMeter(site.cluster.servers)
-            let numbers = load.publish(seconds: seconds)
+            let numbers = load.publish(seconds: seconds) {
+                idle?.answerPings()
+                return false
+            }
             let used = meter.microseconds
             let times = load.latencies(numbers)
             attempted += numbers.count
@@ -21,6 +26,12 @@ struct RegionRun {
             p99.append(LatencySummary(nanoseconds: times).p99)
             cpu.append(used / Double(max(1, times.count)))
             return numbers
+        }
+
+        /// Nil if publishes have failed, which would distort it.
+        func ratio(of figure: KeyPath<Samples, [Double]>, to other: Samples) -> Double? {
+            guard [self, other].allSatisfy({ $0.latencies.count == $0.attempted }) else { return nil }
+            return medianRatio(self[keyPath: figure], other[keyPath: figure])
         }
 
         func line(_ target: String, seconds: Double) -> Measurement {
@@ -49,7 +60,7 @@ struct RegionRun {
     mutating func measureRound() throws {
         let baseline = try options.load(to: scene.unpaired.cluster, watching: nil)
         baseline.publish(seconds: 1)
-        alone.measure(baseline, at: scene.unpaired, seconds: options.seconds)
+        alone.measure(baseline, at: scene.unpaired, seconds: options.seconds, idle: load)
 
         load.publish(seconds: 1)
         let numbers = followed.measure(load, at: scene.primary, seconds: options.seconds)
@@ -114,10 +125,10 @@ struct RegionRun {
         let ratio = "x that without a standby"
         return [
             goal("lag, p99", lag?.p99, atMost: 1000, "ms", lag.map { "the longest was \(format($0.max)) ms" } ?? ""),
-            goal("primary's CPU per publish", medianRatio(followed.cpu, alone.cpu), atMost: 1.15, ratio),
+            goal("primary's CPU per publish", followed.ratio(of: \.cpu, to: alone), atMost: 1.15, ratio),
             goal(
                 "p99 with a frozen standby",
-                medianRatio(frozen.p99, alone.p99),
+                frozen.ratio(of: \.p99, to: alone),
                 atMost: 1.2,
                 ratio,
                 "allows for noise"
