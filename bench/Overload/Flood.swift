@@ -96,11 +96,15 @@ final class Flood {
     func offer(rate: Double, seconds: Double) -> Tally {
         tally = Tally()
         let start = Clock.now()
-        var rounds = 0
+        var scheduled = 0
         while case let elapsed = Double(Clock.now() - start) / 1e9, elapsed < seconds {
-            let due = Int(elapsed * rate) / publishers.count - rounds
-            rounds += due
-            for row in publishers.indices { tally.heldBack += due - send(due, from: row, window: 1024) }
+            let due = Int(elapsed * rate)
+            for row in publishers.indices {
+                let count = (due + row) / publishers.count - (scheduled + row) / publishers.count
+                let sent = send(count, from: row, window: 1024)
+                tally.heldBack += count - sent
+            }
+            scheduled = due
             loop.turn(milliseconds: 1)
         }
         return tally

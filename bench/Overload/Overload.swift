@@ -70,14 +70,15 @@ struct Overload: ParsableCommand {
             _ = flood.settle(within: patience, meanwhile: probe.poll)
             var report = makeReport([unprotected, before, during, after], capacity: capacity)
             let lost = [before, during, after].reduce(0) { $0 + $1.alerts.lost }
-            let rejected = Double(after.flood.rejected) / Double(max(1, after.flood.rejected + after.flood.accepted))
+            let answered = after.flood.rejected + after.flood.accepted
+            let rejected = answered > 0 ? 100 * Double(after.flood.rejected) / Double(answered) : nil
             report.goals = [
                 goal("critical p99 during the flood, ms", during.alerts.latency.p99, atMost: criticalP99),
                 goal("critical deliveries lost or repeated", Double(lost), atMost: 0),
                 goal("stored low-priority deliveries lost or repeated", Double(abs(flood.undelivered)), atMost: 0),
                 goal("disconnects and other errors", Double(flood.failures), atMost: 0),
                 goal("seconds until all publishers may resume", recovery, atMost: patience),
-                goal("publishes rejected after that, %", 100 * rejected, atMost: 1),
+                goal("publishes rejected after that, %", rejected, atMost: 1),
             ]
             report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
             return report

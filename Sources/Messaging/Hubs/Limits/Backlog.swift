@@ -62,7 +62,7 @@ package struct Backlog {
     func isBackedUp(with uncounted: Amount, for priority: RoomPriority = .normal) -> Bool {
         let (commands, bytes) = (total.commands + uncounted.commands, total.bytes + uncounted.bytes)
         return switch priority {
-        case .low: commands > highWater.commands / 16 || bytes > highWater.bytes / 16
+        case .low: commands > highWater.commands / 32 || bytes > highWater.bytes / 32
         case .normal, .high: commands >= highWater.commands || bytes >= highWater.bytes
         case .critical: commands >= limit.commands / 2 || bytes >= limit.bytes / 2
         }

@@ -94,7 +94,9 @@ package final class LoadShedder {
     package func tick(at now: Instant, loopPressure: Pressure = .calm, isBacklogTight: Bool = false) {
         self.loopPressure = loopPressure
         self.isBacklogTight = isBacklogTight
-        rejectionsLeft = loopPressure == .calm ? 128 : 8
+        // About as many as are admitted in a tick. A fixed number could saturate a slow machine all by itself.
+        let admitted = (rates[Int(RoomPriority.low.rawValue)].limit ?? .infinity) / 100
+        rejectionsLeft = loopPressure == .calm ? Int(min(128, 8 + admitted)) : 8
         for row in rates.indices { rates[row].refill(after: now - lastTick) }
         lastTick = now
         guard now - periodStart >= LoadShedder.period else { return }
