@@ -3,6 +3,7 @@ import AdminClient
 import BackupEngine
 import BackupFormat
 import ClusterConfiguration
+import Console
 import EventLoops
 import Primitives
 
@@ -42,6 +43,15 @@ package struct BackupNodes: Sendable {
             throw BackupFailure(
                 "cluster.id is \(configuration.cluster.id), but cluster \(id) answered: check the nodes' addresses "
                     + "and data directories, or correct cluster.id"
+            )
+        }
+        if let region = RegionReport(merging: cluster.endpoints.compactMap(\.report.region)),
+            region.role != .primary, region.role != .handingOver
+        {
+            let time = region.progress.completeUntil
+            Output.error(
+                "vencejo: warning: this cluster is not the primary, so the backup may lack writes "
+                    + (time > 0 ? "after \(UTCText.of(time))" : "of any age")
             )
         }
         (self.cluster, clusterID) = (cluster, id)

@@ -105,8 +105,11 @@ final class RegionLeader {
         case _ where state.peer == nil:
             return .refused(peer.problem ?? "this cluster is not paired with another one")
         case (.promote, .standby):
-            guard peer.current != nil else {
+            guard let primary = peer.current else {
                 return .refused(peer.problem ?? "the primary does not answer: if it is lost, force the promotion")
+            }
+            guard primary.hello.namespacesDigest == peer.namespacesDigest else {
+                return .refused("the primary has other namespaces or room limits, so data could be lost: align them")
             }
             return change(.setRegion(state.becoming(.promoting)))
         case (.promote, .fenced): return .refused("this cluster was replaced by force: let it follow first")

@@ -42,6 +42,8 @@ package struct RegionReport: Codable, Equatable, Sendable {
     /// Since the other cluster was last heard. Nil if it was not heard since the node started.
     package var silenceMilliseconds: UInt64?
     package var progress = Progress()
+    /// Otherwise, a promotion would change what rooms retain.
+    package var hasSameNamespaces = true
     package var problems: [String] = []
     /// The directories with writes that a forced promotion has left behind, as `node:path`.
     package var diverged: [String] = []
@@ -54,6 +56,7 @@ package struct RegionReport: Codable, Equatable, Sendable {
         self = newest
         progress = reports.filter { $0.revision == newest.revision }.reduce(into: Progress()) { $0.add($1.progress) }
         silenceMilliseconds = reports.compactMap(\.silenceMilliseconds).min()
+        hasSameNamespaces = reports.allSatisfy(\.hasSameNamespaces)
         problems = Set(reports.flatMap(\.problems)).sorted()
         diverged = reports.flatMap(\.diverged).sorted()
     }

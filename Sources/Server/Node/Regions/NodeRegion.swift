@@ -34,6 +34,7 @@ struct NodeRegion: Sendable {
         (report.generation, report.revision) = (state.generation, state.revision)
         (report.peerID, report.peerAddress) = (state.peer?.description, state.peerAddress)
         report.silenceMilliseconds = first.silence?.milliseconds
+        report.hasSameNamespaces = first.hasSameNamespaces
         for shard in node.inboxes.indices {
             let status = shard == 0 ? first : await ask(shard: shard) { $0.regionStatus() }
             for partition in status.partitions { report.progress.add(RegionReport.Progress(partition)) }
@@ -52,7 +53,12 @@ struct NodeRegion: Sendable {
     private func problems(_ status: RegionStatus, _ expiry: CertificateExpiry?) -> [String] {
         var problems = NodeWarnings.expiry(clients: nil, mesh: nil, region: expiry)
         if let problem = status.problem { problems.append(problem) }
-        if !status.hasSameNamespaces { problems.append("the clusters have different [[namespace]] tables: align them") }
+        if !status.hasSameNamespaces {
+            problems.append(
+                "the clusters differ in [[namespace]], limits.rooms_per_partition, limits.producers_per_room or "
+                    + "limits.idempotency_*: align them"
+            )
+        }
         if node.regionCarrier == nil { problems.append("region.peers is not set on \(node.name)") }
         return problems
     }

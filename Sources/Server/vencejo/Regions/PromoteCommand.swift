@@ -68,7 +68,10 @@ struct PromoteCommand: AsyncParsableCommand {
         if force, !wasPrimary { outcome.mayBeMissing = Loss(before) }
         if dryRun { before.lines.forEach(say) }
         // Said first, because it cannot be found out after the promotion.
-        if let loss = outcome.mayBeMissing { say(loss.text) }
+        if let loss = outcome.mayBeMissing {
+            say(loss.text)
+            warnAgainstForce(before.report)
+        }
         if !dryRun {
             if !wasPrimary {
                 _ = try await AnyNode.post(force ? "/promote?force=true" : "/promote", configurationOptions)
@@ -78,6 +81,21 @@ struct PromoteCommand: AsyncParsableCommand {
             describe(outcome)
         }
         if json { Output.line(AdminJSON.encode(outcome)) }
+        if dryRun, !force, !wasPrimary, !before.isCurrent(within: configuration.region.lagObjective) {
+            Output.error("vencejo: this cluster is not ready for a switch-over")
+            throw ExitCode.failure
+        }
+    }
+
+    private func warnAgainstForce(_ report: RegionReport) {
+        if report.role == .fenced {
+            say("This cluster was replaced, and lacks everything that its successor has accepted since.")
+        } else if report.role == .standby, report.isInContact {
+            say("The primary still answers. A promotion without --force loses nothing.")
+        }
+        if !report.hasSameNamespaces {
+            say("This cluster's namespaces or room limits differ from the primary's, and will apply to all rooms.")
+        }
     }
 
     private func say(_ line: String) { if !json { Output.line(line) } }

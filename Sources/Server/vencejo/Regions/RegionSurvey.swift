@@ -35,10 +35,11 @@ struct RegionSurvey {
         unreported == 0 && report.progress.completeUntil > 0 ? report.progress.completeUntil : nil
     }
 
-    /// Whether the standby has a copy of every partition, and is at most `limit` behind.
+    /// Whether the standby has the same namespaces and a copy of every partition, and is at most `limit` behind.
     func isCurrent(within limit: Interval) -> Bool {
         report.peerID != nil && report.role != .fenced && report.isInContact && completeUntil != nil
             && report.progress.copying == 0 && report.progress.lagMilliseconds <= limit.milliseconds
+            && report.hasSameNamespaces
     }
 
     var lines: [String] {

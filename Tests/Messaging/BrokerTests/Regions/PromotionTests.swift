@@ -43,6 +43,16 @@ import Testing
         #expect(try pair.east.publishNow("c") == Position(epoch: first.epoch, offset: 2))
     }
 
+    @Test("a standby that would retain less than its primary can only be promoted by force")
+    func otherNamespaces() throws {
+        let pair = try RegionPair(westNodes: 1) { isEast, settings in
+            if !isEast { settings.hub.namespaces = NamespaceTable([NamespacePolicy(retentionCount: 1)]) }
+        }
+        let reason = "the primary has other namespaces or room limits, so data could be lost: align them"
+        #expect(pair.west.request(1, .region(.promote)) == .refused(reason))
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+    }
+
     @Test("a primary that is forced back during a hand-over wins against its successor")
     func forcedBack() throws {
         let pair = try RegionPair()
