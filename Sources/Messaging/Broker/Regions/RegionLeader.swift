@@ -118,7 +118,9 @@ final class RegionLeader {
         case (.forcePromote, _): return change(.setRegion(state.forced))
         case (.follow, .fenced): return change(.setRegion(state.becoming(.standby)))
         case (.follow, _): return .refused("only a former primary that has learned of its successor can follow it")
-        case (.detach, .primary): return change(.setRegion(state.detached))
+        case (.detach, .primary):
+            peer.forget()
+            return change(.setRegion(state.detached))
         case (.detach, _): return .refused("only a primary can detach its standby")
         }
     }

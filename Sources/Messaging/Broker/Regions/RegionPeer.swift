@@ -40,6 +40,9 @@ final class RegionPeer {
         if message.cluster == state.peer { context.notePeerGeneration(hello.state.generation) }
     }
 
+    /// Keeps the last hello of a standby that has just stopped from pairing the clusters again.
+    func forget() { last = nil }
+
     private func mismatch(with greeting: Greeting) -> String? {
         let (hello, settings, state) = (greeting.hello, context.settings, state)
         for expected in [state.peer, settings.region.expectedPeer] {

@@ -53,6 +53,16 @@ import Testing
         #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
     }
 
+    @Test("a standby that is detached right after it has stopped stays detached")
+    func detached() throws {
+        let pair = try RegionPair(westNodes: 1)
+        pair.cut()
+        pair.run(100)
+        #expect(pair.east.request(1, .region(.detach)) == .accepted)
+        pair.run(500)
+        #expect(pair.east.broker(1).control.region?.peer == nil)
+    }
+
     @Test("a primary that is forced back during a hand-over wins against its successor")
     func forcedBack() throws {
         let pair = try RegionPair()
