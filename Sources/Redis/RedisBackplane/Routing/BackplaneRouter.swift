@@ -36,6 +36,8 @@ package final class BackplaneRouter {
     private var balancedRevision = 0
     private var nextRebalance = Instant.zero
     private var expectsMovesUntil = Instant.zero
+    /// A former master may still return best-effort messages, which later ones must not overtake.
+    private var awaitsReturns = false
     private var callSource: BackplaneServer?
 
     /// - Parameter addresses: the only server, all independent servers, or some nodes of a cluster.
@@ -96,6 +98,7 @@ package final class BackplaneRouter {
         guard balancedRevision != table.revision, table.now >= nextRebalance else { return }
         // A pass looks at every room, so the more there are, the rarer it is.
         nextRebalance = table.now + Interval(nanoseconds: table.servers.reduce(0) { $0 + $1.core.roomCount * 5000 })
+        awaitsReturns = false
         if !table.servers.map(handOver).contains(false) { balancedRevision = table.revision }
     }
 
@@ -130,9 +133,11 @@ package final class BackplaneRouter {
         table.servers.first { $0.core.holds(room) } ?? table.home(of: room)
     }
 
+    private var holdTime: Interval { HeldPublishes.delay + (awaitsReturns ? settings.socketTimeout : .zero) }
+
     private func publish(_ message: HeldPublishes.Message, wasReturned: Bool) {
         let slot = table.slot(of: message.room)
-        guard held.contains(slot) || table.hasMoved(slot, within: HeldPublishes.delay) else {
+        guard held.contains(slot) || table.hasMoved(slot, within: holdTime) else {
             return table.owner(of: slot).core.publish(message.body, to: message.room)
         }
         held.add((message.room.compacted(), message.body), to: slot, wasReturned: wasReturned)
@@ -140,7 +145,7 @@ package final class BackplaneRouter {
     }
 
     private func releasePublishes() {
-        for (room, body) in held.take(where: { [table] in !table.hasMoved($0, within: HeldPublishes.delay) }) {
+        for (room, body) in held.take(where: { [table, holdTime] in !table.hasMoved($0, within: holdTime) }) {
             table.home(of: room).core.publish(body, to: room)
         }
     }
@@ -223,7 +228,8 @@ package final class BackplaneRouter {
         for room in handover.streams { table.home(of: room.name).core.adopt(room) }
         for channel in handover.channels { table.home(of: channel.room).core.adopt(channel) }
         for update in handover.cursors { table.home(of: update.room).core.adopt(update) }
-        for item in handover.publishes { publish((item.room, item.body), wasReturned: true) }
+        if handover.publishes == nil { awaitsReturns = true }
+        for item in handover.publishes ?? [] { publish((item.room, item.body), wasReturned: true) }
         return handover.isComplete
     }
 }

@@ -23,7 +23,8 @@ struct Handover {
 
     var streams: [StreamRoom] = []
     var channels: [Channel] = []
-    var publishes: [PublishQueue.Item] = []
+    /// Nil while some of them are unanswered.
+    var publishes: [PublishQueue.Item]?
     var cursors: [CursorUpdate] = []
     /// False if some rooms are still waiting for replies from this server.
     var isComplete = true
