@@ -147,6 +147,7 @@ struct Swarm {
 
     private mutating func prepareForRegions(_ random: inout Xoshiro256, isStandby: Bool) {
         (keyPartitions, broker.keyPartitions) = (1, 1)
+        shards = shards.map { min($0, 3) }
         // A switch-over needs all groups of both clusters to work at the same time.
         faultSpacing = faultSpacing * random.pick([1, 2, 4])
         broker.region.startsAsStandby = isStandby
