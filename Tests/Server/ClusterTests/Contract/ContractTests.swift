@@ -23,18 +23,17 @@ extension RealProcesses {
 
         @Test(
             "the same promises hold over several Redis masters",
+            .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
-            arguments: Effort.of(["cluster"], thorough: ["cluster", "sharded"])
+            arguments: ["cluster", "sharded"]
         )
         func severalMasters(_ topology: String) async throws {
             try await RedisMasters.run(topology) { masters, nodes in
                 try await useEveryFeature(nodes)
-                if Effort.of(false, thorough: true) {
-                    try await masters.reshardAndFailOver()
-                    #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
-                    #expect(try await nodes.history(0, "news") == Array(1...7))
-                    try await idempotency(nodes)
-                }
+                try await masters.reshardAndFailOver()
+                #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
+                #expect(try await nodes.history(0, "news") == Array(1...7))
+                try await idempotency(nodes)
                 try await cursorsResume(nodes)
                 try await liveTrafficCrossesNodes(nodes)
                 try await revocation(nodes)
