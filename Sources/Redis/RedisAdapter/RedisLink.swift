@@ -287,6 +287,9 @@ final class RedisLink {
         inquire(RESPCommand("PING")) { [weak self] result in
             guard let self else { return }
             switch result {
+            case .failure(.timeout) where settings.isPubSubEnabled && core.link.isFallback:
+                // The pool is still retrying, but the link already knows what is wrong.
+                completion(RedisError.unavailable(core.link.reason).description)
             case .failure(let error): completion(error.description)
             case .success(let values):
                 if let error = values.first?.errorText { return completion(error) }

@@ -97,7 +97,10 @@ struct RedisChecks {
             let error = try ask(BlockingRedisClient(master), "PING").errorText
             return check(error == nil ? .ok : .failed, error ?? "answers at its announced address", fix: fix)
         } catch {
-            return check(.failed, error.description, fix: fix)
+            let naming =
+                "The certificate must cover the announced host: in Redis, set cluster-announce-hostname and "
+                + "`cluster-preferred-endpoint-type hostname`"
+            return check(.failed, error.description, fix: error.description.hasSuffix("mismatch") ? naming : fix)
         }
     }
 }

@@ -184,7 +184,8 @@ package final class BackplaneRouter {
             do {
                 if let map = try discovery.onReply(to: query, result) { table.apply(map, age: table.now - asked) }
             } catch {
-                table.standIn?.core.onLinkLost(error.description)
+                let reason = if case .topology(let text) = error { text } else { "\(query.server): \(error)" }
+                table.standIn?.core.onLinkLost(reason)
             }
         }
         if let server = connected.first(where: { $0.address == query.server }) {

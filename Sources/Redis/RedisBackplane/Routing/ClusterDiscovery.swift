@@ -56,6 +56,9 @@ struct ClusterDiscovery {
     }
 
     private static func problem(in info: RESPValue, from server: RedisAddress) -> String? {
+        if let error = info.errorText, error.hasPrefix("NOPERM") {
+            return "cannot check the cluster's state at \(server): \(error) (ACL rule +cluster|info)"
+        }
         let lines = (info.text ?? "").split(whereSeparator: \.isNewline)
         let assigned = lines.first { $0.hasPrefix("cluster_slots_assigned:") }?.split(separator: ":").last
         if let count = assigned.flatMap({ Int($0) }), count < SlotMap.slotCount {

@@ -285,6 +285,11 @@ async def mistakes(root: Path) -> None:
         report = nodes.run("doctor", "--node", "n0").stdout
         assert doctor in report, report
         nodes.stop()
+    whole("ACL", "SETUSER", "vencejo", "resetpass", ">other", "-cluster|info")
+    nodes = Nodes(VENCEJO, root, "cluster", [whole])
+    await nodes.report(1, f"{whole.address}: Redis refused: WRONGPASS")
+    whole("ACL", "SETUSER", "vencejo", ">secret")
+    await nodes.report(1, "ACL rule +cluster|info")
 
 
 with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
