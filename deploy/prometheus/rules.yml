@@ -110,8 +110,9 @@ groups:
 
       - alert: VencejoCertificateExpiring
         expr: |-
-          (tls_certificate_seconds_left{job="vencejo"} < 604800)
-          or (mesh_certificate_seconds_left{job="vencejo"} < 604800)
+          ((tls_certificate_seconds_left{job="vencejo"} < 604800)
+            or (mesh_certificate_seconds_left{job="vencejo"} < 604800))
+          or (region_certificate_seconds_left{job="vencejo"} < 604800)
         for: 1m
         labels:
           severity: warning
@@ -119,6 +120,30 @@ groups:
           summary: "A certificate of {{ $labels.node }} has less than a week left"
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#certificateexpiring"
+
+      - alert: VencejoStandbyLagging
+        expr: |-
+          (region_lag_seconds{job="vencejo"}
+            > on (instance) group_left () region_lag_objective_seconds{job="vencejo"})
+          or (region_paired{job="vencejo"} < 1)
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The standby cluster is too far behind, or not paired"
+          command: "vencejo region status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#standbylagging"
+
+      - alert: VencejoRegionFenced
+        expr: |-
+          region_role{job="vencejo", role="fenced"} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "This cluster was replaced as the primary, and does not follow its successor"
+          command: "vencejo region status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#regionfenced"
 
       - alert: VencejoDiskSlow
         expr: |-

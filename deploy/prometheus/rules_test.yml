@@ -146,6 +146,38 @@ tests:
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoCertificateExpiring", node="n1"}', value: 1}]
 
+  - name: StandbyLagging
+    interval: 30s
+    input_series:
+      - series: 'region_lag_seconds{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 9+0x13 11+0x13
+      - series: 'region_lag_objective_seconds{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 10+0x13 10+0x13
+      - series: 'region_paired{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 510s
+        exp_samples: [{labels: '{alertname="VencejoStandbyLagging", node="n1"}', value: 1}]
+
+  - name: RegionFenced
+    interval: 30s
+    input_series:
+      - series: 'region_role{job="vencejo", instance="n1:9000", node="n1", role="fenced"}'
+        values: 0+0x13 1+0x13
+      - series: 'region_role{job="vencejo", instance="n1:9000", node="n1", role="primary"}'
+        values: 1+0x13 0+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoRegionFenced", node="n1"}', value: 1}]
+
   - name: DiskSlow
     interval: 30s
     input_series:
