@@ -1,5 +1,4 @@
 import ArgumentParser
-import Dispatch
 import Foundation
 
 /// Measures what a flood of low priority does to critical messages.
@@ -119,8 +118,9 @@ struct Overload: ParsableCommand {
 
     private func phase(_ name: String, _ rate: Double, _ seconds: Double, _ flood: Flood, _ probe: AlertProbe) -> Phase
     {
-        // Both belong to the other thread until it signals.
+        // The probe belongs to the other thread until it signals.
         nonisolated(unsafe) let probe = probe
+        // Read only after the signal.
         nonisolated(unsafe) var alerts: AlertProbe.Outcome!
         let done = DispatchSemaphore(value: 0)
         Thread.detachNewThread { [patience] in

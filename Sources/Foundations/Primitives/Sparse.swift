@@ -40,6 +40,7 @@ public protocol SparseValue {
     @inlinable @inline(__always) public var projectedValue: Value? { box?.value }
 }
 
+// A shared box is copied before it is changed.
 extension Sparse: @unchecked Sendable where Value: Sendable {}
 
 extension Sparse: Equatable where Value: Equatable {

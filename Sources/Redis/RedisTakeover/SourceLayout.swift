@@ -40,7 +40,7 @@ struct SourceLayout: Equatable {
         let count = bounds.reduce(0) { $0 + ($1.last ?? -1) - ($1.first ?? 0) + 1 }
         guard count == SlotMap.slotCount, !ranges.contains(where: { $0.hasPrefix("[") }) else {
             throw TakeoverRefusal(
-                "slots of the Redis Cluster are moving or have no master: try again once redis-cli --cluster check passes"
+                "slots of the Redis Cluster are moving or have no master: retry once redis-cli --cluster check passes"
             )
         }
     }

@@ -77,7 +77,7 @@ struct LifecycleFeed {
         queue.append(visit)
     }
 
-    /// On a standby, events wait for a promotion. Visits that are over are left out, so that they do not fill the queue.
+    /// On a standby, events wait for a promotion. Finished visits are left out, so that they do not fill the queue.
     mutating func dropFinishedVisits() {
         guard batch.isEmpty, queue.count > 2 * (open.count + stored.count) else { return }
         var starts: [[UInt8]: Int] = [:]

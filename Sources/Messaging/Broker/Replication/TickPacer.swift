@@ -5,8 +5,8 @@ import Primitives
 /// Decides how long an idle shard may go without a tick.
 ///
 /// A shard is idle if it has no sessions and all its groups are quiet. It then ticks once per keepalive. After several
-/// seconds without input, all retries have run out too, and it sleeps longer. Shard 0 never does, because it watches the
-/// peers for the others.
+/// seconds without input, all retries have run out too, and it sleeps longer. Shard 0 never does, because it watches
+/// the peers for the others.
 final class TickPacer {
     private let context: ShardContext
     private let quiescence: Quiescence

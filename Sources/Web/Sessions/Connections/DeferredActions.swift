@@ -12,7 +12,9 @@ final class DeferredActions {
     /// Resumes the session's paused input after the current directive.
     func resume(_ session: ClientSession) { resumable.append(session) }
 
-    func shuffleResumes(using random: inout Xoshiro256) { resumable.shuffle(using: &random) }
+    func shuffleResumes(using random: inout Xoshiro256) {
+        for index in resumable.indices { resumable.swapAt(index, Int(random.below(UInt64(index + 1)))) }
+    }
 
     func runCloses() {
         while let (session, disconnect) = closing.popLast() { session.close(disconnect, waitsForPeer: false) }

@@ -38,7 +38,7 @@ final class ClientThrottle {
         if admission.mustPause { paused[Int(admission.priority.rawValue)].append(session.id) }
     }
 
-    /// A saturated loop spreads a burst of low-priority subscribes over time. Only for clients that retry by themselves.
+    /// A saturated loop spreads a burst of low-priority subscribes over time. Only for clients that retry.
     func admitsSubscribe(to room: RoomName) -> Bool {
         context.shedder.loopPressure == .calm || context.shedder.priority(of: room) != .low
             || ClientThrottle.subscribeRate.take(&subscribesFullAt, now: context.now)
