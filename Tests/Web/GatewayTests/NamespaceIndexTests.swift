@@ -52,4 +52,16 @@ struct NamespaceIndexTests {
         #expect(publish(in: 1) && publish(in: 2))
         #expect(!publish(in: 1))
     }
+
+    @Test("a connection that has used up a low rate gets a raised one at once")
+    func raisedRate() {
+        var allowance = PublishAllowance()
+        func accepted(perSecond: Int, at milliseconds: UInt64) -> Int {
+            let rate = RateLimit(perSecond: perSecond, burst: 200)
+            return (0..<300).count { _ in allowance.take(rate, namespace: 0, now: .zero + .milliseconds(milliseconds)) }
+        }
+        #expect(accepted(perSecond: 1, at: 0) == 200)
+        #expect(accepted(perSecond: 1000, at: 10) == 0)
+        #expect(accepted(perSecond: 1000, at: 60) == 50)
+    }
 }

@@ -239,7 +239,9 @@ final class MessageRouter {
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is
     /// owned here and nothing is queued before the message. Otherwise the count arrives as `.received`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
-        if context.hub.shedder.isEnabled, context.hub.shedder.admit(room, bytes: body.count).isRejected {
+        // The shedder cannot pause Redis clients, so they must not use up the rates that only pause.
+        if context.hub.shedder.priority(of: room) == .low, context.hub.shedder.admit(room, bytes: body.count).isRejected
+        {
             context.hub.observer?.willPublish(body, to: room, token, isAnswered: true)
             context.hub.receive(.received(token, .failure(.busy)))
             return nil

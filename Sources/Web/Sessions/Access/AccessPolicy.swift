@@ -123,7 +123,8 @@ struct AccessPolicy {
         if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) {
             return (error, .tooManyRequests)
         }
-        if context.shedder.isEnabled {
+        // A publisher that is neither paused nor rejected must not use up the rate of those that are.
+        if context.shedder.isEnabled, allowance.canPause || context.shedder.priority(of: room) == .low {
             allowance.admission = context.shedder.admit(room, bytes: bytes)
             if allowance.admission?.isRejected == true { return (shed(.publish, room, of: identity), .tooManyRequests) }
         }

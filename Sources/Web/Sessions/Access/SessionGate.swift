@@ -67,6 +67,7 @@ struct SessionGate {
             let publisher = caller(as: isGranted ? session.identity.asPublisher : nil)
             // `answer` may run during the call, and must be free to use the session's state.
             var allowance = session.gateState.allowance
+            allowance.canPause = true
             edge.gate.publish(request, by: publisher, &allowance, answer)
             if let admission = allowance.admission.take() { edge.throttle.apply(admission, to: session) }
             session.gateState.allowance = allowance

@@ -35,6 +35,8 @@ struct PublishAllowance {
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
     /// The load shedder's decision on the last publish, until the session has acted on it.
     var admission: LoadShedder.Admission?
+    /// False for HTTP requests, which the load shedder can reject but not slow down.
+    var canPause = false
 
     var isUnused: Bool { buckets.isEmpty }
 
@@ -42,6 +44,8 @@ struct PublishAllowance {
         var row = 0
         while row < buckets.count, buckets[row].namespace != namespace { row += 1 }
         if row == buckets.count { buckets.append((namespace, 0)) }
+        // A reload may have changed the rate. A bucket from before that is at worst empty.
+        buckets[row].fullAt = min(buckets[row].fullAt, now.nanoseconds + rate.tolerance + rate.interval)
         return rate.take(&buckets[row].fullAt, now: now)
     }
 }

@@ -71,6 +71,19 @@ import Testing
         #expect(scene.status(scene.other).limited.isEmpty && scene.status(scene.owner) == OverloadStatus())
     }
 
+    @Test("a flood from Redis clients, which cannot be paused, does not pause the other clients of its priority")
+    func unpausedFlood() throws {
+        let scene = try Scene()
+        let publisher = MiniClient(scene.cluster, on: scene.owner)
+        let shedder = scene.cluster.broker(scene.owner).hub.shedder
+        for _ in 0..<80 {
+            shedder.note(.severe)
+            _ = publisher.publishCounted("be:normal", String(repeating: "x", count: 30_000))
+            scene.run(10, publisher)
+        }
+        #expect(!shedder.admit(RoomName("normal"), bytes: 1).mustPause)
+    }
+
     @Test("a filling backlog closes to one priority after the other, and the reserve is bounded")
     func backlog() throws {
         let scene = try Scene()
