@@ -352,6 +352,8 @@ final class RedisConnection: ByteStreamHandler {
         finish(failure ?? refusal ?? .closed(reason.description))
     }
 
+    // Swift 6.3 crashes when it inlines this into `RedisLink.connect`.
+    @inline(never)
     private func finish(_ reason: RedisError) {
         failure = reason
         stream = nil
