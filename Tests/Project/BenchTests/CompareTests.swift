@@ -393,7 +393,9 @@ struct ProfileTests {
             // Parses the options and validates them, as a run does first.
             let parsed = try Bench.parseAsRoot(command)
             let named = try #require(Bench.configuration.subcommands.first { $0._commandName == command[0] })
-            #expect(type(of: parsed)._commandName == (named.configuration.defaultSubcommand ?? named)._commandName)
+            let nested = named.configuration.subcommands.first { $0._commandName == command.dropFirst().first }
+            let expected = nested ?? named.configuration.defaultSubcommand ?? named
+            #expect(type(of: parsed)._commandName == expected._commandName)
         }
     }
 
