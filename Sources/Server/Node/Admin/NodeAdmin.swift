@@ -55,7 +55,10 @@ struct NodeAdmin: Sendable {
             node: setup.own.id,
             metrics: { await monitor.snapshot().text },
             live: { report.live() },
-            ready: { await monitor.readiness($0) },
+            ready: { policy in
+                if let copy = await backplane.region?.readiness(), !copy.isHealthy { return copy }
+                return await monitor.readiness(policy)
+            },
             cluster: {
                 let status = await currentStatus()
                 return (status.health?.healthy ?? true, status.json())

@@ -63,6 +63,18 @@ struct NodeRegion: Sendable {
         return problems
     }
 
+    /// A standby cannot serve reads before it has its first copy. A node judges by the partitions that it owns.
+    func readiness() async -> HealthReport {
+        for shard in node.inboxes.indices {
+            let status = await ask(shard: shard) { $0.regionStatus() }
+            guard let state = status.state, state.role == .standby else { break }
+            if state.peer == nil || status.partitions.contains(where: { $0.isCopying && $0.completeUntil == 0 }) {
+                return .unhealthy("this standby has no copy of the primary yet: see vencejo region status")
+            }
+        }
+        return .healthy
+    }
+
     /// Whether a global balancer should send clients to this cluster.
     func primaryHealth() async -> HealthReport {
         let (status, acceptsWrites) = await ask(shard: 0) { ($0.regionStatus(), $0.acceptsWrites) }

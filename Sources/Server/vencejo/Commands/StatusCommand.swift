@@ -13,8 +13,8 @@ struct StatusCommand: AsyncParsableCommand {
         discussion: """
             Needs to reach only one node, which queries the others. Exits with 0 if all members respond and every \
             partition has all its replicas, with none diverging, so that a node can safely be stopped or replaced. \
-            Exits with 1 otherwise, and also while full disks reject writes or every node is drained. In Redis mode, \
-            exits with 1 while Redis cannot store messages.
+            Exits with 1 otherwise, and also while full disks reject writes, every node is drained or the cluster is \
+            fenced. In Redis mode, exits with 1 while Redis cannot store messages.
             """
     )
 
@@ -43,6 +43,7 @@ struct StatusCommand: AsyncParsableCommand {
         guard ClusterSurvey.isWhole(answers), !answers.contains(where: { $0.report?.health?.hasFullDisks == true })
         else { throw ExitCode.failure }
         if ClusterSurvey.isFullyDrained(answers) { throw ExitCode.failure }
+        if answers.contains(where: { $0.report?.region?.role == .fenced }) { throw ExitCode.failure }
     }
 
     private func printReport(_ configuration: ClusterConfiguration, _ answers: [ClusterSurvey.Answer]) {

@@ -249,6 +249,7 @@ def region_loss(east):
 
     east.start()
     east.says("fenced")
+    east.run("sh", "-c", "! vencejo status")
     assert not east.is_primary() and west.address in str(until(lambda: east.api("publish", "orders", data=1)))
     assert east.history("orders")[1] == [(1, "copied"), (2, "lost")]
     east.run("vencejo", "region", "follow")
@@ -293,6 +294,7 @@ def refusals(east):
     west.kill(erase=True)
     west.start(path="/status")
     west.says("expects")
+    assert "no copy" in west.http(9000, "/health/ready")[1]
     east.run("vencejo", "region", "detach")
     west.catch_up()
     assert west.history("orders") == east.history("orders")
