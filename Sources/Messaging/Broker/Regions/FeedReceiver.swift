@@ -37,7 +37,7 @@ final class FeedReceiver {
     private(set) var completeUntil: Timestamp
     /// The primary no longer knows the stream, or the copy is wrong.
     private(set) var hasEnded = false
-    /// The state differed from the primary's at the same position, so it must be replaced.
+    /// The state differed from the primary's at the same position.
     private(set) var hasDiverged: Bool
 
     init(_ owner: Owner, after former: FeedReceiver?, peer: RegionPeer) {
@@ -121,14 +121,14 @@ final class FeedReceiver {
 
     private func pull() {
         let copy = owner.copy
-        let continues = copy.mode == .following && copy.loadStart == nil && !hasDiverged
+        let continues = copy.mode == .following && copy.loadStart == nil
         let pull = RegionMessage.Pull(
             stream: stream,
             feed: source?.feed ?? 0,
             attempt: attempt,
             acknowledged: acknowledged,
             position: continues ? copy.position : SourcePosition(),
-            historySeed: owner.historySeed,
+            historySeed: hasDiverged ? 0 : owner.historySeed,
             sealedFor: copy.sealedFor,
             completeUntil: completeUntil
         )
@@ -138,7 +138,7 @@ final class FeedReceiver {
         if isForAll { nextBroadcast = owner.now + settings.silenceLimit }
         peer.send(.pull(pull), from: owner.replica, to: isForAll ? nil : source?.node)
         (nextPull, unreportedBytes, reportedDrain) = (owner.now + settings.heartbeat, 0, copy.drainedFor)
-        if continues, copy.drainedFor != 0, owner.context.control.region?.role == .promoting {
+        if continues, !hasDiverged, copy.drainedFor != 0, owner.context.control.region?.role == .promoting {
             peer.send(.drained(handOver: copy.drainedFor), from: owner.replica)
         }
     }

@@ -35,6 +35,7 @@ final class FeedSender {
     var isHeard: Bool { owner.now - lastHeard <= owner.context.settings.region.silenceLimit }
 
     func receive(_ pull: RegionMessage.Pull) {
+        if feed.hasConflict { peer.send(.conflict, from: owner.replica) }
         lastHeard = owner.now
         while let first = unacknowledged.first, first.sequence <= pull.acknowledged {
             bytesInFlight -= unacknowledged.removeFirst().byteCount

@@ -16,6 +16,8 @@ final class LogFeed {
         /// Sends the log that contains the snapshot's messages.
         case messages(upTo: LogIndex)
         case live
+        /// The standby has entries that this log lacks, and must not lose them to a snapshot.
+        case conflict
     }
 
     private unowned let owner: Owner
@@ -27,6 +29,7 @@ final class LogFeed {
     private var buffer: Deque<Entry> = []
     private var bufferedBytes = 0
     private var isReading = false
+    private var isContradicted = false
     private var reportedSeal: UInt64 = 0
     /// The time of the last command that was handed out.
     private(set) var time: Timestamp = 0
@@ -37,6 +40,9 @@ final class LogFeed {
         self.owner = owner
         let (copy, raft) = (owner.copy, owner.replica.raft)
         position = pull.position
+        if pull.position.generation == generation {
+            isContradicted = LogFeed.contradicts(pull, raft, seed: owner.historySeed)
+        }
         if pull.sealedFor != 0, pull.sealedFor == copy.drainedFor, let term = raft.term(at: copy.promotedAt) {
             position = SourcePosition(generation: copy.promotedIn, index: copy.promotedAt, term: term)
             preamble = [CopyCommand.adopt(position, copy.map.inverse).encoded]
@@ -50,6 +56,15 @@ final class LogFeed {
         if !continues { (phase, position, preamble) = (.queued, SourcePosition(generation: generation), []) }
     }
 
+    /// Whether the standby has copied another history, as it has if this cluster went back to older disks.
+    private static func contradicts(_ pull: RegionMessage.Pull, _ raft: RaftNode, seed: UInt64) -> Bool {
+        let position = pull.position
+        guard pull.historySeed != 0, position.index <= raft.appliedIndex else { return true }
+        guard position.index >= raft.firstIndex else { return pull.historySeed != seed }
+        // A leader that began new epochs may have reused the term of the entries that were lost.
+        return raft.term(at: position.index) != position.term || pull.historySeed != seed && position.term == raft.term
+    }
+
     /// An index map has to fit into one log entry.
     private static let adoptionLimit = 4 << 20
 
@@ -58,6 +73,7 @@ final class LogFeed {
     private var nextUnbuffered: LogIndex { position.index + LogIndex(buffer.count) + 1 }
 
     var isLive: Bool { if case .live = phase { true } else { false } }
+    var hasConflict: Bool { if case .conflict = phase { true } else { false } }
     var isAtEnd: Bool { isLive && position.index == replica.applied }
     var hasFullBatch: Bool { !isLive || bufferedBytes >= batchBytes || nextUnbuffered <= replica.raft.appliedIndex }
 
@@ -65,7 +81,7 @@ final class LogFeed {
     var holdsState: Bool {
         switch phase {
         case .confirming, .encoding, .state: true
-        case .queued, .messages, .live: false
+        case .queued, .messages, .live, .conflict: false
         }
     }
 
@@ -74,7 +90,7 @@ final class LogFeed {
     /// Nil until the snapshot has been taken.
     var firstNeeded: LogIndex? {
         switch phase {
-        case .queued, .confirming: nil
+        case .queued, .confirming, .conflict: nil
         case .encoding, .state, .messages, .live: position.index + 1
         }
     }
@@ -105,11 +121,15 @@ final class LogFeed {
             phase = .confirming(index)
         case .confirming(let barrier):
             guard let index = replica.applied, index >= barrier, let state = replica.snapshot else { return }
+            guard !isContradicted else {
+                phase = .conflict
+                return
+            }
             position.index = (replica.roomOwner?.withState { $0.logFloor } ?? index + 1) - 1
             position.term = replica.raft.term(at: position.index) ?? 0
             phase = .encoding(index)
             owner.context.outbox.storage.append(.encodeState(group: replica.group, index: index, state: state))
-        case .encoding, .state: break
+        case .encoding, .state, .conflict: break
         case .messages, .live: readAhead()
         }
     }
@@ -133,7 +153,7 @@ final class LogFeed {
         var entries = preamble
         preamble = []
         switch phase {
-        case .queued, .confirming, .encoding: break
+        case .queued, .confirming, .encoding, .conflict: break
         case .state(let bytes, let sent, let index):
             let end = min(bytes.count, sent + batchBytes)
             entries.append(CopyCommand.chunk(Array(bytes[sent..<end])).encoded)

@@ -57,6 +57,7 @@ final class RegionAgent {
         switch message.body {
         case .hello(let hello): leader?.offerRecords(to: node, whose: hello.state)
         case .records(let rows): leader?.copy(rows, sentIn: message.term)
+        case .conflict: leader?.noteConflict()
         case .drained(let handOver): leader?.noteDrained(message.group, for: handOver)
         case .pull, .batch, .unknownStream, .forkQuery, .fork:
             context.replicas[message.group]?.region?.receive(message, from: node, state)
@@ -67,6 +68,9 @@ final class RegionAgent {
         var status = RegionStatus()
         status.state = context.control.region
         status.problem = peer.problem
+        if status.state?.hasConflict == true || peer.current?.hello.state.hasConflict == true {
+            status.problem = RegionLeader.conflict
+        }
         if let last = peer.last {
             status.silence = context.now - last.time
             status.hasSameNamespaces = last.hello.namespacesDigest == peer.namespacesDigest

@@ -6,6 +6,11 @@ import Raft
 ///
 /// Each step follows from the two clusters' committed states, so either leader may be replaced at any time.
 final class RegionLeader {
+    static let conflict = """
+        the standby has data that the primary lacks, and has stopped copying: to keep that data, run `vencejo promote \
+        --force` on the standby; to discard it, stop the standby, run `vencejo region detach` on the primary, and \
+        start the standby with empty data directories
+        """
     private static let copiedPrefixes = [RecordPrefix.users, RecordPrefix.revoked]
 
     private let context: ShardContext
@@ -18,6 +23,8 @@ final class RegionLeader {
     private var announced: (state: RegionState, isDrained: Bool)?
     private var nextHello = Instant.zero
     private var nextRecords = Instant.zero
+    /// The primary's leader that offers records older than those that were copied.
+    private var olderRecords: (term: Term, since: Instant)?
 
     init(_ context: ShardContext, _ replica: Replica, peer: RegionPeer) {
         self.context = context
@@ -91,6 +98,13 @@ final class RegionLeader {
         return next
     }
 
+    func noteConflict() {
+        guard isIdle, state.role == .standby || state.role == .promoting, !state.hasConflict else { return }
+        var next = state.becoming(.standby)
+        next.hasConflict = true
+        propose(.setRegion(next))
+    }
+
     func noteDrained(_ group: GroupID, for handOver: UInt64) {
         guard let partition = group.partition, partition.rawValue < context.settings.allPartitions else { return }
         if handOver == state.revision { drained[group] = handOver }
@@ -105,6 +119,7 @@ final class RegionLeader {
         case _ where state.peer == nil:
             return .refused(peer.problem ?? "this cluster is not paired with another one")
         case (.promote, .standby):
+            guard !state.hasConflict else { return .refused(RegionLeader.conflict) }
             guard let primary = peer.current else {
                 return .refused(peer.problem ?? "the primary does not answer: if it is lost, force the promotion")
             }
@@ -139,7 +154,7 @@ final class RegionLeader {
     func offerRecords(to node: NodeID, whose other: RegionState) {
         let revision = context.control.records.revision
         guard isIdle, state.isSource, other.role == .standby || other.role == .promoting,
-            other.recordsRevision != revision, context.now >= nextRecords
+            !other.hasConflict, other.recordsRevision != revision, context.now >= nextRecords
         else { return }
         nextRecords = context.now + context.settings.region.heartbeat * 2
         peer.send(.records(ClusterRecords.Change(revision: revision, rows: copiedRows)), from: replica, to: node)
@@ -148,8 +163,15 @@ final class RegionLeader {
     func copy(_ source: ClusterRecords.Change, sentIn term: Term) {
         var next = state
         guard isIdle, next.role == .standby || next.role == .promoting, term == peer.current?.term,
-            next.recordsRevision != source.revision
+            next.recordsRevision != source.revision, !next.hasConflict
         else { return }
+        if let copied = next.recordsRevision, source.revision < copied {
+            // Only a deposed leader has older records, and not for long, unless the primary has gone back in time.
+            let since = olderRecords.flatMap { $0.term == term ? $0.since : nil } ?? context.now
+            olderRecords = (term, since)
+            if context.now - since > context.settings.region.silenceLimit * 3 { noteConflict() }
+            return
+        }
         let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
         let removed = copiedRows.filter { !names.contains($0.name) }
         let rows =

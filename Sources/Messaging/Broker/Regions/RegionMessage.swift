@@ -37,7 +37,7 @@ package struct RegionMessage: Equatable, Sendable {
         var acknowledged: UInt64
         /// Zero unless the partition can continue from there.
         var position: SourcePosition
-        /// See `Owner.historySeed`.
+        /// See `Owner.historySeed`. Also 0 if the copy has turned out to differ from the primary.
         var historySeed: UInt64
         var sealedFor: UInt64
         var completeUntil: Timestamp
@@ -65,6 +65,8 @@ package struct RegionMessage: Equatable, Sendable {
         /// All rows that a standby copies, and the primary's revision.
         case records(ClusterRecords.Change)
         case drained(handOver: UInt64)
+        /// The standby's copy of this partition is not a prefix of the primary's.
+        case conflict
         case pull(Pull)
         case batch(Batch)
         case unknownStream(UInt64)
@@ -81,7 +83,12 @@ package struct RegionMessage: Equatable, Sendable {
     var body: Body
 
     /// Determines the receiving shard. Nil if all shards get the message.
-    package var partition: PartitionID? { if case .drained = body { nil } else { group.partition } }
+    package var partition: PartitionID? {
+        switch body {
+        case .drained, .conflict: nil
+        default: group.partition
+        }
+    }
 }
 
 extension RegionMessage {
@@ -115,6 +122,7 @@ extension RegionMessage {
             writer.writeVarints(batch.bytesLeft, batch.fingerprint, UInt64(batch.entries.count))
             for entry in batch.entries { writer.writeBytes(entry) }
         case .unknownStream(let stream): writer.writeVarints(6, stream)
+        case .conflict: writer.writeVarint(9)
         case .forkQuery: writer.writeVarint(7)
         case .fork(let position):
             writer.writeVarint(8)
@@ -143,6 +151,7 @@ extension RegionMessage {
         case 6: return .unknownStream(try reader.readVarint())
         case 7: return .forkQuery
         case 8: return .fork(try SourcePosition(from: &reader))
+        case 9: return .conflict
         case let tag: throw .unknown(field: "region message", value: tag)
         }
     }

@@ -93,7 +93,7 @@ final class RegionPartition {
             if tail?.isComplete == true { propose(.tailSaved) }
             return
         }
-        guard state.role != .fenced else { return }
+        guard state.role != .fenced, !state.hasConflict else { return }
         if receiver?.hasEnded != false {
             guard owner.hasAppliedAll else { return }
             guard copy.loadStart == nil else { return propose(.abortLoad) }
@@ -119,11 +119,11 @@ final class RegionPartition {
         guard renewSession(state) else { return }
         switch message.body {
         case .pull(let pull): if isSource(state) { serve(pull, in: message, from: node) }
-        case .batch(let batch): receiver?.receive(batch, from: node, term: message.term)
+        case .batch(let batch): if !state.hasConflict { receiver?.receive(batch, from: node, term: message.term) }
         case .unknownStream(let stream): receiver?.noteUnknown(stream, in: message.term)
         case .forkQuery: if isSource(state) { peer.send(.fork(owner.copy.position), from: replica, to: node) }
         case .fork(let position): tail?.noteFork(position)
-        case .hello, .records, .drained: break
+        case .hello, .records, .drained, .conflict: break
         }
     }
 

@@ -23,6 +23,8 @@ package struct RegionState: Equatable, Sendable {
     package var peerAddress = ""
     /// This generation began with a forced promotion.
     package var wasForced = false
+    /// This standby has data that its primary lacks. It keeps them, and copies nothing more.
+    var hasConflict = false
     /// The standby's revision when it last asked for a hand-over.
     var peerRevision: UInt64 = 0
     /// The revision of the primary's records that this cluster has copied in this generation.
@@ -43,6 +45,7 @@ package struct RegionState: Equatable, Sendable {
     func becoming(_ role: Role, in generation: UInt64, isForced: Bool) -> RegionState {
         var next = becoming(role)
         (next.generation, next.wasForced, next.recordsRevision) = (generation, isForced, nil)
+        if role == .primary { next.hasConflict = false }
         return next
     }
 
@@ -57,7 +60,7 @@ package struct RegionState: Equatable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.write(role.rawValue)
-        writer.writeVarints(generation, revision, peerRevision, wasForced ? 1 : 0)
+        writer.writeVarints(generation, revision, peerRevision, (wasForced ? 1 : 0) | (hasConflict ? 2 : 0))
         writer.writeString(peerAddress)
         if let recordsRevision { writer.writeVarints(1, recordsRevision) } else { writer.writeVarint(0) }
         if let peer { writer.writeVarints(1, peer.high, peer.low) } else { writer.writeVarint(0) }
@@ -67,7 +70,9 @@ package struct RegionState: Equatable, Sendable {
         guard let role = Role(rawValue: try reader.readByte()) else { throw .malformed("role of a region") }
         self.role = role
         (generation, revision) = try (reader.readVarint(), reader.readVarint())
-        (peerRevision, wasForced) = try (reader.readVarint(), reader.readVarint() != 0)
+        peerRevision = try reader.readVarint()
+        let flags = try reader.readVarint()
+        (wasForced, hasConflict) = (flags & 1 != 0, flags & 2 != 0)
         peerAddress = try reader.readString(limit: RegionSettings.addressLimit, "address of a region")
         if try reader.readVarint() != 0 { recordsRevision = try reader.readVarint() }
         if try reader.readVarint() != 0 { peer = try ClusterID(high: reader.readVarint(), low: reader.readVarint()) }

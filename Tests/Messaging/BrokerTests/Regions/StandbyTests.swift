@@ -86,7 +86,7 @@ import Testing
         #expect(pair.west.executeNow("GET n") == "$2\r\n20\r\n")
     }
 
-    @Test("a copy that differs from the primary is replaced")
+    @Test("a copy that differs from the primary is reported")
     func divergence() throws {
         let pair = try RegionPair(westNodes: 1)
         var entry = RoomEntryWriter(timestamp: 0)
@@ -97,7 +97,31 @@ import Testing
         replica.mark()
         try pair.east.publishNow("a")
         pair.run(2000)
-        #expect(pair.west.texts() == ["a"])
+        #expect(pair.west.broker(1).regionStatus().problem == RegionLeader.conflict)
+    }
+
+    @Test("a standby keeps its data when the primary goes back to older disks", arguments: [0, 10])
+    func olderDisks(laterWrites: Int) throws {
+        let pair = try RegionPair()
+        let disk = pair.east.disk(1)
+        let texts = ["a", "b", "c", "d", "e"]
+        for text in texts { try pair.east.publishNow(text) }
+        pair.run(500)
+        pair.cut()
+        try pair.east.revive(1, disk)
+        pair.run(3000)
+        for _ in 0..<laterWrites { try pair.east.publishNow("other") }
+        pair.heal()
+        pair.run(3000)
+        for cluster in [pair.east, pair.west] {
+            #expect(cluster.broker(1).regionStatus().problem == RegionLeader.conflict)
+        }
+        #expect(pair.west.request(1, .region(.promote)) == .refused(RegionLeader.conflict))
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(2000)
+        #expect(pair.west.texts() == texts && pair.west.broker(1).regionStatus().problem == nil)
+        let saved = pair.tails.flatMap(\.entries).filter { String(decoding: $0.data, as: UTF8.self).contains("other") }
+        #expect(saved.count == laterWrites)
     }
 
     @Test(
