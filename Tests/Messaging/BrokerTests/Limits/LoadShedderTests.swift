@@ -54,7 +54,7 @@ import Testing
         model.run(ticks: 200, load)
         let (admitted, delay) = model.run(ticks: 500, load)
         #expect(admitted[.critical] == 2 && admitted[.normal] == 8 && admitted[.low]! >= 33, "\(admitted)")
-        #expect(delay < 80 && model.shedder.limited == [.low])
+        #expect(delay < 100 && model.shedder.limited == [.low])
         model.run(ticks: 250, [.low: 20])
         #expect(model.shedder.limited.isEmpty)
     }

@@ -54,12 +54,12 @@ extension RealProcesses {
                     #expect(try await eventually(within: 30) { try await errors(large) == (isLowered ? [107] : []) })
                     #expect(try await errors("small") == (isLowered ? [111] : []))
                     let upgrades = try (0..<5).map { _ in try PlainSocket.connect(cluster.nodes[0].gateway, "/ws") }
-                    #expect(upgrades.contains { $0.status == 429 } == isLowered)
+                    #expect(upgrades.contains { $0.status == 503 } == isLowered)
                 }
                 #expect(try await errors(large).isEmpty)
                 let lowered = cluster.toml()
                     .replacing("publish_rate = 0", with: "publish_rate = 1\npublish_burst = 1\nmax_message_size = 200")
-                try await reload(lowered + "\n[limits]\nupgrades_per_address = 1\n", isLowered: true)
+                try await reload(lowered + "\n[limits]\nupgrades_per_second = 1\n", isLowered: true)
                 try await reload(cluster.toml(), isLowered: false)
             }
         }
