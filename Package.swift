@@ -74,7 +74,15 @@ func embedding(_ files: [String], as name: String) -> Target {
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
-    .testTarget(name: name, dependencies: dependencies, resources: resources, swiftSettings: common + inOnePiece)
+    // Depending on the order of its files, the compiler attributes Glibc's structs to a C module of NIO.
+    let usesNIO = dependencies.contains { if case .productItem("NIOCore", _, _, _) = $0 { true } else { false } }
+    let imports = usesNIO ? unsafe(["-disable-upcoming-feature", "MemberImportVisibility"], .debug) : []
+    return .testTarget(
+        name: name,
+        dependencies: dependencies,
+        resources: resources,
+        swiftSettings: common + inOnePiece + imports
+    )
 }
 
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")

@@ -145,13 +145,12 @@ import Testing
     /// The descriptor of this process whose peer is the given port of this machine.
     private func descriptor(connectedTo port: Int) -> Int32? {
         (0..<4096).first { candidate in
-            // A `sockaddr_in`, whose members some builds attribute to a C module of NIO.
-            var address = [UInt16](repeating: 0, count: 8)
-            var length = socklen_t(16)
-            let outcome = address.withUnsafeMutableBytes {
-                getpeername(candidate, $0.baseAddress!.assumingMemoryBound(to: sockaddr.self), &length)
+            var address = sockaddr_in()
+            var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+            let outcome = withUnsafeMutablePointer(to: &address) {
+                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getpeername(candidate, $0, &length) }
             }
-            return outcome == 0 && Int(UInt16(bigEndian: address[1])) == port
+            return outcome == 0 && Int(UInt16(bigEndian: address.sin_port)) == port
         }
     }
 
