@@ -40,7 +40,7 @@ extension ClusterConfiguration {
         package var historyPage = 300
         package var pendingPublishes = 65_536
         package var pendingBytes = 0
-        package var overloadDelay = Interval.milliseconds(25)
+        package var overloadDelay = Interval.zero
         package var producersPerRoom = 1024
         package var idempotencyWindow = Interval.seconds(300)
         package var idempotencyEntries = 10_000
