@@ -102,6 +102,7 @@ struct Overload: ParsableCommand {
             workspace: workspace,
             threads: threads
         ) { file in
+            file.shedsLoad = hasPriorities
             file.special = namespaces.map { prefix, kind, priority in
                 (prefix, "class = \"\(kind)\"\npriority = \"\(hasPriorities ? priority : "normal")\"\npublish_rate = 0")
             }

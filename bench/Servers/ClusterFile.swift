@@ -43,6 +43,8 @@ struct ClusterFile {
     var heartbeat: (interval: Int, timeout: Int)?
     /// True if the control leader moves leaderships away from the most loaded node.
     var autoBalance = false
+    /// True if an overloaded node sheds load by priority.
+    var shedsLoad = false
     /// The lines of the `[region]` table.
     var region: String?
     /// More namespaces: a prefix, and the lines that make it special.
@@ -146,6 +148,7 @@ struct ClusterFile {
         out += """
 
             [limits]
+            \(shedsLoad ? "overload_delay = \"25ms\"" : "")
             max_connections = \(maxConnections)
             redirect_above = \(redirectAbove)
 
