@@ -282,6 +282,7 @@ import Testing
 
     @Test(
         "three nodes under a skewed load: an alert; with auto_balance under 20 %, and then it rests",
+        .thorough,
         arguments: Effort.of([true], thorough: [false, true])
     )
     func cluster(_ isAutomatic: Bool) throws {

@@ -26,7 +26,7 @@ extension RealProcesses {
             return file
         }
 
-        @Test("a cluster neither continues nor deletes the backups of another one with its name")
+        @Test("a cluster neither continues nor deletes the backups of another one with its name", .thorough)
         func twoClusters() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 let foreign = try await next(cluster, folder, isFull: true)
@@ -48,7 +48,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a chain with a missing or truncated file fails the check, and is followed by a full backup")
+        @Test("a chain with a missing or truncated file fails the check, and is followed by a full backup", .thorough)
         func broken() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 try await cluster.fail(["backup", "check", folder], saying: "has no *.backup files")

@@ -112,6 +112,7 @@ extension RealProcesses {
 
         @Test(
             "a damaged block is taken from another replica, also for a stream; with none intact, the backup fails",
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func otherReplica() async throws {

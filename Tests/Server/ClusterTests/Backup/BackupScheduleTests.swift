@@ -1,5 +1,6 @@
 import Admin
 import BackupFormat
+import Effort
 import Foundation
 import Glibc
 import Node
@@ -44,6 +45,7 @@ extension RealProcesses {
 
         @Test(
             "a backup goes to standard output or to a command; if the command fails, exit code and metrics say so",
+            .thorough,
             .timeLimit(.minutes(3))
         )
         func streams() async throws {
@@ -100,6 +102,7 @@ extension RealProcesses {
 
         @Test(
             "with --every, backups continue after one has failed, until the command is stopped",
+            .thorough,
             .timeLimit(.minutes(3))
         )
         func every() async throws {
@@ -124,6 +127,7 @@ extension RealProcesses {
 
         @Test(
             "--keep and --keep-daily delete old backups, but not the base of a kept one or unrelated files",
+            .thorough,
             .timeLimit(.minutes(3))
         )
         func keep() async throws {

@@ -1,5 +1,6 @@
 import Admin
 import AdminClient
+import Effort
 import Foundation
 import Primitives
 import RESP
@@ -125,7 +126,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a node whose log nobody reads keeps serving, counts the dropped lines, and still stops")
+        @Test("a node whose log nobody reads keeps serving, counts the dropped lines, and still stops", .thorough)
         func unreadLog() async throws {
             let options = ProcessCluster.Options(nodes: 1, mode: "standalone")
             try await ProcessCluster.run(options) { cluster in

@@ -9,7 +9,11 @@ import Testing
 
 extension RealProcesses {
     @Suite struct OverloadTests {
-        @Test("concurrent broadcasts of maximum size succeed without resetting a link", arguments: ["user:", "best:"])
+        @Test(
+            "concurrent broadcasts of maximum size succeed without resetting a link",
+            .thorough,
+            arguments: ["user:", "best:"]
+        )
         func broadcasts(prefix: String) async throws {
             var options = ProcessCluster.Options()
             // What a node with 512 MiB chooses.

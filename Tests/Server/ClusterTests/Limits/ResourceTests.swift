@@ -113,7 +113,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("the event loops keep up under load", .timeLimit(.minutes(3)))
+        @Test("the event loops keep up under load", .thorough, .timeLimit(.minutes(3)))
         func lag() async throws {
             try await ProcessCluster.run(Self.standalone()) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -158,6 +158,7 @@ extension RealProcesses {
 
         @Test(
             "on a full disk a node stops acknowledging, serves the rest, says so, and recovers",
+            .thorough,
             .enabled(if: canMount, "needs root to mount a small tmpfs"),
             .timeLimit(.minutes(5))
         )

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import RESP
@@ -103,6 +104,7 @@ extension RealProcesses {
             NODES and the Sentinel listener list it, as master and as replica, and drop it once it has left; \
             redis-py's RedisCluster works throughout
             """,
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(10))
         )

@@ -1,5 +1,6 @@
 import Admin
 import AdminClient
+import Effort
 import Foundation
 import Glibc
 import HistoryChecker
@@ -115,6 +116,7 @@ extension RealProcesses {
             drain under load: nothing acknowledged is lost, the node is empty within its \
             budget, and serves again after undrain
             """,
+            .thorough,
             .timeLimit(.minutes(8))
         )
         func drain() async throws {

@@ -159,6 +159,7 @@ extension RealProcesses {
 
         @Test(
             "one node grows into three without a restart; then any one may die and publishes continue",
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func growth() async throws {
@@ -263,6 +264,7 @@ extension RealProcesses {
 
         @Test(
             "a forgotten node exits when it comes back with its old disk",
+            .thorough,
             .timeLimit(.minutes(5)),
             // Of two nodes, the one whose name sorts first dials.
             arguments: [0, 2]
@@ -353,6 +355,7 @@ extension RealProcesses {
 
         @Test(
             "two disks are replaced, the second as soon as vencejo status allows it, and nothing is lost",
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func twoDisks() async throws {

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Primitives
 import Testing
@@ -10,7 +11,7 @@ extension RealProcesses {
     /// Changes of machines, disks and files, two at a time and in any order. `VENCEJO_CHANGES` sets how many,
     /// `VENCEJO_SEED` which.
     @Suite struct RandomChangeTests {
-        @Test("pairs of changes in any order lose nothing silently", .timeLimit(.minutes(30)))
+        @Test("pairs of changes in any order lose nothing silently", .thorough, .timeLimit(.minutes(30)))
         func anyOrder() async throws {
             let environment = ProcessInfo.processInfo.environment
             let count = environment["VENCEJO_CHANGES"].flatMap { Int($0) } ?? 4

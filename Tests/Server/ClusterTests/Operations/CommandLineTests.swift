@@ -2,6 +2,7 @@ import Admin
 import AdminClient
 import Checkout
 import ClusterConfiguration
+import Effort
 import Foundation
 import Glibc
 import Testing
@@ -192,7 +193,11 @@ extension RealProcesses {
             }
         }
 
-        @Test("vencejo cluster --kill-demo shows a failover in which nothing is lost", .timeLimit(.minutes(3)))
+        @Test(
+            "vencejo cluster --kill-demo shows a failover in which nothing is lost",
+            .thorough,
+            .timeLimit(.minutes(3))
+        )
         func killDemo() async throws {
             try await ProcessCluster.run { cluster in
                 let config = cluster.configurationPath

@@ -23,7 +23,7 @@ extension RealProcesses {
             try await cluster.restore(index, .replaced)
         }
 
-        @Test("declared moves keep epochs, and need only a majority of the members", .timeLimit(.minutes(3)))
+        @Test("declared moves keep epochs, and need only a majority of the members", .thorough, .timeLimit(.minutes(3)))
         func declared() async throws {
             try await ProcessCluster.run(Self.options()) { cluster in
                 try await cluster.startAtNewestLevel()

@@ -1,5 +1,6 @@
 import Admin
 import AdminClient
+import Effort
 import Foundation
 import HistoryChecker
 import Primitives
@@ -92,6 +93,7 @@ extension RealProcesses {
             with two of three nodes stopped the third is degraded: it refuses guaranteed publishes for now \
             and delivers best effort, and it heals
             """,
+            .thorough,
             .timeLimit(.minutes(5))
         )
         func lostQuorum() async throws {

@@ -1,5 +1,6 @@
 import Admin
 import AdminClient
+import Effort
 import Foundation
 import Glibc
 import RESP
@@ -424,6 +425,7 @@ extension RealProcesses {
 
         @Test(
             "after a node restarts, subscriptions resume automatically and the cluster counts them correctly",
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(4)),
             arguments: [SIGKILL, SIGTERM]

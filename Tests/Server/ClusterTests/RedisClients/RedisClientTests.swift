@@ -30,6 +30,7 @@ extension RealProcesses {
 
         @Test(
             "redis-py's asyncio client at three nodes: tasks, streams, groups, Pub/Sub",
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
             arguments: [2, 3]
@@ -58,6 +59,7 @@ extension RealProcesses {
 
         @Test(
             "redis-benchmark with pipelines, at a node and over the cluster ports",
+            .thorough,
             .enabled(if: installed("redis-benchmark") != nil, "needs redis-benchmark (redis-tools)"),
             .timeLimit(.minutes(5)),
             arguments: [false, true]

@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Glibc
 import Primitives
@@ -21,6 +22,7 @@ extension RealProcesses {
             kill -9 of the keys' owner under INCR, by a client pinned to its node, by \
             Sentinel.master_for and by RedisCluster: nothing acknowledged is lost or done twice
             """,
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
             arguments: Client.allCases

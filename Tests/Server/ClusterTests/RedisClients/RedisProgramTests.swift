@@ -1,4 +1,5 @@
 import Admin
+import Effort
 import Foundation
 import Testing
 
@@ -15,6 +16,7 @@ extension RealProcesses {
 
         @Test(
             "Celery, RQ, Dramatiq, Huey, BullMQ, Flask-Limiter, django-redis, channels_redis and redis-py's locks work",
+            .thorough,
             .enabled(if: hasPrograms, "needs Python with these programs; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5))
         )
@@ -56,6 +58,7 @@ extension RealProcesses {
 
         @Test(
             "no lock is held twice and no job is lost while the owner of the keys is killed",
+            .thorough,
             .enabled(if: hasPrograms, "needs Python with these programs; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5))
         )

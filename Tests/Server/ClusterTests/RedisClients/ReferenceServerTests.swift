@@ -1,3 +1,4 @@
+import Effort
 import Foundation
 import RedisProcess
 import Testing
@@ -8,6 +9,7 @@ extension RealProcesses {
     @Suite struct ReferenceServerTests {
         @Test(
             "random commands get the replies and cause the events that they do in Redis 8 and Valkey 9",
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .enabled(if: !RedisProcess.currentServers.isEmpty, "needs .build/redis8 or .build/valkey"),
             .timeLimit(.minutes(5))

@@ -1,6 +1,7 @@
 import Admin
 import AdminClient
 import Checkout
+import Effort
 import Foundation
 import Glibc
 import Locks
@@ -582,7 +583,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("nodes on different Redis servers warn about each other", .timeLimit(.minutes(3)))
+        @Test("nodes on different Redis servers warn about each other", .thorough, .timeLimit(.minutes(3)))
         func differentServers() async throws {
             try await run { cluster, _ in
                 let second = try RedisProcess(port: FreePorts.take(1)[0])

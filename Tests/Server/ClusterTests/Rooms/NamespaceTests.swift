@@ -95,6 +95,7 @@ extension RealProcesses {
 
         @Test(
             "an isolated node is degraded, temporarily refuses guaranteed publishes, and serves local best effort",
+            .thorough,
             .timeLimit(.minutes(4))
         )
         func isolated() async throws {

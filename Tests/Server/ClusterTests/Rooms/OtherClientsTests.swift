@@ -1,5 +1,6 @@
 import AdminClient
 import Checkout
+import Effort
 import Foundation
 import Glibc
 import Testing
@@ -84,6 +85,7 @@ extension RealProcesses {
 
         @Test(
             "centrifuge-python with Protobuf gets 3001 when its node is drained, and misses nothing",
+            .thorough,
             .enabled(if: hasPython, "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
             arguments: RunMode.here
@@ -117,6 +119,7 @@ extension RealProcesses {
 
         @Test(
             "centrifuge-python refreshes two-second tokens, even after a key rotation, and stays connected",
+            .thorough,
             .enabled(if: Python.has("centrifuge, jwt"), "needs Python with centrifuge-python and PyJWT"),
             .timeLimit(.minutes(3))
         )
