@@ -117,6 +117,7 @@ struct SourceFile: Sendable {
         while let byte = rest.first {
             if byte == escape[0], rest.starts(with: escape) {
                 rest = rest.dropFirst(escape.count)
+                if rest.first == UInt8(ascii: "\n") { result.append(UInt8(ascii: "\n")) }
                 // An interpolation may hold a string of its own.
                 rest = rest.first == UInt8(ascii: "(") ? skipInterpolation(rest) : rest.dropFirst()
             } else if byte == quote, rest.starts(with: end) {
