@@ -11,8 +11,8 @@ struct Profile {
     static let all: [Profile] = [
         Profile(
             name: "connect surge",
-            answers: "connections/s from handshake to subscribed",
-            commands: [["idle", "--connections", "10000"]]
+            answers: "success rate and latency of 10,000 handshakes in a second",
+            commands: [["capacity", "hold", "--connect-rate", "10000"]]
         ),
         Profile(
             name: "sustained",
@@ -107,6 +107,7 @@ struct List: ParsableCommand {
                     "faults", "nodes in network namespaces, faults one after the other",
                     "longest silences, one history, nothing lost",
                 ],
+                ["regions", "two clusters and a slow link", "lag, cost to the primary, time to promote"],
                 ["idle", "N idle connections, then a burst to each", "memory per connection, before and after"],
                 [
                     "redis commands", "Redis commands and Pub/Sub at one node's Redis listener",
@@ -125,10 +126,16 @@ struct List: ParsableCommand {
                     "hot", "all rooms with traffic at one owner of three, auto_balance on",
                     "latency before and after leaderships moved",
                 ],
+                ["overload", "three times the capacity at low priority", "critical p99, losses, time to recover"],
                 ["capacity ramp", "more connections, then higher rates", "the limit within [slo], and its bottleneck"],
                 ["capacity hold", "a surge, steady load or a soak, kill -9", "objectives, drift, time to resume"],
                 ["capacity heartbeats", "packet loss and jitter", "false closes, time to detect dead clients"],
                 ["capacity size", "none: it reads a report", "nodes, memory, bandwidth and cost at other sizes"],
+                [
+                    "peers", "connections, fan-out, publishes, commands, idling",
+                    "beside uWebSockets, JetStream and Redis",
+                ],
+                ["resubscribe", "clients leave and resume a busy room", "time to resume; nothing lost or reordered"],
                 ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],

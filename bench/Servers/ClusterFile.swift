@@ -12,6 +12,7 @@ struct ClusterFile {
         var adminPort: UInt16
         /// The port for Redis clients. 0: none.
         var respPort: UInt16 = 0
+        var regionPort: UInt16?
         var dataDirectory: String
     }
 
@@ -21,6 +22,8 @@ struct ClusterFile {
         /// The ports of the Sentinels that know the master.
         var sentinels: [UInt16] = []
         var waitReplicas = 0
+        /// With several masters, the ports besides `port`.
+        var shards: (topology: BenchTopology, ports: [UInt16])?
     }
 
     var nodes: [Node]
@@ -40,6 +43,10 @@ struct ClusterFile {
     var heartbeat: (interval: Int, timeout: Int)?
     /// True if the control leader moves leaderships away from the most loaded node.
     var autoBalance = false
+    /// True if an overloaded node sheds load by priority.
+    var shedsLoad = false
+    /// The lines of the `[region]` table.
+    var region: String?
     /// More namespaces: a prefix, and the lines that make it special.
     var special: [(prefix: String, lines: String)] = []
 
@@ -84,6 +91,7 @@ struct ClusterFile {
                 data_dir = "\(node.dataDirectory)"
 
                 """
+            if let port = node.regionPort { out += "region_port = \(port)\n" }
         }
         for (prefix, deliveryClass) in [("", "guaranteed"), (Self.bestEffortPrefix, "best_effort")] {
             out += """
@@ -104,6 +112,7 @@ struct ClusterFile {
                 "[[namespace]]\nprefix = \"\(prefix)\"\n\(lines)\n"
                 + "anonymous_subscribe = true\nanonymous_publish = true\n"
         }
+        if let region { out += "\n[region]\n\(region)\n" }
         if let redis {
             let sentinels = redis.sentinels.map { "\"127.0.0.1:\($0)\"" }.joined(separator: ", ")
             out += """
@@ -115,6 +124,9 @@ struct ClusterFile {
                 wait_replicas = \(redis.waitReplicas)
 
                 """
+            if let (topology, ports) = redis.shards {
+                out += "topology = \"\(topology.rawValue)\"\nservers = \(ports.map { "127.0.0.1:\($0)" })\n"
+            }
         }
         if nodes.contains(where: { $0.host != loopbackHost }) {
             // The nodes are in network namespaces that are not connected to any other network.
@@ -136,6 +148,7 @@ struct ClusterFile {
         out += """
 
             [limits]
+            \(shedsLoad ? "overload_delay = \"25ms\"" : "")
             max_connections = \(maxConnections)
             redirect_above = \(redirectAbove)
 

@@ -51,6 +51,7 @@ struct PeerDecoder {
             let group = try group()
             return .outvoted(group, at: try reader.readVarint())
         case .keepalive: return .keepalive
+        case .overloaded: return .overloaded(isSevere: try flag("overloaded"))
         case .standing: return .standing(mayLead: try flag("standing"))
         case .loads: return .loads(try partitionLoads())
         case .pulse: return .pulse(try nodePulse())
@@ -223,7 +224,7 @@ struct PeerDecoder {
         let next = try reader.readVarint()
         let publications = try publications()
         let flags = try reader.readByte()
-        let presence = flags & ~(FetchReply.detailsFlag | FetchReply.streamFlag)
+        let presence = flags & ~(FetchReply.detailsFlag | FetchReply.streamFlag | FetchReply.epochsFlag)
         guard presence <= 2 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
         let cursor = presence == 0 ? nil : try reader.readVarint()
         var reply = FetchReply(
@@ -237,6 +238,11 @@ struct PeerDecoder {
         )
         reply.isCursorOfFormerEpoch = presence == 2
         if flags & FetchReply.streamFlag != 0 { reply.stream = try StreamStatus(from: &reader) }
+        if flags & FetchReply.epochsFlag != 0 {
+            for _ in 0..<(try elements(atLeast: 2, "epochs")) {
+                reply.continuedEpochs.append(try Position(epoch: reader.readVarint(), offset: reader.readVarint()))
+            }
+        }
         if flags & FetchReply.detailsFlag != 0 {
             reply.failures = try FailedAttempts(from: &reader)
             reply.lineage = try EpochLineage(from: &reader)

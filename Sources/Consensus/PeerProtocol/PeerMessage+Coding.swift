@@ -60,6 +60,7 @@ extension PeerMessage {
         case .outvoted: .outvoted
         case .keepalive: .keepalive
         case .standing: .standing
+        case .overloaded: .overloaded
         case .loads: .loads
         case .settings: .settings
         case .pulse: .pulse
@@ -139,6 +140,7 @@ extension PeerMessage {
             writer.write(group)
             writer.writeVarint(index)
         case .keepalive: break
+        case .overloaded(let isSevere): writer.write(UInt8(isSevere ? 1 : 0))
         case .standing(let mayLead): writer.write(UInt8(mayLead ? 1 : 0))
         case .loads(let loads):
             writer.writeVarint(UInt64(loads.count))
@@ -291,6 +293,8 @@ extension FetchReply {
     static let detailsFlag: UInt8 = 4
     /// In the same byte: the status of the room's durable stream follows.
     static let streamFlag: UInt8 = 8
+    /// In the same byte: the continued epochs follow.
+    static let epochsFlag: UInt8 = 16
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -310,9 +314,12 @@ extension FetchReply {
         writer.write(publications)
         let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
         let hasDetails = failures != .zero || !lineage.isEmpty
-        writer.write(presence | (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag))
+        let flags = (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag)
+        writer.write(presence | flags | (continuedEpochs.isEmpty ? 0 : FetchReply.epochsFlag))
         if let cursor { writer.writeVarint(cursor) }
         stream?.encode(into: &writer)
+        if !continuedEpochs.isEmpty { writer.writeVarint(UInt64(continuedEpochs.count)) }
+        for end in continuedEpochs { writer.writeVarints(end.epoch, end.offset) }
         guard hasDetails else { return }
         failures.encode(into: &writer)
         lineage.encode(into: &writer)

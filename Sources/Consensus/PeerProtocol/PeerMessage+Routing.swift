@@ -3,7 +3,7 @@ import Raft
 import Rooms
 
 /// The two queues of a link. Messages in the same queue stay in order.
-package enum PeerLane: Sendable {
+@usableFromInline package enum PeerLane: Sendable {
     /// Messages that someone is waiting for, or whose order matters.
     case live
     /// Bulk data, which live messages may overtake. It may be dropped, and the receiver then asks for it again.
@@ -70,7 +70,7 @@ extension PeerMessage {
         case .uninterested(let partition, _): partition
         case .publications(let partition, _, _, _): partition
         case .acknowledge(let partition, _): partition
-        case .owners, .copies, .keepalive, .standing, .pulse, .loads, .settings: nil
+        case .owners, .copies, .keepalive, .standing, .pulse, .loads, .overloaded, .settings: nil
         case .snapshotChunk(let chunk): chunk.group.partition
         case .snapshotProgress(let group, _, _): group.partition
         case .snapshotRequest(let group), .replaying(let group, _): group.partition
@@ -98,11 +98,12 @@ extension PeerMessage {
         }
     }
 
-    /// Whether every shard of the receiver needs the message, because it is about the whole node.
-    package var isForAllShards: Bool {
+    /// Whether a shard of the receiver needs a message that is not about a single partition.
+    package func concerns(shard: Int, shardOf: (PartitionID) -> Int) -> Bool {
         switch self {
-        case .owners, .copies, .keepalive, .standing, .pulse: true
-        default: false
+        case .owners(let list): list.contains { shardOf($0.partition) == shard }
+        case .copies, .standing, .pulse, .overloaded: true
+        default: shard == 0
         }
     }
 }

@@ -44,6 +44,7 @@ package final class Broker {
     private let digests: DigestMaker
     private let comparison: ReplicaComparison
     private let load: LoadMonitor
+    private let overload: OverloadMonitor
     private let backupCut: BackupCut
     private let appends: AppendQueue
     private let keys: KeyAccess
@@ -55,6 +56,8 @@ package final class Broker {
     private let peerMonitor: PeerMonitor
     private let reporter: StatusReporter
     private let router: MessageRouter
+    private let regions: RegionAgent
+    private let pacer: TickPacer
 
     private var nextRebalance: Instant
     private var nextControl: Instant
@@ -79,6 +82,7 @@ package final class Broker {
         digests = DigestMaker(context)
         comparison = ReplicaComparison(context)
         load = LoadMonitor(context)
+        overload = OverloadMonitor(context)
         backupCut = BackupCut(context)
         appends = AppendQueue(context)
         keys = KeyAccess(context, timekeeper: timekeeper)
@@ -86,6 +90,7 @@ package final class Broker {
         let elections = Elections(context, leaderships: leaderships)
         let controlFollower = ControlFollower(context)
         controlAgent = ControlAgent(context, memberships: memberships, leaderships: leaderships)
+        regions = RegionAgent(context, controlAgent: controlAgent)
         installer = SnapshotInstaller(context, controlFollower: controlFollower)
         ownerships = Ownerships(
             context,
@@ -113,6 +118,7 @@ package final class Broker {
             leaderships: leaderships,
             doubt: doubt
         )
+        pacer = TickPacer(context, quiescence: driver.quiescence)
         peerMonitor = PeerMonitor(
             context,
             timekeeper: timekeeper,
@@ -126,7 +132,8 @@ package final class Broker {
             controlAgent: controlAgent,
             replicaCount: replicaCount,
             comparison: comparison,
-            load: load
+            load: load,
+            overload: overload
         )
         router = MessageRouter(
             context,
@@ -140,7 +147,8 @@ package final class Broker {
             replicaCount: replicaCount,
             digests: digests,
             comparison: comparison,
-            load: load
+            load: load,
+            overload: overload
         )
         context.attach(relays: Relays(context), replicas: Replicas(context), router: router)
         try controlFollower.restore(restored)
@@ -157,7 +165,9 @@ package final class Broker {
     package func advance(now: Instant, wall: Timestamp) { timekeeper.advance(to: now, wall: wall) }
 
     /// Runs the periodic tasks that are due. Call it about every 10 ms.
-    package func tick() {
+    ///
+    /// - Parameter lateness: how long the shard's own work has delayed this tick.
+    package func tick(lateness: Interval = .zero) {
         driver.tickRaft()
         hub.supportsOperations = featureLevel >= FeatureLevel.roomOperations
         hub.supportsEpochConditions = featureLevel >= FeatureLevel.epochConditions
@@ -167,6 +177,7 @@ package final class Broker {
         peerMonitor.checkLiveness()
         backupCut.tick()
         driver.tickReplicas()
+        regions.tick()
         let now = context.now
         if nextControl <= now {
             nextControl = now + settings.controlInterval
@@ -176,7 +187,6 @@ package final class Broker {
             reporter.updateReadiness()
             for replica in comparison.tick() { replica.markDamaged() }
         }
-        peerMonitor.sendKeepaliveIfDue()
         timekeeper.tick()
         ownerships.announceIfDue()
         if nextRebalance <= now {
@@ -187,17 +197,19 @@ package final class Broker {
         leaderships.tick()
         digests.tick()
         for relay in context.relays.all { relay.tick() }
+        overload.tick(lateness: lateness)
         hub.tick()
+        let pause = pacer.pause
+        peerMonitor.sendKeepaliveIfDue(beforePausing: pause)
+        timekeeper.expectPause(pause)
+        pacer.noteTick()
     }
 
-    /// True if nobody would notice if the next ticks came only every `BrokerSettings.idleTick`.
-    package var isIdle: Bool {
-        guard hub.sessionCount == 0, driver.quiescence.arePeersSteady else { return false }
-        let soon = context.wall + 2 * settings.idleTick.milliseconds
-        return context.replicas.all.allSatisfy { replica in
-            driver.quiescence.isQuiet(replica) && !(replica.isServing && replica.owner?.hasDeadline(by: soon) == true)
-        }
-    }
+    /// How long the next tick may be postponed. Zero unless the shard is idle. Any input can shorten it.
+    package var idlePause: Interval { pacer.pause }
+
+    /// False while `idlePause` lasts.
+    package var isTickDue: Bool { pacer.isTickDue }
 
     /// Does the work that the inputs since the last call made possible, except for what waits for `resumeApplying`, and
     /// fills the outbox. The caller must empty the outbox before the next call.
@@ -256,11 +268,15 @@ package final class Broker {
     package func onPeerDown(_ node: NodeID) { peerMonitor.linkWentDown(to: node) }
 
     package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
+        pacer.note(message)
         if peerMonitor.admitMessage(from: node) { router.receive(message, from: node) }
     }
 
     /// Takes a message from another shard of this node.
-    package func onShardMessage(_ message: ShardMessage) { context.agenda.post(message) }
+    package func onShardMessage(_ message: ShardMessage) {
+        pacer.noteInput()
+        context.agenda.post(message)
+    }
 
     /// Takes the nodes that gossip sees alive, and which of them ask to join. Members may have changed their addresses.
     /// A node that has left appears in neither list.
@@ -272,6 +288,22 @@ package final class Broker {
 
     /// A reload has changed `BrokerSettings.digests`.
     package func onSettingsReloaded(digests: [String: UInt64]) { controlAgent.report(digests: digests) }
+
+    // MARK: The other region
+
+    package func onRegionMessage(from node: NodeID, _ message: RegionMessage) {
+        pacer.noteInput()
+        regions.receive(message, from: node)
+    }
+
+    package func onTailSaved(_ tail: DivergedTail) {
+        context.replicas[GroupID(partition: tail.partition)]?.region?.tail?.noteSaved(tail)
+    }
+
+    /// False unless this cluster is the primary, as far as this shard knows.
+    package var acceptsWrites: Bool { context.acceptsWrites }
+
+    package func regionStatus() -> RegionStatus { regions.status() }
 
     // MARK: Replies to storage requests
 
@@ -295,6 +327,7 @@ package final class Broker {
 
     package func onStateEncoded(group: GroupID, index: LogIndex, _ bytes: [UInt8]) {
         context.replicas[group]?.sender.encoded(bytes, at: index)
+        context.replicas[group]?.region?.sender?.feed.encoded(bytes, at: index)
     }
 
     package func onStateDigested(group: GroupID, index: LogIndex, _ digest: UInt64) {
@@ -344,7 +377,10 @@ package final class Broker {
 
     /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by
     /// itself.
-    package func resign() { leaderships.resign() }
+    package func resign() {
+        pacer.noteInput()
+        leaderships.resign()
+    }
 
     /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
     package func standAgain() { leaderships.standAgain() }
@@ -397,8 +433,10 @@ package final class Broker {
 
     package func partition(of room: RoomName) -> PartitionID { settings.hub.map.partition(of: room) }
 
-    /// Whether this shard serves the room's partition.
-    package func owns(_ room: RoomName) -> Bool { context.replicas.roomOwner(serving: partition(of: room)) != nil }
+    /// Whether this shard serves the room's partition, and may write to it.
+    package func owns(_ room: RoomName) -> Bool {
+        context.replicas.roomOwner(serving: partition(of: room))?.acceptsWrites == true
+    }
 
     /// The rooms of a partition that have state or subscribers, some more than once. Nil unless this shard serves it.
     package func rooms(of partition: PartitionID) -> [RoomName]? {

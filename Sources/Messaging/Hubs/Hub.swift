@@ -21,10 +21,14 @@ package final class Hub {
     package let budget: WorkBudget
     /// Kept up to date by whoever answers the requests.
     package var backlog = Backlog()
+    package let shedder = LoadShedder()
     /// Whether the rooms' owners support `RoomOperation`s and tables.
     package var supportsOperations = false
     package var supportsEpochConditions = false
     package var supportsStreams = false
+    /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
+    /// the relays refuse all other writes.
+    package var writeRefusal: RequestError?
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
@@ -117,6 +121,7 @@ package final class Hub {
             registrations: registrations
         )
         router.onRefusal = { [unowned self] in receive($0) }
+        if settings.overloadDelay > .zero { shedder.follow(settings.namespaces) }
     }
 
     // MARK: Settings
@@ -130,7 +135,10 @@ package final class Hub {
     }
 
     /// Applies the namespaces that the cluster has agreed on.
-    package func follow(_ namespaces: NamespaceTable) { classChanges.adopt(namespaces) }
+    package func follow(_ namespaces: NamespaceTable) {
+        classChanges.adopt(namespaces)
+        if context.settings.overloadDelay > .zero { shedder.follow(namespaces) }
+    }
 
     package func policy(of room: HubRoomID) -> NamespacePolicy { registry[room].policy }
     package func policy(for room: RoomName) -> NamespacePolicy { context.policy(for: room) }
@@ -263,6 +271,9 @@ package final class Hub {
 
     /// Answered by `.subscribed`.
     package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {
+        if !options.consumer.isEmpty, let writeRefusal {
+            return context.emit(.subscribed(token, room, .failure(writeRefusal)))
+        }
         if options.watchesStream { delivery.watchStream(of: room, for: token.session) }
         subscribes.subscribe(token, to: room, options: options)
     }
@@ -322,6 +333,11 @@ package final class Hub {
     /// True if clients should wait for the answer to one request before their next one is read.
     package var isBackedUp: Bool { backlog.isBackedUp(with: uncounted) }
 
+    /// The same for a client that publishes at this priority.
+    package func isBackedUp(for priority: RoomPriority) -> Bool {
+        backlog.isBackedUp(with: uncounted, for: priority) || priority == .low && router.relayRequests.count >= 128
+    }
+
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     package func publish(
         _ token: RequestToken,
@@ -346,7 +362,10 @@ package final class Hub {
 
     /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
-        guard !backlog.isOutOfMemory else { return context.emit(.published(token, .failure(.busy))) }
+        if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
+        guard !backlog.isOutOfMemory || backlog.hasReserve && shedder.priority(of: room) < .normal else {
+            return context.emit(.published(token, .failure(.busy)))
+        }
         let partition = context.partition(of: room)
         router.send(.announce(partition, room, body: body), to: partition)
         uncounted.bytes += body.count
@@ -356,6 +375,7 @@ package final class Hub {
     /// Like `publish`, but answered by `.received` with the number of subscribers that the message was sent to.
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
+        if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
         guard stores(room) else {
             let partition = context.partition(of: room)
             let body = stamped(body, policy(for: room))

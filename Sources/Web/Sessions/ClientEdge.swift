@@ -10,7 +10,7 @@ import WebSocket
 ///
 /// The caller calls `handle` with the directives after it has settled the broker, `tick` about every 10 ms, and
 /// `endTurn` at the end of each turn with output. Frames are gathered during a turn. At its end, each connection with
-/// output is written and flushed once.
+/// output is written and flushed once. A large fan-out takes several turns (see `FlushPacer`).
 ///
 /// The edge only routes events. The state and the rules of each subject are in the parts that it creates.
 ///
@@ -18,6 +18,10 @@ import WebSocket
 package final class ClientEdge {
     package let configuration: GatewayConfiguration
     let broker: any EdgeBroker
+    // Derived once, because a computed property of `configuration` may copy all of it.
+    let knowsUsers: Bool
+    let verifiesTokens: Bool
+    let queueBytes: Int
     let protocolLimits: ClientProtocolLimits
     let namespaces: NamespaceIndex
     /// The heartbeat of connections without a room that requires a tighter one.
@@ -43,6 +47,7 @@ package final class ClientEdge {
     let pusherPresence: PusherPresence
     let pusherCounts: PusherCounts
     let streams: StreamFeeds
+    let throttle: ClientThrottle
     private let drain: ClientDrain
     private var drainNotices = DrainNotices()
     private var lastRequest: UInt32 = 0
@@ -66,6 +71,9 @@ package final class ClientEdge {
         precondition(configuration.pingInterval > .zero && configuration.pingTimeout > .zero)
         self.configuration = configuration
         self.broker = broker
+        knowsUsers = configuration.knowsUsers
+        verifiesTokens = configuration.tokens != nil
+        queueBytes = configuration.queueBytes
         apiKeys = configuration.apiKey.isEmpty ? [] : [BackendKey(secret: configuration.apiKey)]
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
@@ -89,10 +97,13 @@ package final class ClientEdge {
         pusherPresence = PusherPresence(context: context, sessions: sessions, announcer: presence)
         pusherCounts = PusherCounts(context: context, announcer: presence)
         streams = StreamFeeds(context: context)
+        throttle = ClientThrottle(context: context, sessions: sessions)
         drain = ClientDrain(connections: connections)
-        backends.afterAnswer = { [weak self] in
-            self?.deferred.runResumes()
-            self?.finishInput()
+        // A weak reference to the edge would send each of its retains through a side table.
+        backends.afterAnswer = { [deferred, dispatcher, context] in
+            deferred.runResumes()
+            deferred.runCloses()
+            if dispatcher.needsFlush { context.loop.needsFlush() }
         }
     }
 
@@ -109,6 +120,9 @@ package final class ClientEdge {
 
     func readClocks() { context.readClocks() }
     func calledBroker() { context.calledBroker() }
+
+    /// Applies the sizes and rates of `new` to all connections, and ignores its other settings.
+    package func adoptLimits(of new: GatewayConfiguration) { context.adoptLimits(of: new) }
 
     // MARK: Connections
 
@@ -159,6 +173,7 @@ package final class ClientEdge {
         sessions.remove(session)
         dispatcher.delivery.close(session.id.slot)
         drainNotices.forget(session.id)
+        throttle.forget(session.id)
         broker.closeSession(session.id)
         calledBroker()
     }
@@ -222,6 +237,8 @@ package final class ClientEdge {
     package func tick(now: Instant, wall: Timestamp) {
         context.setClocks(now: now, wall: wall)
         timers.fireDue()
+        throttle.tick(deferred)
+        dispatcher.announceShedMessages()
         deferred.runResumes()
         if !drainNotices.isEmpty, !broker.isBackedUp {
             for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.dialect.announceCapacity() }
@@ -237,7 +254,7 @@ package final class ClientEdge {
     /// Called after any input. Schedules its output for the end of the turn.
     func finishInput() {
         deferred.runCloses()
-        if dispatcher.delivery.hasOutput { context.loop.needsFlush() }
+        if dispatcher.needsFlush { context.loop.needsFlush() }
     }
 
     package func endTurn() {

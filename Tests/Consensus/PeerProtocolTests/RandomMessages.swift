@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 59
+    static let cases = 60
     static let raftCases = 11
     var random: Xoshiro256
 
@@ -74,6 +74,7 @@ struct RandomMessages {
             )
             reply.isCursorOfFormerEpoch = reply.cursor != nil && flip()
             reply.failures = cursorDetails().failures
+            if flip() { reply.continuedEpochs = [Position(epoch: random.next(), offset: number())] }
             if flip() { reply.lineage.close(at: Position(epoch: random.next(), offset: number())) }
             return .fetched(reply)
         case 7: return .uninterested(partition(), room())
@@ -110,6 +111,7 @@ struct RandomMessages {
         case 57:
             let rows = QuotaKey.Kind.allCases.map { QuotaUsage.Row(QuotaKey($0, bytes(300)), amount: number()) }
             return .quotaUsage(QuotaUsage(startsOver: flip(), rows: rows))
+        case 59: return .overloaded(isSevere: flip())
         case 58: return .emulation(bytes(300))
         case 43: return .trackKeys(partition(), isOn: flip())
         case 44:
@@ -187,7 +189,7 @@ struct RandomMessages {
         case 30: return .controlRequest(token: number(), .move(partition(), id(&random)))
         case 31: return .controlRequest(token: number(), .setLeaving(id(&random), flip()))
         case 32: return .controlRequest(token: number(), .setWeight(id(&random), UInt8(truncatingIfNeeded: number())))
-        case 33: return .controlRequest(token: number(), .forget(id(&random)))
+        case 33: return .controlRequest(token: number(), flip() ? .forget(id(&random)) : .region(.follow))
         case 34: return .controlReply(token: number(), .accepted)
         case 35: return .controlReply(token: number(), .refused("no: \(number())"))
         case 36: return .standing(mayLead: flip())

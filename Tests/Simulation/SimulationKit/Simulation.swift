@@ -60,11 +60,18 @@ package final class Simulation {
     /// Changes of membership were in progress when a liveness run chose its core.
     var wasChanging = false
 
-    package init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
+    /// Sees the output of each shard, in runs with two regions.
+    var onOutbox: ((Outbox, SimulatedNode, _ shard: Int) -> Void)?
+
+    package convenience init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
+        self.init(seed: seed, options: options, standbyOf: nil)
+    }
+
+    init(seed: UInt64, options: SimulationOptions, standbyOf primary: Swarm?) {
         self.seed = seed
         self.options = options
         var random = Xoshiro256(seed: seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
-        swarm = Swarm(random: &random, options: options)
+        swarm = Swarm(random: &random, options: options, standbyOf: primary)
         networkRandom = random.split()
         diskRandom = random.split()
         faultRandom = random.split()
@@ -83,8 +90,8 @@ package final class Simulation {
         core = Array(nodes.indices)
     }
 
-    /// Ten times what the busiest seeds need.
-    static let mostEvents: UInt64 = 2_000_000
+    /// Ten times what the busiest seeds need, for every ten nodes.
+    private var mostEvents: UInt64 { 2_000_000 * UInt64((swarm.nodes + 9) / 10) }
 
     // MARK: Time
 
@@ -100,8 +107,8 @@ package final class Simulation {
     func run(until end: Instant) {
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
-            if trace.events > Simulation.mostEvents {
-                return fail("more than \(Simulation.mostEvents) events: probably a livelock")
+            if trace.events > mostEvents {
+                return fail("more than \(mostEvents) events: probably a livelock")
             }
             switch event {
             case .call(let body):
@@ -129,6 +136,10 @@ package final class Simulation {
 
     /// Runs the whole seed.
     package func run() -> SimulationResult {
+        if options.hasStandby {
+            RegionSimulation(primary: self).run()
+            return result()
+        }
         for node in nodes where !node.isOutside { start(node) }
         run(until: now + .milliseconds(400))
         makeClients()

@@ -48,10 +48,14 @@ package struct SimulationOptions: Sendable {
     /// Clients compete for locks with short times to live, among slow commands that take their time. Not for liveness
     /// runs.
     package var hasLocks = false
+    /// A second cluster follows the first, and they swap roles. It can only be combined with `restoresDisks`.
+    package var hasStandby = false
     /// Keep every event as a line of text.
     package var isTraced = false
     /// The length of the fault phase in virtual time, or nil for a random length.
     package var faultPhase: Interval?
+    /// Replaces the drawn cluster with one of this size that has the default settings.
+    var productionNodes: Int?
 
     package init(
         isLiveness: Bool = false,
@@ -63,9 +67,11 @@ package struct SimulationOptions: Sendable {
         hasSchedule: Bool = false,
         hasTables: Bool = false,
         hasLocks: Bool = false,
+        hasStandby: Bool = false,
         isTraced: Bool = false
     ) {
         self.hasLocks = hasLocks || [.readAheadOfLog, .stampOnArrival, .ignoreReplay].contains(planted)
+        self.hasStandby = hasStandby
         self.hasPresence = hasPresence
         self.hasSchedule = hasSchedule
         self.hasTables = hasTables
@@ -88,6 +94,7 @@ package struct SimulationOptions: Sendable {
         if hasSchedule { command += " --schedule" }
         if hasTables { command += " --tables" }
         if hasLocks { command += " --locks" }
+        if hasStandby { command += " --standby" }
         if let planted { command += " --plant \(planted.rawValue)" }
         return command
     }

@@ -43,6 +43,7 @@ final class EntryApplier {
                 return replica.fail(at: entry.index, "\(entry.kind): \(error)")
             }
             replica.saver.noteApplied(bytes: entry.data.count)
+            replica.region?.sender?.feed.applied(entry)
             count += 1
         }
         if count > 0 { applied(upTo: entries[count - 1], replica) }
@@ -104,7 +105,7 @@ final class EntryApplier {
             case .control: try controlFollower.apply(entry)
             case .rooms(let owner):
                 let before = owner.effects.count + owner.withState { $0.roomVisits }
-                try owner.state.apply(index: entry.index, data: entry.data, into: &owner.effects)
+                try owner.apply(entry)
                 let steps = owner.effects.count + owner.withState { $0.roomVisits } - before
                 context.hub.budget.spend(steps + WorkBudget.units(bytes: entry.data.count), on: .applying)
             case .keys(let owner):

@@ -28,6 +28,8 @@ final class Replica {
     private(set) var saver: SnapshotSaver!
     private(set) var sender: SnapshotSender!
     private(set) var receiver: SnapshotReceiver!
+    /// Nil for the control group, and in a cluster without a second region.
+    var region: RegionPartition?
     /// The term in which this leader waits for the cluster's time before it serves.
     var awaitsTimeIn: Term = 0
     /// The state of a snapshot that storage has installed and Raft has not accepted yet.
@@ -86,6 +88,9 @@ final class Replica {
         receiver = SnapshotReceiver(self, context)
     }
 
+    /// Reads Raft's computed properties in place. `raft.lastIndex` would retain all of the node's buffers first.
+    func withRaft<R>(_ body: (inout RaftNode) -> R) -> R { body(&raft) }
+
     /// Schedules the replica for this turn's work.
     func mark() {
         // A late answer from the disk may concern a replica that was removed in the meantime.
@@ -97,8 +102,8 @@ final class Replica {
     /// Called with every tick.
     func watchReplay() {
         // A damaged replica applies nothing, and is counted as missing anyway.
-        let applied = isFaulty ? raft.commitIndex : raft.appliedIndex
-        if replay.note(applied: applied, committed: raft.commitIndex, hasLeader: hasHadLeader, at: context.now) {
+        let (applied, committed) = withRaft { (isFaulty ? $0.commitIndex : $0.appliedIndex, $0.commitIndex) }
+        if replay.note(applied: applied, committed: committed, hasLeader: hasHadLeader, at: context.now) {
             reportReplay()
         }
     }

@@ -22,6 +22,7 @@ final class RoomOwner: Owner {
     private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     var histories = HistoryReads()
+    private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
     private var deletions = RoomDeletions()
     private var sweep = SweepSchedule()
@@ -55,6 +56,13 @@ final class RoomOwner: Owner {
 
     override var newestTime: Timestamp { state.now }
 
+    /// Applies a committed entry, and adds its results to `effects`.
+    func apply(_ entry: Entry) throws(DecodeError) {
+        try state.apply(index: entry.index, data: entry.data, into: &effects) { room in
+            isServing && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
+        }
+    }
+
     // MARK: Serving
 
     override var isBegun: Bool {
@@ -75,29 +83,56 @@ final class RoomOwner: Owner {
 
     override func settingsChanged() {
         // A former change may still be on its way through the log.
-        guard (configured ?? state.namespaces) != context.shared.namespaces else { return }
+        guard acceptsWrites, (configured ?? state.namespaces) != context.shared.namespaces else { return }
         configured = context.shared.namespaces
         gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
     }
 
-    override func began() { deletions.interestWasLost(at: now) }
+    override func began() {
+        deletions.interestWasLost(at: now)
+        if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
+    }
 
     override func ended() {
+        writesStopped()
         presence = nil
-        tables.take()?.end()
         audience = Audience(context.settings.channelNames)
         reads = ConfirmedReads()
-        failures = RecentFailures()
+        expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
+    }
+
+    override func writesStopped() {
+        tables.take()?.end()
+        failures = RecentFailures()
         sweep.finish(isWhole: false)
         adopting = 0
         configured = nil
         state.forgetReleases()
     }
 
+    override var copy: CopyState { state.copy }
+    override var historySeed: UInt64 { state.epochSeed }
+
+    override var fingerprint: UInt64 {
+        withState {
+            SplitMix64.mix(SplitMix64.mix($0.now ^ UInt64($0.roomCount) << 44) &+ UInt64(clamping: $0.retainedBytes))
+                | 1
+        }
+    }
+
+    override func historyWasReset() {
+        // An empty list makes a relay register again.
+        for room in audience.roomNames.sorted(by: RoomName.precedes) {
+            let message = PeerMessage.publications(partition, room, epoch: state.head(of: room).epoch, [])
+            for node in audience.listeners(to: room).nodes { context.send(message, to: node) }
+        }
+    }
+
     /// The node is down, so its subscribers are removed.
     func remove(_ node: NodeID) {
         deletions.interestWasLost(at: now)
+        if !audience.roomNames.isEmpty { expectedReaders.addAll(at: now) }
         audience.remove(node)
         presence?.linkWasLost(to: node)
     }
@@ -120,6 +155,7 @@ final class RoomOwner: Owner {
 
     /// Adds commands to the entry that this turn will propose.
     func gather(_ add: (inout RoomEntryWriter) -> Void) {
+        guard acceptsWrites else { return }
         closeOldEntry()
         if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
         add(&batch!)
@@ -145,14 +181,19 @@ final class RoomOwner: Owner {
 
     override func take(_ message: PublishStream) {
         makeSpace(for: message.commands.count)
-        for (offset, command) in message.commands.enumerated() {
-            gather {
-                $0.publish(
-                    relay: message.relay,
-                    sequence: message.first + UInt64(offset),
-                    acknowledgedBelow: message.acknowledgedBelow,
-                    command: command
-                )
+        let (commands, limit) = (message.commands, context.settings.batchBytes)
+        var next = 0
+        while next < commands.count, acceptsWrites {
+            gather { batch in
+                repeat {
+                    batch.publish(
+                        relay: message.relay,
+                        sequence: message.first + UInt64(next),
+                        acknowledgedBelow: message.acknowledgedBelow,
+                        command: commands[next]
+                    )
+                    next += 1
+                } while next < commands.count && batch.byteCount < limit
             }
         }
     }
@@ -209,14 +250,17 @@ final class RoomOwner: Owner {
             }
             let receivers = UInt32(clamping: row.map { rooms[$0].receivers } ?? 0)
             let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
-            if let row = results.firstIndex(where: { $0.relay == relay }) {
+            if let row = results.indices.first(where: { results[$0].relay == relay }) {
                 results[row].results.append(result)
             } else {
-                results.append(PublishedResults(partition: partition, relay: relay, results: [result]))
+                var list: [PublishedResults.Result] = []
+                list.reserveCapacity(min(effects.count, 16))
+                list.append(result)
+                results.append(PublishedResults(partition: partition, relay: relay, results: list))
             }
         }
         tables?.note(effects)
-        for watch in context.prefixWatches { watch.note(effects) }
+        for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
         if let invalidator = context.roomInvalidator { for row in rooms { invalidator.check(row.name) } }
         for result in results {
             if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
@@ -273,7 +317,9 @@ final class RoomOwner: Owner {
     }
 
     func remove(_ node: NodeID, from room: RoomName) {
-        if audience.remove(node, from: room) { state.delayVacancy(of: room, until: time) }
+        guard audience.remove(node, from: room) else { return }
+        state.delayVacancy(of: room, until: time)
+        expectedReaders.add(room, at: now)
     }
 
     func receive(_ counts: [SubscriberCount], token: UInt64, from node: NodeID) {
@@ -353,6 +399,7 @@ final class RoomOwner: Owner {
     // MARK: Cursors
 
     func receive(_ updates: [CursorUpdate]) {
+        guard acceptsWrites else { return }
         failures.note(updates, at: now)
         gather { $0.cursors(updates) }
     }
@@ -420,11 +467,19 @@ final class RoomOwner: Owner {
         let time = max(state.now, context.wall)
         let readsHeld = !request.consumer.isEmpty && state.cursorDetails(request.consumer, in: room).backlogLimit > 0
         let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
+        if !acceptsWrites, request.linearizable, request.epoch == head.epoch, request.from > head.next {
+            // The client comes from the primary, and is ahead of this copy. Its relay asks again.
+            return context.send(request.reply(.notOwner(nil)), to: node)
+        }
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
         reply.stream = state.stream(of: room, at: time)
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
-        if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        if request.register {
+            audience.register(node, in: room, subscribers: request.subscribers)
+            reply.continuedEpochs = withState { $0.continuedEpochs(of: room) }
+        }
+        if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         guard request.from > 0, request.from < head.next, request.limit > 0,
             request.epoch == 0 || request.epoch == head.epoch
         else { return context.send(.fetched(reply), to: node) }
@@ -452,13 +507,14 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
-        guard isServing, context.settings.publishesByItself else { return }
+        guard acceptsWrites, context.settings.publishesByItself else { return }
         let time = timeOfEntry()
         if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
         keepTables()
         if hasMoreExpired { expiring.request(for: self, step: expire) }
         guard now >= nextMaintenance else { return }
         nextMaintenance = now + context.settings.raftTick
+        expectedReaders.expire(at: now)
         if needsExpiry { expiring.request(for: self, step: expire) }
         guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
@@ -536,8 +592,8 @@ final class RoomOwner: Owner {
     }
 
     private func read(_ next: LogSweep, upTo end: LogIndex) {
-        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, term] entries in
-            if self.term == term { perform(.cleanup) { [self] in proceed(next, entries?[...]) } }
+        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, tenure] entries in
+            perform(.cleanup) { [self] in self.tenure == tenure ? proceed(next, entries?[...]) : 0 }
         }
     }
 
@@ -572,7 +628,7 @@ final class RoomOwner: Owner {
         } else if entries.isEmpty {
             read(part, upTo: end)
         } else {
-            perform(.cleanup) { [self, part, entries] in proceed(part, entries) }
+            perform(.cleanup) { [self, part, entries, tenure] in self.tenure == tenure ? proceed(part, entries) : 0 }
         }
         return units
     }

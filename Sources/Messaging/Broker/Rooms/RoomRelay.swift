@@ -32,6 +32,7 @@ final class RoomRelay: Relay {
         var epoch: UInt64 = 0
         /// The offset of the next message.
         var next: UInt64 = 0
+        var formerEpochs: [HubMessage.FormerEpoch] = []
     }
 
     private enum Question {
@@ -190,6 +191,14 @@ final class RoomRelay: Relay {
         append(command)
     }
 
+    private func isUrgent(_ room: RoomName) -> Bool { context.hub.shedder.priority(of: room) < .normal }
+
+    override func isUrgent(_ command: ArraySlice<UInt8>) -> Bool {
+        guard context.hub.shedder.isEnabled else { return false }
+        let room = command.withUnsafeBytes { try? PublishCommand(decoding: $0, of: command).room }
+        return room.map { isUrgent($0) } ?? false
+    }
+
     override func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { RoomOperation.onlyRemoves(command) }
 
     override func fail(_ command: CommandStream.Command, _ error: RequestError) {
@@ -234,7 +243,7 @@ final class RoomRelay: Relay {
             _ = deliverHere(room, body)
             return
         }
-        sendOnce(.announce(partition, room, body: body))
+        sendOnce(.announce(partition, room, body: body), isUrgent: isUrgent(room))
     }
 
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
@@ -334,7 +343,7 @@ final class RoomRelay: Relay {
         guard let room = rooms[name], !room.waiting.isEmpty else { return }
         rooms[name]?.waiting = ShardSet()
         let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        notify(.registered(name, head: head, live: true), hubs: room.waiting)
+        notify(.registered(name, head: head, live: true, former: room.formerEpochs), hubs: room.waiting)
     }
 
     private func notify(_ message: HubMessage, hubs: ShardSet) {
@@ -372,6 +381,9 @@ final class RoomRelay: Relay {
 
     private func registered(_ reply: FetchReply, _ room: Room) {
         let name = reply.room
+        rooms[name]?.formerEpochs = reply.continuedEpochs.map {
+            HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
+        }
         if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
             // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
             rooms[name]?.epoch = reply.head.epoch
@@ -604,6 +616,7 @@ final class RoomRelay: Relay {
     /// These commands never time out, so each of them is decided once however long the owner is away.
     private func feedLifecycle() {
         context.counters.visitsDropped = lifecycle?.dropped ?? 0
+        if context.control.region?.role == .standby { lifecycle?.dropFinishedVisits() }
         guard context.hub.acceptsOperations, refusal(of: []) == nil else { return }
         let hub = RoomRelay.ownHub
         for request in lifecycle?.next(at: now) ?? [] {

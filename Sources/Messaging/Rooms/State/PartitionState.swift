@@ -6,8 +6,7 @@ import Primitives
 /// expiry are decided when an entry is applied, from the log alone. Replicas that have applied the same entries are
 /// therefore byte-for-byte identical (see `encodeSnapshot` and `digest`).
 ///
-/// The messages themselves stay in the log. A bounded number of the newest ones is also in memory, for live delivery
-/// and for clients that resume.
+/// The messages themselves stay in the log. A bounded number of the newest ones is also in memory (`RoomTails`).
 package struct PartitionState: Sendable {
     /// The maximum number of offsets between two of a room's *anchors*, which record where its messages are in the log.
     /// Retention by time and size drops messages up to an anchor, and reads from the log start at one.
@@ -52,6 +51,7 @@ package struct PartitionState: Sendable {
     /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
     /// running different versions agree.
     package internal(set) var format = PartitionState.firstFormat
+    package internal(set) var copy = CopyState()
     var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
     /// True if messages of the room go through the log.
     package func stores(_ room: RoomName) -> Bool { namespaces?.deliveryClass(of: room).isLogged ?? true }
@@ -59,6 +59,8 @@ package struct PartitionState: Sendable {
     var rooms: [Room] = []
     var freeSlots: [Int32] = []
     var roomIndex: [RoomName: Int] = [:]
+    /// The result of the last lookup, which spares a run of messages to one room the hashing.
+    private var lastSlot = 0
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
@@ -99,22 +101,19 @@ package struct PartitionState: Sendable {
     package internal(set) var forgottenBytes = 0
     /// How many times entries have visited a room without publishing to it. This measures the cost of commands that are
     /// small but touch many rooms.
-    package private(set) var roomVisits = 0
+    package internal(set) var roomVisits = 0
 
     struct Rejected: Equatable, Sendable {
         var index: LogIndex
         var ordinal: UInt32
     }
 
-    /// The slot of the room of each message in memory, oldest message first.
-    private var tailOrder: Deque<Int32> = []
-    package private(set) var tailBytes = 0
-    private static let tailRowBytes = 64
-    private let tailBytesMax: Int
+    var tails: RoomTails
+    package var tailBytes: Int { tails.bytes }
 
     package init(partition: PartitionID, tailBytesMax: Int = 4 << 20) {
         self.partition = partition
-        self.tailBytesMax = tailBytesMax
+        tails = RoomTails(limit: tailBytesMax)
     }
 
     // MARK: Apply
@@ -153,14 +152,17 @@ package struct PartitionState: Sendable {
 
     /// Applies one committed entry of kind `.command`. Throws if this build cannot decode the entry. The replica must
     /// then stop, because it would differ from others if it skipped the entry.
+    ///
+    /// - Parameter hasReaders: whether a room's messages are worth caching. It has no effect on the replicated state.
     package mutating func apply(
         index: LogIndex,
         data: [UInt8],
-        into effects: inout [Effect]
+        into effects: inout [Effect],
+        hasReaders: (RoomName) -> Bool = { _ in true }
     ) throws(DecodeError) {
         precondition(index > applied, "entries are applied once, in order")
         applied = index
-        guard !data.isEmpty else { return }
+        guard !data.isEmpty, try admit(index: index, data: data) else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
                 try applyCommands(raw, of: data, index: index, into: &effects)
@@ -170,7 +172,7 @@ package struct PartitionState: Sendable {
             }
         }
         try outcome.get()
-        trimTail()
+        tails.trim { [rooms] in hasReaders(rooms[$0].name) }
     }
 
     /// Marks entries without commands (no-ops, membership changes) up to `index` as applied.
@@ -256,7 +258,8 @@ package struct PartitionState: Sendable {
             case .end:
                 try applyDeletion(&reader, into: &effects)
             case .move:
-                let (upTo, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+                let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
+                let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end
                 noteWritten(bytes: 0, at: index, isMove: true)
                 for room in rooms {
                     applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
@@ -333,13 +336,15 @@ package struct PartitionState: Sendable {
         let outcome: PublishOutcome
         var publication: Publication?
         if let slot = room(command.room, by: command.author) {
-            if let verdict = rooms[slot].producers.verdict(
-                producer: command.producer,
-                key: command.idempotencyKey,
-                of: command.author.user,
-                epoch: rooms[slot].epoch,
-                limits: limits
-            ) {
+            if command.producer != nil || !command.idempotencyKey.isEmpty,
+                let verdict = rooms[slot].producers.verdict(
+                    producer: command.producer,
+                    key: command.idempotencyKey,
+                    of: command.author.user,
+                    epoch: rooms[slot].epoch,
+                    limits: limits
+                )
+            {
                 outcome = verdict
             } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
                 outcome = refusal
@@ -381,7 +386,11 @@ package struct PartitionState: Sendable {
 
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
     mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
-        if let slot = roomIndex[name] { return slot }
+        if lastSlot < rooms.count, rooms[lastSlot].epoch != 0, rooms[lastSlot].name == name { return lastSlot }
+        if let slot = roomIndex[name] {
+            lastSlot = slot
+            return slot
+        }
         guard refusalOfRoom(by: author) == nil else { return nil }
         let owned = name.compacted()
         let policy = namespaces?.policy(for: owned) ?? NamespacePolicy()
@@ -392,7 +401,6 @@ package struct PartitionState: Sendable {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
-            room.droppedFromTail = rooms[slot].droppedFromTail
             rooms[slot] = room
         } else {
             slot = rooms.count
@@ -415,8 +423,6 @@ package struct PartitionState: Sendable {
             if rooms[slot].streamExpiry <= now { expire(slot) }
             rooms[slot].stream?.noteUse(at: now)
         }
-        tailOrder.append(Int32(slot))
-        tailBytes += command.body.count + PartitionState.tailRowBytes
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         let publication = rooms[slot].append(
@@ -427,6 +433,7 @@ package struct PartitionState: Sendable {
             limits: limits,
             isTimed: format > PartitionState.firstFormat
         )
+        tails.append(publication, to: slot)
         let added = command.body.count + command.room.count + 48
         noteRetained(slot, before: retained, added: added)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
@@ -454,14 +461,14 @@ package struct PartitionState: Sendable {
         forgottenBytes += max(0, before + added - after)
     }
 
-    private mutating func beginEpochs(_ seed: UInt64) {
+    mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {
         epochSeed = seed
         for slot in rooms.indices where rooms[slot].epoch != 0 {
             if format >= PartitionState.identityFormat {
                 let head = head(of: rooms[slot].name)
                 rooms[slot].lineage.close(
                     at: Position(epoch: head.epoch, offset: head.next - 1),
-                    retainingFrom: head.first
+                    retainingFrom: isPromotion ? head.first - 1 : head.first
                 )
             }
             rooms[slot].epoch = epoch(of: rooms[slot].name)
@@ -493,6 +500,7 @@ package struct PartitionState: Sendable {
 
     private mutating func dropBelowFloor() {
         let floor = logFloor
+        copy.trim(below: floor)
         while let oldest = rejected.first, oldest.index < floor { rejected.removeFirst() }
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
@@ -511,25 +519,6 @@ package struct PartitionState: Sendable {
     /// The log's time at an entry to which messages were moved.
     func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
 
-    private mutating func trimTail() {
-        while tailBytes > tailBytesMax, let row = tailOrder.popFirst() {
-            tailBytes -= PartitionState.tailRowBytes
-            let slot = Int(row)
-            if rooms[slot].droppedFromTail > 0 {
-                rooms[slot].droppedFromTail -= 1
-            } else {
-                tailBytes -= rooms[slot].tail.removeFirst().body.count
-            }
-        }
-    }
-
-    /// Subtracts the messages of a deleted room from the size of the tail. Returns how many rows of `tailOrder` still
-    /// refer to them.
-    mutating func dropTail(_ slot: Int) -> Int {
-        tailBytes -= rooms[slot].tail.reduce(0) { $0 + $1.body.count }
-        return rooms[slot].droppedFromTail + rooms[slot].tail.count
-    }
-
     // MARK: Reads
 
     package var roomCount: Int { roomIndex.count }
@@ -539,14 +528,14 @@ package struct PartitionState: Sendable {
     package var roomLimit: Int { limits.roomsPerPartition }
 
     /// The oldest log entry that contains a retained message, or `applied + 1` if there is none.
-    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, applied + 1) }
+    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, copy.loadStart ?? applied + 1) }
 
     /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
     /// the era in which the room is created.
     private func epoch(of room: RoomName) -> UInt64 { epoch(of: room, in: eras.era(of: room)) }
 
-    private func epoch(of room: RoomName, in era: UInt64) -> UInt64 {
-        var mix = SplitMix64.mix(epochSeed)
+    func epoch(of room: RoomName, in era: UInt64, seed: UInt64? = nil) -> UInt64 {
+        var mix = SplitMix64.mix(seed ?? epochSeed)
         for byte in room.bytes { mix = SplitMix64.mix(mix ^ UInt64(byte)) }
         if era > 0 { mix = SplitMix64.mix(mix ^ era) }
         return mix | 1
@@ -609,11 +598,10 @@ package struct PartitionState: Sendable {
         guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
         let from = max(offset, rooms[slot].first)
         let horizon = rooms[slot].horizon(at: time)
-        let tail = rooms[slot].tail
-        if let oldest = tail.first?.offset, oldest <= from {
+        if let cached = tails.messages(of: slot, from: from) {
             var result: [Publication] = []
             var bytes = 0
-            for publication in tail[Int(from - oldest)...] where publication.timestamp >= horizon {
+            for publication in cached where publication.timestamp >= horizon {
                 if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
                 bytes += publication.body.count
                 result.append(publication)
@@ -626,7 +614,8 @@ package struct PartitionState: Sendable {
             horizon: horizon,
             limit: limit,
             maxBytes: maxBytes,
-            rejected: rejected
+            rejected: rejected,
+            copy: copy
         )
         return scan.map { TailRead.log($0) } ?? .publications([])
     }

@@ -30,7 +30,7 @@ extension RESPConnection {
             runLong(command.row, command.arguments, home)
             return true
         }
-        let mayBlock = row.flags.contains(.blocking) && asksToBlock(command)
+        let mayBlock = row.isBlocking && asksToBlock(command)
         if mayBlock || home != pipeline.partition, !settle() { return false }
         if pipeline.isGathering, output.skipsReply || pipeline.isBatchFull(for: command, shard.budget) {
             sendBatch()
@@ -189,6 +189,7 @@ extension RESPConnection {
             return "ERR too long: a command or transaction is limited to \(KeyBatch.byteLimit) bytes; nothing was done"
         }
         if error == .diskFull { return RESPConnection.diskFull }
+        if case .standby(let primary) = error { return "READONLY " + RequestError.standbyText(primary: primary) }
         if error == .noMemory { return "OOM command not allowed: a node that stores these keys is out of memory" }
         // Clients retry after these errors.
         let why =

@@ -48,13 +48,17 @@ struct NodeAdmin: Sendable {
         @Sendable func currentStatus() async -> StatusReport {
             var status = await drain.complete(await report.status())
             status.conditions = conditions.active
+            status.region = await backplane.region?.inspect()?.report
             return status
         }
         var routes = AdminRoutes(
             node: setup.own.id,
             metrics: { await monitor.snapshot().text },
             live: { report.live() },
-            ready: { await monitor.readiness($0) },
+            ready: { policy in
+                if let copy = await backplane.region?.readiness(), !copy.isHealthy { return copy }
+                return await monitor.readiness(policy)
+            },
             cluster: {
                 let status = await currentStatus()
                 return (status.health?.healthy ?? true, status.json())
@@ -64,6 +68,7 @@ struct NodeAdmin: Sendable {
             drain: { await drain.begin(budget: $0) },
             undrain: { await drain.cancel() }
         )
+        routes.primary = { await backplane.region?.primaryHealth() ?? .healthy }
         routes.socket = { await monitor.socketHealth() }
         routes.diagnostics = { await backplane.diagnostics.answer($0) }
         routes.explain = { await AccessQuery.answer($0, token: $1, setup) }

@@ -37,6 +37,7 @@ package enum NodeMetrics {
                 fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
             ),
             ("Replication", ClusterMetrics.replication.map(\.description)),
+            ("Regions", RegionMetrics.all.map(\.description)),
             ("Backups", ClusterMetrics.backups.map(\.description)),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),
@@ -223,7 +224,7 @@ package enum NodeMetrics {
             Metric(
                 "requests_refused_total",
                 .counter,
-                "Client requests refused by a namespace's policy.",
+                "Client requests refused by a namespace's policy, or shed under overload.",
                 by: "reason"
             ) { shards in PolicyRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
             Metric("tokens_total", .counter, "Tokens of clients that were checked, by result.", by: "result") {
@@ -301,7 +302,9 @@ package enum NodeMetrics {
             .map { ("\($0.key)", $0.value) }
     }
 
-    static var partitions: [Metric<[BrokerStatus]>] {
+    static var partitions: [Metric<[BrokerStatus]>] { brokers + OverloadReport.metrics }
+
+    private static var brokers: [Metric<[BrokerStatus]>] {
         [
             .counter(
                 "publishes_accepted_total",

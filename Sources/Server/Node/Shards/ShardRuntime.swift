@@ -49,7 +49,7 @@ final class ShardRuntime: @unchecked Sendable {
     let operatorRequests = OperatorRequests()
     let probe: DeliveryProbe
     private let node: NodeRuntime
-    private var nextOwnership = Instant.zero
+    private var keysObservedAt = Instant.zero
     private var control = ControlRequests()
     private var forwarders: ShardForwarders?
     /// Frees large values.
@@ -69,9 +69,11 @@ final class ShardRuntime: @unchecked Sendable {
         var items: [LogItem]
     }
 
+    private var lateness = LoopLateness()
     private var descriptors: DescriptorWatch
     /// An empty outbox, kept to reuse the capacity of its arrays.
     private var emptied = Outbox()
+    private var outgoing: ShardInboxes.Batch
 
     /// The time between two attempts to write to a full disk.
     private static let retryInterval = Interval.milliseconds(200)
@@ -82,6 +84,7 @@ final class ShardRuntime: @unchecked Sendable {
         self.shard = shard
         self.broker = broker
         self.node = node
+        outgoing = ShardInboxes.Batch(node.inboxes)
         probe = DeliveryProbe(broker, node)
         gateway = GatewayShard(
             configuration: GatewayConfiguration(node.setup, node: node.identity.node, shard: shard.index),
@@ -107,6 +110,7 @@ final class ShardRuntime: @unchecked Sendable {
         resp.start()
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
+            if shard.tickPause > .zero { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
             for message in messages { receive(message) }
             shard.setNeeds(.step)
         }
@@ -114,7 +118,7 @@ final class ShardRuntime: @unchecked Sendable {
         shard.startTicking()
         shard.atEveryTick { [self] now, _ in
             broker.advance(now: now, wall: WallClock.ofMachine())
-            broker.tick()
+            broker.tick(lateness: broker.hub.shedder.isEnabled ? lateness.measure(shard.pulse, at: now) : .zero)
             if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
             if shard.index == 0 {
                 node.mesh?.measureLinks()
@@ -129,21 +133,26 @@ final class ShardRuntime: @unchecked Sendable {
             retryDisk(now)
             checkDisk(now)
             descriptors.check(gateway, resp)
-            observeKeys(now)
-            if broker.isIdle, shard.index > 0 || !node.takeover.isActive {
-                shard.postponeTick(for: broker.settings.idleTick)
-            }
+            let pause = idlePause
+            if now - keysObservedAt >= (pause == .zero ? .milliseconds(50) : .seconds(1)) { observeKeys(now) }
+            shard.postponeTick(for: pause)
             shard.setNeeds(.step)
         }
         shard.setNeeds(.step)
     }
 
+    private var idlePause: Interval {
+        let pause = broker.idlePause
+        guard pause > .zero, shard.index > 0 || !node.takeover.isActive else { return .zero }
+        // HTTP connections have timers, but no sessions.
+        return gateway.edge.metrics.activeConnections == 0 ? pause : min(pause, broker.settings.idleTick)
+    }
+
     private func observeKeys(_ now: Instant) {
-        guard now >= nextOwnership else { return }
-        nextOwnership = now + .milliseconds(50)
+        keysObservedAt = now
         let owners = broker.keyOwnerships()
         let respServer = node.respServer
-        respServer.observe(owners, at: now)
+        if !owners.isEmpty { respServer.observe(owners, at: now) }
         respServer.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
         if let progress = broker.keyProgress(0) { respServer.observe(progress) }
         guard shard.index == 0 else { return }
@@ -152,14 +161,10 @@ final class ShardRuntime: @unchecked Sendable {
 
     func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }
 
-    /// Skips the inbox if called on this shard's own loop.
-    func deliver(_ message: Message) {
-        if shard.loop.inEventLoop {
-            receive(message)
-            shard.setNeeds(.step)
-        } else {
-            post(message)
-        }
+    /// Passes a message to this shard at once, or to another one at the end of the turn.
+    func deliver(_ message: Message, to index: Int) {
+        if index == shard.index { receive(message) } else { outgoing.add(message, for: index) }
+        shard.setNeeds(.step)
     }
 
     private func receive(_ message: Message) {
@@ -198,6 +203,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// Called at the end of each turn of the loop. Lets the broker process what has arrived, and carries out what it
     /// requests.
     private func step() {
+        outgoing.post()
         broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
         if shard.index == 0, node.mesh?.gauges.isBusy == true { node.mesh?.measureLinks() }
         broker.resumeApplying()
@@ -219,8 +225,9 @@ final class ShardRuntime: @unchecked Sendable {
             for request in box.storage { store(request) }
             for (index, message) in box.shards {
                 countInTransit(message, 1)
-                node.inboxes.post(.shard(message), to: index)
+                outgoing.add(.shard(message), for: index)
             }
+            outgoing.post()
             if !box.edge.isEmpty {
                 gateway.handle(box.edge)
                 resp.handle(box.edge)
@@ -229,6 +236,8 @@ final class ShardRuntime: @unchecked Sendable {
                 operatorRequests.handle(box.edge, broker.hub)
             }
             for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
+            if !box.region.isEmpty { node.regionCarrier?.send(box.region) }
+            for tail in box.tails { node.tails.save(tail) { [self] in post(.call { $0.broker.onTailSaved(tail) }) } }
             for decision in box.decisions { node.execute(decision, controlVersion: broker.control.version) }
             for (token, reply) in box.controlReplies { control.answered(token, reply) }
             box.removeAll()
@@ -238,7 +247,7 @@ final class ShardRuntime: @unchecked Sendable {
         if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
-        if shard.isTickPostponed, !broker.isIdle { shard.resumeTicking() }
+        if shard.tickPause > .zero, idlePause < shard.tickPause { shard.resumeTicking() }
     }
 
     /// A best-effort publish has already been answered, so only backpressure from the backlog keeps its client from

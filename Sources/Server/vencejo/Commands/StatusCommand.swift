@@ -13,8 +13,8 @@ struct StatusCommand: AsyncParsableCommand {
         discussion: """
             Needs to reach only one node, which queries the others. Exits with 0 if all members respond and every \
             partition has all its replicas, with none diverging, so that a node can safely be stopped or replaced. \
-            Exits with 1 otherwise, and also while full disks reject writes or every node is drained. In Redis mode, \
-            exits with 1 while Redis cannot store messages.
+            Exits with 1 otherwise, and also while full disks reject writes, every node is drained or the cluster is \
+            fenced. In Redis mode, exits with 1 while Redis cannot store messages.
             """
     )
 
@@ -43,6 +43,7 @@ struct StatusCommand: AsyncParsableCommand {
         guard ClusterSurvey.isWhole(answers), !answers.contains(where: { $0.report?.health?.hasFullDisks == true })
         else { throw ExitCode.failure }
         if ClusterSurvey.isFullyDrained(answers) { throw ExitCode.failure }
+        if answers.contains(where: { $0.report?.region?.role == .fenced }) { throw ExitCode.failure }
     }
 
     private func printReport(_ configuration: ClusterConfiguration, _ answers: [ClusterSurvey.Answer]) {
@@ -66,6 +67,7 @@ struct StatusCommand: AsyncParsableCommand {
         for line in TextTable.format(ClusterSurvey.rows(answers), right: ClusterSurvey.numberColumns) {
             Output.line(line)
         }
+        printRedisMasters(of: best, reports)
         for answer in answers {
             if let report = answer.report {
                 if !report.ready { Output.line("\n\(answer.node.id) is not ready: \(report.reason)") }
@@ -103,9 +105,20 @@ struct StatusCommand: AsyncParsableCommand {
         for id in clusters where !configuration.cluster.accepts(id: id) {
             Output.line("warning: cluster.id is \(configuration.cluster.id), but cluster \(id) answered")
         }
+        if let region = RegionSurvey(reports) { Output.line("\n" + region.lines.joined(separator: "\n")) }
         printWarnings(reports)
         printConditions(reports)
         if events { printEvents(answers) }
+    }
+
+    private func printRedisMasters(of best: StatusReport, _ reports: [StatusReport]) {
+        guard let masters = best.redis?.masters else { return }
+        let links = reports.flatMap { $0.redis?.masters ?? [] }.filter(\.isUp).map(\.address)
+        let rows = masters.map { master in
+            [master.address, "\(master.slots)", "\(links.count { $0 == master.address }) of \(reports.count)"]
+        }
+        Output.line()
+        for line in TextTable.format([["REDIS MASTER", "SLOTS", "NODES CONNECTED"]] + rows) { Output.line(line) }
     }
 
     private func printWarnings(_ reports: [StatusReport]) {

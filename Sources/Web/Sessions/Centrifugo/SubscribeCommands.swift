@@ -12,6 +12,9 @@ struct SubscribeCommands: CommandHandler {
         var request = request
         let room = RoomName(request.channel)
         if let error = prepare(&request) { return reply(id, error) }
+        guard edge.throttle.admitsSubscribe(to: room) else {
+            return reply(id, edge.policy.shed(.read, room, of: identity))
+        }
         var token: RoomGrant?
         do throws(TokenRefusal) {
             if !request.token.isEmpty {
@@ -172,7 +175,7 @@ struct SubscribeCommands: CommandHandler {
         room: HubRoomID
     ) {
         guard result.recovered else { return }
-        let queue = edge.configuration.queueBytes
+        let queue = edge.queueBytes
         var budget = min(queue / 4, queue / 2 - session.waitingBytes)
         result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {

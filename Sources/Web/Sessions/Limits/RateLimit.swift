@@ -1,3 +1,4 @@
+import Hubs
 import Primitives
 
 /// A token bucket, implemented as the generic cell rate algorithm (ITU-T I.371). The only state of a bucket is the time
@@ -32,11 +33,19 @@ package protocol NodeBucket: Sendable {
 /// The buckets of one connection: one for each rate-limited namespace to which it has published.
 struct PublishAllowance {
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
+    /// The load shedder's decision on the last publish, until the session has acted on it.
+    var admission: LoadShedder.Admission?
+    /// False for HTTP requests, which the load shedder can reject but not slow down.
+    var canPause = false
+
+    var isUnused: Bool { buckets.isEmpty }
 
     mutating func take(_ rate: RateLimit, namespace: Int32, now: Instant) -> Bool {
         var row = 0
         while row < buckets.count, buckets[row].namespace != namespace { row += 1 }
         if row == buckets.count { buckets.append((namespace, 0)) }
+        // A reload may have changed the rate. A bucket from before that is at worst empty.
+        buckets[row].fullAt = min(buckets[row].fullAt, now.nanoseconds + rate.tolerance + rate.interval)
         return rate.take(&buckets[row].fullAt, now: now)
     }
 }

@@ -174,14 +174,14 @@ extension RealProcesses {
             for line in report.measurements.prefix(2) {
                 #expect(line.attempted == 60 && line.failed == 0 && line.delivery?.delivered == 600, "\(line)")
             }
-            #expect(report.measurements.last?.notRun == "not built")
+            #expect(report.measurements.last?.notRun == "needs root: run bench regions")
             let table = try #require(report.details.first { $0.title == "Scalability" })
             #expect(table.rows.map { $0[0] } == cases)
             let clients = table.rows[2][4].split(whereSeparator: { $0 == " " || $0 == "," }).first { $0.contains("/") }
             let byNode = clients?.split(separator: "/").compactMap { Int($0) } ?? []
             #expect(byNode.count == 3 && byNode.reduce(0, +) == 60, "\(table.rows[2])")
             #expect(byNode.first ?? 60 < 60, "the first node redirected some of them: \(byNode)")
-            #expect(report.details.contains { $0.title == "Resume at another node against resume at the same" })
+            #expect(report.cell("Resume at another node", row: 9).first == "variance of node means, ms^2")
         }
 
         @Test(

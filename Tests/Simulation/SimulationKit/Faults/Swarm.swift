@@ -39,19 +39,20 @@ struct Swarm {
     /// A majority of the clocks is correct at all times, so TTLs are accurate despite clock jumps.
     var agreesOnTime: Bool
 
-    init(random: inout Xoshiro256, options: SimulationOptions) {
+    init(random: inout Xoshiro256, options: SimulationOptions, standbyOf primary: Swarm?) {
         nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
         let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.rollsBack
         if needsThree { nodes = max(nodes, 3) }
         partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
+        if options.hasStandby { partitions = primary?.partitions ?? min(partitions, 4) }
         let isSharded = partitions > 1 && random.chance(1, in: 4)
         // Draw from a copy of the generator, so that the rest of the seed's run is unaffected.
         var aside = random
         shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
         replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
         if needsThree { replicationFactor = 3 }
-        namespaces = Swarm.drawNamespaces(&random)
-        rooms = Swarm.drawRooms(&random)
+        namespaces = primary?.namespaces ?? Swarm.drawNamespaces(&random)
+        rooms = primary?.rooms ?? Swarm.drawRooms(&random)
 
         faults = Fault.allCases.filter { $0 != .rollBack && $0 != .cloneDisk && random.chance(1, in: 2) }
         operations = Operation.allCases.filter { _ in random.chance(2, in: 3) }
@@ -98,7 +99,7 @@ struct Swarm {
         publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = random.pick([8, 40, 300])
         log = Swarm.drawLog(&random)
-        broker = Swarm.drawBroker(&random, self: nodes, partitions, replicationFactor, namespaces)
+        broker = Swarm.drawBroker(&random, from: Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces))
         if operations.contains(.keys) { keyPartitions = 1 }
         broker.keyPartitions = keyPartitions
         broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
@@ -126,6 +127,38 @@ struct Swarm {
         broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
         broker.link.smallPayload = 1
         if options.hasLocks { prepareForLocks(&random) }
+        if options.hasStandby { prepareForRegions(&random, isStandby: primary != nil) }
+        if let count = options.productionNodes { useProductionSettings(nodes: count) }
+    }
+
+    private mutating func useProductionSettings(nodes count: Int) {
+        (nodes, spares, shards, replicationFactor, agreesOnTime) = (count, 0, [1], 3, true)
+        // About ten for each node, as `cluster.partitions` advises.
+        (partitions, keyPartitions) = (1, 0)
+        while partitions < 8 * count { partitions *= 2 }
+        (faults, operations, rooms) = ([], [.stampedPublish, .subscribe], ["room-0"])
+        (tick, latency, syncTime) = (.milliseconds(20), .microseconds(500), .milliseconds(1))
+        (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
+        // Simulated disks are in memory.
+        log.walFileSize = 256 << 10
+        broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
+        broker.keyPartitions = 0
+    }
+
+    private mutating func prepareForRegions(_ random: inout Xoshiro256, isStandby: Bool) {
+        (keyPartitions, broker.keyPartitions) = (1, 1)
+        shards = shards.map { min($0, 3) }
+        // A switch-over needs all groups of both clusters to work at the same time.
+        faultSpacing = faultSpacing * random.pick([1, 2, 4])
+        broker.region.startsAsStandby = isStandby
+        broker.region.retainedBytes = random.pick([0, 5000, 1 << 30, 1 << 30])
+        broker.region.batchBytes = random.pick([1000, 256 << 10])
+        broker.region.windowBytes = random.pick([4000, 8 << 20])
+        broker.region.batchInterval = .milliseconds(random.pick([10, 50]))
+        broker.region.heartbeat = .milliseconds(150)
+        broker.region.silenceLimit = .seconds(1)
+        broker.region.streamTimeout = .milliseconds(random.pick([1200, 5000]))
+        broker.region.switchOverTimeout = .milliseconds(random.pick([2000, 4000]))
     }
 
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
@@ -183,15 +216,14 @@ struct Swarm {
         return log
     }
 
-    private static func drawBroker(
-        _ random: inout Xoshiro256,
-        self nodes: Int,
+    private static func defaultBroker(
+        _ nodes: Int,
         _ partitions: Int,
         _ replicationFactor: Int,
         _ namespaces: NamespaceTable
     ) -> BrokerSettings {
         let ids = (1...nodes).map { NodeID(UInt64($0)) }
-        var settings = BrokerSettings(
+        return BrokerSettings(
             node: ids[0],
             nodes: ids.map { ClusterNode(id: $0, name: "n\($0)") },
             controlVoters: Array(ids.prefix(5)),
@@ -199,6 +231,11 @@ struct Swarm {
             replicationFactor: replicationFactor,
             seed: 0
         )
+    }
+
+    private static func drawBroker(_ random: inout Xoshiro256, from defaults: BrokerSettings) -> BrokerSettings {
+        var settings = defaults
+        let partitions = settings.hub.map.partitions
         // All timers are a third of the production ones or less, so that more happens in a virtual second.
         var raft = RaftSettings(electionTicks: random.pick([6, 10]), heartbeatTicks: 2)
         raft.maxEntriesBytesPerMessage = random.pick([1, 200, 4 << 10, 256 << 10])

@@ -1,5 +1,6 @@
 import Broker
 import DequeModule
+import Hubs
 import PeerProtocol
 import Primitives
 import Raft
@@ -14,6 +15,7 @@ extension Simulation {
         guard pair.isConnected, network.believesUp[network.link(node.index, to)] else { return }
         var writer = ByteWriter()
         message.encode(into: &writer)
+        network.traffic?.count(message, frame: writer.bytes, from: node.id)
         let row = network.link(node.index, to)
         let lane = lane(of: message, row)
         var delay = networkRandom.around(swarm.latency * network.directions[row].slowness)
@@ -56,8 +58,11 @@ extension Simulation {
         trace.note(5, now.nanoseconds, UInt64(CRC32C.checksum(first.bytes)) << 16 | UInt64(from << 8 | node.index))
         trace.line(now) { "\(node.id) <- \(from + 1) \(Simulation.summary(message))" }
         let id = nodes[from].id
-        let shard = message.partition.map { Int($0.rawValue) % node.brokers.count } ?? 0
-        for broker in message.isForAllShards ? node.brokers : [node.brokers[shard]] {
+        let map = node.brokers[0].settings.hub.map
+        if let partition = message.partition {
+            return node.brokers[map.shard(of: partition)].onPeerMessage(from: id, message)
+        }
+        for (shard, broker) in node.brokers.enumerated() where message.concerns(shard: shard, shardOf: map.shard) {
             broker.onPeerMessage(from: id, message)
         }
     }

@@ -71,7 +71,7 @@ extension Simulation {
             var settings = swarm.broker
             settings.node = node.id
             settings.hub.shard = shard
-            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards)
+            settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards, hasMesh: true)
             if options.hasTables { TableCheck.configure(&settings) }
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
             if node.isSpare {
@@ -270,7 +270,7 @@ extension Simulation {
                 joining: nodesSeen.map(\.id),
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
-            for broker in node.brokers { broker.tick() }
+            for broker in node.brokers where broker.isTickDue { broker.tick() }
             exchangeWatermarks(node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: wall(node))
@@ -317,6 +317,7 @@ extension Simulation {
                 isBusy = true
                 let box = broker.outbox
                 broker.outbox = Outbox()
+                onOutbox?(box, node, shard)
                 for event in box.events { note(event, at: node) }
                 for decision in box.decisions { execute(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }
