@@ -1,0 +1,92 @@
+"""Runs the benchmarks of docs/reference/measurements.md, and rewrites that page's tables and plots.
+
+Sections that already have a result are skipped, so an interrupted run can be resumed.
+"""
+
+import argparse
+import json
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from page import write_page
+from sections import SECTIONS, Section
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def parse_options() -> argparse.Namespace:
+    names = [section.name for section in SECTIONS]
+    parser = argparse.ArgumentParser(prog="python3 .ci/measure", description=__doc__)
+    add = parser.add_argument
+    add("sections", nargs="*", help=f"measure only these, even if they have a result: {', '.join(names)}")
+    add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
+    add("--vencejo", type=Path, help="by default the one next to bench")
+    add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
+    add("--python", help="as for `bench regions`")
+    add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
+    add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
+    add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")
+    options = parser.parse_args()
+    options.vencejo = options.vencejo or options.bench.with_name("vencejo")
+    for name in set(options.sections) - set(names):
+        parser.error(f"no section is called {name}: see --help")
+    for program in options.bench, options.vencejo:
+        if options.minutes > 0 and not program.is_file():
+            parser.error(f"there is no {program}: run `swift build -c release`, or name it")
+    if options.tiny:
+        options.results /= "tiny"
+    return options
+
+
+def measure(section: Section, options: argparse.Namespace, seconds: float) -> str:
+    """Stores the section's report, also if it has missed a goal. Returns the outcome in words."""
+    result = options.results / f"{section.name}.json"
+    partial, log = result.with_suffix(".partial"), result.with_suffix(".log")
+    for stale in result, partial:
+        stale.unlink(missing_ok=True)
+    # The last value of a repeated option counts.
+    shown = f"{section.arguments} {section.tiny if options.tiny else ''}".split()
+    command = [options.bench, *shown, "--vencejo", options.vencejo]
+    command += ["--json", partial, "--html", result.with_suffix(".html")]
+    for benchmark, option in ("peers", "uwebsockets"), ("regions", "python"):
+        if shown[0] == benchmark and (program := getattr(options, option)):
+            command += [f"--{option}", program]
+            shown += [f"--{option}", "PROGRAM"]
+    with log.open("w") as output:
+        limit = ["timeout", "--foreground", "--kill-after=5", f"{seconds:.0f}"]
+        status = subprocess.run(limit + command, stdout=output, stderr=output).returncode
+    if not partial.exists():
+        return f"{'TIMED OUT' if status == 124 else 'FAILED'}, see {log}"
+    report = json.loads(partial.read_text())
+    report["command"] = " ".join(["bench", *shown])
+    report["version"] = subprocess.check_output([options.vencejo, "--version"], text=True).splitlines()[0]
+    partial.write_text(json.dumps(report, indent=1))
+    partial.rename(result)
+    return "; ".join(report["breaches"]) or "ok"
+
+
+def main() -> int:
+    options = parse_options()
+    options.results.mkdir(parents=True, exist_ok=True)
+    files = {section.name: options.results / f"{section.name}.json" for section in SECTIONS}
+    wanted = options.sections or [name for name, file in files.items() if not file.exists()]
+    deadline = time.monotonic() + options.minutes * 60
+    for section in SECTIONS:
+        start = time.monotonic()
+        if section.name in wanted and start + section.seconds <= deadline:
+            outcome = measure(section, options, min(deadline - start, 2 * section.seconds + 30))
+            print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
+    reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
+    if not reports:
+        sys.exit(f"there are no results in {options.results}, so the page is unchanged")
+    source = ROOT / "docs/reference/measurements.md"
+    target = options.results / source.name if options.tiny else source
+    write_page(source, target, reports)
+    missing = [name for name in files if name not in reports]
+    print(f"wrote {target}" + (f", without {', '.join(missing)}" if missing else ""))
+    return 1 if missing else 0
+
+
+sys.exit(main())
