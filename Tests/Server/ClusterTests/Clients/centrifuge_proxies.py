@@ -360,8 +360,9 @@ async def main():
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", BACKEND).start()
-    # Keyed rooms need the feature level that the node agrees on just after its start.
-    while isinstance(await api("map_stats", channel="board"), str):
+    # A new node raises its feature level in steps, and conditions on an epoch need level 4.
+    probe = {"channel": "board-probe", "key": "k", "expected_position": {"offset": 1, "epoch": "abc"}}
+    while isinstance(await api("map_remove", **probe), str):
         await asyncio.sleep(0.05)
     busy = [subscribe_and_publish, protobuf, every_way_in, cache_recovery, compare_and_set, large_replies]
     busy.append(members_of_a_granted_room)
