@@ -47,6 +47,10 @@ struct RoomSubscriber {
         load.subscribe(connection, room, after: position)
     }
 
+    func hasPassed(_ publish: HistoryRecord) -> Bool {
+        epoch == publish.epoch && position?.offset ?? 0 >= publish.offset
+    }
+
     func isReady(_ loop: LoadLoop, _ connection: Connection) {
         loop.subscribe(connection, room: room, after: position)
     }

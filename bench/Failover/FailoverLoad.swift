@@ -166,7 +166,11 @@ final class FailoverLoad {
     func drain() throws {
         isPublishing = false
         run(seconds: 30) { self.publishers.allSatisfy(\.isIdle) }
-        // Wait until nothing has arrived for a second.
+        // On a starved machine, a subscriber can be silent for seconds while it reconnects.
+        let acknowledged = publishes.lazy.filter { $0.outcome == .ok }.map { ($0.room, $0) }
+        let newest = Dictionary(acknowledged) { $0.epoch == $1.epoch && $0.offset > $1.offset ? $0 : $1 }
+        run(seconds: 30) { self.subscribers.allSatisfy { newest[$0.number].map($0.hasPassed) ?? true } }
+        // Duplicates may follow, so wait until nothing has arrived for a second.
         var last = -1
         for _ in 0..<30 where last != observations.count {
             last = observations.count
