@@ -228,10 +228,6 @@ package final class ClientEdge {
 
     package var connectionsByRoom: [RoomName: Int] { calls.connectionsByRoom }
 
-    package func takeCensus() -> SessionCensus {
-        SessionCensus(sessions.all { _ in true }, closesInLastMinute: metrics.turnover.closesInLastMinute(at: now))
-    }
-
     // MARK: Ticks and turns
 
     package func tick(now: Instant, wall: Timestamp) {

@@ -228,7 +228,9 @@ import WebSocket
         }
         let pings: [Double] = node.edge.metrics.pings.values.flatMap { [$0.roundTrips.sum, $0.jitter.sum] }
         #expect(pings == [0.07, 0.03])
-        #expect(node.edge.takeCensus().byTransport == ["websocket": 1])
+        var census = SessionCensus(of: node.edge)
+        while census.step(node.edge) {}
+        #expect(census.byTransport == ["websocket": 1])
 
         node.stream.hasFailedWrite = writeFails
         node.stream.handler?.closed(.failed("reset"))
@@ -236,7 +238,7 @@ import WebSocket
         #expect(node.edge.metrics.turnover.reconnects == [.network: 1])
         for closes in [1, 0] {
             advance(.seconds(31))
-            #expect(node.edge.takeCensus().closesInLastMinute == closes)
+            #expect(SessionCensus(of: node.edge).closesInLastMinute == closes)
         }
     }
 

@@ -38,35 +38,38 @@ package struct NodeReport: NodeReporting {
 
     /// Asks every shard, on its loop.
     private func collect(withCensus: Bool = false) async -> [ShardReport] {
+        let requests = node.inboxes.indices.map { shard in Task { await inspect(shard, withCensus: withCensus) } }
         var reports: [ShardReport] = []
-        for shard in node.inboxes.indices {
-            // The mesh belongs to shard 0.
-            let links = shard == 0 ? node.mesh?.links : nil
-            reports.append(
-                await withCheckedContinuation { continuation in
-                    node.inboxes.post(
-                        .call { runtime in
-                            continuation.resume(
-                                returning: ShardReport(
-                                    broker: runtime.broker.status(),
-                                    isDegraded: runtime.broker.isDegraded,
-                                    gateway: runtime.gateway.metrics,
-                                    census: withCensus ? runtime.gateway.edge.takeCensus() : nil,
-                                    isFull: runtime.gateway.isFull,
-                                    resp: runtime.resp.metrics,
-                                    respNode: runtime.resp.edge.node,
-                                    links: links?.linkStatistics ?? [],
-                                    failedHandshakes: links?.failedHandshakes ?? 0,
-                                    pendingAppends: runtime.pendingAppends
-                                )
-                            )
-                        },
-                        to: shard
+        for request in requests { reports.append(await request.value) }
+        return reports
+    }
+
+    private func inspect(_ shard: Int, withCensus: Bool) async -> ShardReport {
+        // The mesh belongs to shard 0.
+        let links = shard == 0 ? node.mesh?.links : nil
+        return await withCheckedContinuation { continuation in
+            node.inboxes.post(
+                .call { runtime in
+                    var report = ShardReport(
+                        broker: runtime.broker.status(),
+                        isDegraded: runtime.broker.isDegraded,
+                        gateway: runtime.gateway.metrics,
+                        isFull: runtime.gateway.isFull,
+                        resp: runtime.resp.metrics,
+                        respNode: runtime.resp.edge.node,
+                        links: links?.linkStatistics ?? [],
+                        failedHandshakes: links?.failedHandshakes ?? 0,
+                        pendingAppends: runtime.pendingAppends
                     )
-                }
+                    guard withCensus else { return continuation.resume(returning: report) }
+                    CensusTaker.count(runtime.gateway) {
+                        report.census = $0
+                        continuation.resume(returning: report)
+                    }
+                },
+                to: shard
             )
         }
-        return reports
     }
 
     // MARK: Health

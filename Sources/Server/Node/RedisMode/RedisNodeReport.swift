@@ -30,27 +30,30 @@ struct RedisNodeReport: NodeReporting {
     private var configuration: ClusterConfiguration { bridge.configuration }
 
     private func collect(withCensus: Bool = false) async -> [ShardReport] {
+        let requests = runtimes.map { runtime in Task { await inspect(runtime, withCensus: withCensus) } }
         var reports: [ShardReport] = []
-        for runtime in runtimes {
-            reports.append(
-                await withCheckedContinuation { continuation in
-                    let isPosted = runtime.inbox.post(
-                        .call { runtime in
-                            continuation.resume(
-                                returning: ShardReport(
-                                    sessions: runtime.hub.sessionCount,
-                                    gateway: runtime.gateway.metrics,
-                                    census: withCensus ? runtime.gateway.edge.takeCensus() : nil,
-                                    isFull: runtime.gateway.isFull
-                                )
-                            )
-                        }
+        for request in requests { reports.append(await request.value) }
+        return reports
+    }
+
+    private func inspect(_ runtime: RedisShard, withCensus: Bool) async -> ShardReport {
+        await withCheckedContinuation { continuation in
+            let isPosted = runtime.inbox.post(
+                .call { runtime in
+                    var report = ShardReport(
+                        sessions: runtime.hub.sessionCount,
+                        gateway: runtime.gateway.metrics,
+                        isFull: runtime.gateway.isFull
                     )
-                    if !isPosted { continuation.resume(returning: ShardReport(sessions: 0, gateway: GatewayMetrics())) }
+                    guard withCensus else { return continuation.resume(returning: report) }
+                    CensusTaker.count(runtime.gateway) {
+                        report.census = $0
+                        continuation.resume(returning: report)
+                    }
                 }
             )
+            if !isPosted { continuation.resume(returning: ShardReport(sessions: 0, gateway: GatewayMetrics())) }
         }
-        return reports
     }
 
     func live() -> HealthReport { NodeReport.liveness(shards) }

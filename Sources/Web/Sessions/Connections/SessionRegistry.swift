@@ -26,6 +26,9 @@ final class SessionRegistry {
     /// The same for a slot that a client has named.
     func occupant(of slot: UInt32) -> ClientSession? { Int(slot) < sessions.count ? sessions[Int(slot)] : nil }
 
+    /// All slots that may hold a session.
+    var slots: Range<UInt32> { 0..<UInt32(sessions.count) }
+
     /// Returns the matching sessions in slot order.
     func all(where isChosen: (ClientSession) -> Bool) -> [ClientSession] {
         sessions.compactMap { $0.flatMap { isChosen($0) ? $0 : nil } }
