@@ -3,7 +3,7 @@ import Synchronization
 
 /// A counter for many threads without locks. If only one shard counts, use a plain integer of the shard and publish it
 /// with `Published`.
-package final class SharedCounter: Sendable {
+@usableFromInline package final class SharedCounter: Sendable {
     @usableFromInline let count = Atomic<UInt64>(0)
 
     @inlinable package init() {}
@@ -16,7 +16,7 @@ package final class SharedCounter: Sendable {
 
 /// A shard's statistics, copied about once a tick, so that other threads can read a consistent set without accessing
 /// the shard.
-package final class Published<Value: Sendable>: Sendable {
+@usableFromInline package final class Published<Value: Sendable>: Sendable {
     @usableFromInline let latest: RankedLock<Value>
 
     @inlinable package init(_ value: Value) { latest = RankedLock(.metrics, value) }

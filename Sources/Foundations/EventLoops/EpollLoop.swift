@@ -46,8 +46,13 @@ package enum UringUse: Sendable {
 package final class EpollLoop: EventLoop, @unchecked Sendable {
     private typealias Work = @Sendable () -> Void
 
+    /// An array of bare closures would wrap each one in another, which allocates.
+    private struct Job {
+        let run: Work
+    }
+
     private struct Posted {
-        var tasks: [Work] = []
+        var tasks: [Job] = []
         /// The loop sleeps or is about to. The next task has to wake it through the eventfd.
         var isAsleep = false
         var hasEnded = false
@@ -70,8 +75,8 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     private let timerNumbers = Atomic<UInt64>(0)
 
     // Confined to the loop's thread.
-    private var tasks: [Work] = []
-    private var batch: [Work] = []
+    private var tasks: [Job] = []
+    private var batch: [Job] = []
     /// The shard whose turn has to be ended. Not a task, because most turns need it, and a task allocates memory.
     private var unended: Shard?
     /// Sorted by deadline, latest first.
@@ -237,13 +242,9 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     }
 
     private func runTasks() {
-        let spare = batch
-        batch = []
-        batch = posted.withLock { posted in
-            let waiting = posted.tasks
-            posted.tasks = spare
+        posted.withLock { posted in
+            swap(&posted.tasks, &batch)
             posted.isAsleep = false
-            return waiting
         }
         runBatch()
         swap(&batch, &tasks)
@@ -252,7 +253,7 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     private func runBatch() {
         guard !batch.isEmpty else { return }
-        for task in batch { task() }
+        for task in batch { task.run() }
         batch.removeAll(keepingCapacity: batch.capacity <= 4096)
     }
 
@@ -334,13 +335,13 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
 
     /// May be called from any thread. A loop that has shut down ignores the task.
     package func execute(_ task: @escaping @Sendable () -> Void) {
-        if inEventLoop { tasks.append(task) } else { _ = post(task) }
+        if inEventLoop { tasks.append(Job(run: task)) } else { _ = post(task) }
     }
 
     private func post(_ task: @escaping Work) -> Bool {
         let (isTaken, isAsleep) = posted.withLock { posted -> (Bool, Bool) in
             guard !posted.hasEnded else { return (false, false) }
-            posted.tasks.append(task)
+            posted.tasks.append(Job(run: task))
             defer { posted.isAsleep = false }
             return (true, posted.isAsleep)
         }
@@ -373,6 +374,11 @@ package final class EpollLoop: EventLoop, @unchecked Sendable {
     @discardableResult
     package func scheduleTask<T>(in delay: TimeAmount, _ task: @escaping @Sendable () throws -> T) -> Scheduled<T> {
         scheduleTask(deadline: .now() + delay, task)
+    }
+
+    /// Starts a timer that needs no promise, and cannot be cancelled. Must be called on the loop.
+    func schedule(at deadline: Instant, _ work: @escaping @Sendable () -> Void) {
+        insert(Timer(id: 0, deadline: deadline.nanoseconds, work: work, drop: {}))
     }
 
     private func insert(_ timer: Timer) {

@@ -6,7 +6,7 @@ import NIOCore
 /// Senders append under a lock. Only the sender that finds the inbox empty wakes the loop, so a burst costs one
 /// wake-up. The inbox is bounded: above `capacity`, `post` refuses messages and counts them, and the sender has to
 /// handle that.
-package final class Inbox<Message: Sendable>: @unchecked Sendable {
+@usableFromInline package final class Inbox<Message: Sendable>: @unchecked Sendable {
     @usableFromInline
     struct State {
         @usableFromInline var pending: [Message] = []
@@ -18,7 +18,7 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
 
     @usableFromInline let state = RankedLock(.inbox, State())
     /// The most messages that can wait.
-    package let capacity: Int
+    @usableFromInline package let capacity: Int
     private let shard: Shard
     /// Nil until `open` is called. Loop-confined.
     @usableFromInline var receive: (([Message]) -> Void)?
@@ -65,6 +65,13 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
     /// Adds several messages in order, or none of them.
     @inlinable
     package func post(contentsOf messages: [Message]) -> Bool {
+        var messages = messages
+        return post(emptying: &messages)
+    }
+
+    /// The same, but leaves `messages` empty if they are accepted. An empty inbox trades arrays instead of copying.
+    @inlinable
+    package func post(emptying messages: inout [Message]) -> Bool {
         guard !messages.isEmpty else { return true }
         let outcome = state.withLock { state -> (accepted: Bool, wasEmpty: Bool) in
             guard !state.isClosed, state.pending.count + messages.count <= capacity else {
@@ -72,10 +79,14 @@ package final class Inbox<Message: Sendable>: @unchecked Sendable {
                 return (false, false)
             }
             let wasEmpty = state.pending.isEmpty
-            state.pending.append(contentsOf: messages)
+            if wasEmpty { swap(&state.pending, &messages) } else { state.pending.append(contentsOf: messages) }
             return (true, wasEmpty)
         }
-        if outcome.wasEmpty { wake() }
+        if outcome.wasEmpty {
+            wake()
+        } else if outcome.accepted {
+            messages.removeAll(keepingCapacity: true)
+        }
         return outcome.accepted
     }
 

@@ -6,7 +6,7 @@ import Primitives
 /// belong to the loop's thread. Other threads use an `Inbox` or `loop.execute`.
 package final class Shard: @unchecked Sendable {
     /// The phases at the end of a turn, in order.
-    package enum Phase: Int, CaseIterable, Sendable {
+    package enum Phase: Sendable {
         /// Run the cores with the new input, and pass their output to the log and the links.
         case step
         /// Send what was gathered during the turn.
@@ -21,8 +21,10 @@ package final class Shard: @unchecked Sendable {
     /// The buffer for all reads of the shard's sockets. Its size limits what one turn reads from one connection.
     let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
 
-    private var hooks: [[() -> Void]] = Array(repeating: [], count: Phase.allCases.count)
-    private var needed: [Bool] = Array(repeating: false, count: Phase.allCases.count)
+    private var stepWork: [() -> Void] = []
+    private var flushWork: [() -> Void] = []
+    private var needsStep = false
+    private var needsFlush = false
     private var isPosted = false
     private var isRunning = false
     private var unflushed: [ByteStream] = []
@@ -46,15 +48,15 @@ package final class Shard: @unchecked Sendable {
     /// order in which they were added.
     package func atEndOfTurn(_ phase: Phase, _ work: @escaping () -> Void) {
         loop.assertInEventLoop()
-        hooks[phase.rawValue].append(work)
+        if phase == .step { stepWork.append(work) } else { flushWork.append(work) }
     }
 
     /// Requests a phase at the end of this turn, when all its sockets were read. The input of a turn is
     /// therefore handled as one batch, and each connection is flushed once. Call it whenever there is work for the
     /// phase. Repeated calls are cheap.
     package func setNeeds(_ phase: Phase) {
-        loop.assertInEventLoop()
-        needed[phase.rawValue] = true
+        assert(loop.inEventLoop)
+        if phase == .step { needsStep = true } else { needsFlush = true }
         // While the phases run, a later phase can still be requested for this turn. An earlier one runs in the next
         // turn (see `endTurn`).
         guard !isPosted, !isRunning else { return }
@@ -66,14 +68,17 @@ package final class Shard: @unchecked Sendable {
     func endTurn() {
         isPosted = false
         isRunning = true
-        for phase in Phase.allCases where needed[phase.rawValue] {
-            needed[phase.rawValue] = false
-            isFlushing = phase == .flush
-            for work in hooks[phase.rawValue] { work() }
-            if phase == .flush { flushStreams() }
+        if needsStep {
+            needsStep = false
+            for work in stepWork { work() }
+        }
+        if needsFlush {
+            (needsFlush, isFlushing) = (false, true)
+            for work in flushWork { work() }
+            flushStreams()
         }
         isRunning = false
-        guard needed.contains(true) else { return }
+        guard needsStep || needsFlush else { return }
         // Runs in the next turn, after the sockets were read.
         isPosted = true
         loop.needsEndOfTurn(of: self)
@@ -85,7 +90,7 @@ package final class Shard: @unchecked Sendable {
             unflushed[index].flush()
             index += 1
         }
-        unflushed.removeAll(keepingCapacity: true)
+        if index > 0 { unflushed.removeAll(keepingCapacity: true) }
         // Handlers may write when they learn that their stream is not writable. Such data is not gathered.
         isFlushing = false
         sendGathered()
@@ -198,7 +203,7 @@ final class Ticker: @unchecked Sendable {
 
     private func schedule() {
         generation += 1
-        shard.loop.scheduleTask(deadline: .uptimeNanoseconds(due.nanoseconds)) { [generation] in
+        shard.loop.schedule(at: due) { [generation] in
             if generation == self.generation { self.beat() }
         }
     }
@@ -226,6 +231,7 @@ final class Ticker: @unchecked Sendable {
         shard.pulse.beat(at: now, lateness: now - due, idleTime: shard.loop.idleTime)
         postponement = nil
         shard.tick(now: now)
+        if postponement != nil { due = now }
         arm(after: MonotonicClock.now())
     }
 }

@@ -5,7 +5,7 @@ import Glibc
 /// exist.
 ///
 /// Sendable, because the value is accessed only while the mutex is held.
-package struct Lock<Value>: ~Copyable, @unchecked Sendable {
+@usableFromInline package struct Lock<Value>: ~Copyable, @unchecked Sendable {
     @usableFromInline let mutex: UnsafeMutablePointer<pthread_mutex_t>
     @usableFromInline let value: UnsafeMutablePointer<Value>
 

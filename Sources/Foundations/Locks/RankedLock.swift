@@ -14,7 +14,7 @@ import Glibc
 /// | `metrics` | published figures | a copy in or out |
 ///
 /// No lock is held while code of another module runs, while waiting for I/O, or across turns.
-package enum LockRank: UInt8, CaseIterable, Sendable {
+@usableFromInline package enum LockRank: UInt8, CaseIterable, Sendable {
     case lifecycle = 1
     case registry = 2
     case storage = 3
@@ -24,21 +24,21 @@ package enum LockRank: UInt8, CaseIterable, Sendable {
 
 /// The ranks of the locks that a thread holds, as bits in one thread-specific word. This needs no allocation, and
 /// release builds do not use it.
-package enum HeldRanks {
+@usableFromInline package enum HeldRanks {
     private static let key: pthread_key_t = {
         var key = pthread_key_t()
         guard pthread_key_create(&key, nil) == 0 else { preconditionFailure("cannot create a thread-specific key") }
         return key
     }()
 
-    package static func acquire(_ rank: LockRank) {
+    @usableFromInline package static func acquire(_ rank: LockRank) {
         let held = UInt(bitPattern: pthread_getspecific(key))
         let bit = UInt(1) << UInt(rank.rawValue)
         precondition(held < bit, "lock order: \(rank) taken while a lock of its rank or a higher one is held")
         pthread_setspecific(key, UnsafeRawPointer(bitPattern: held | bit))
     }
 
-    package static func release(_ rank: LockRank) {
+    @usableFromInline package static func release(_ rank: LockRank) {
         let held = UInt(bitPattern: pthread_getspecific(key))
         let bit = UInt(1) << UInt(rank.rawValue)
         pthread_setspecific(key, UnsafeRawPointer(bitPattern: held & ~bit))
@@ -47,9 +47,9 @@ package enum HeldRanks {
 
 /// A lock with a rank in the lock order. A debug build stops the process at the first acquisition out of order, even if
 /// no other thread makes it a deadlock. In release builds, it is a plain `Lock`.
-package struct RankedLock<Value>: ~Copyable, Sendable {
+@usableFromInline package struct RankedLock<Value>: ~Copyable, Sendable {
     @usableFromInline let lock: Lock<Value>
-    package let rank: LockRank
+    @usableFromInline package let rank: LockRank
 
     @inlinable
     package init(_ rank: LockRank, _ value: consuming sending Value) {

@@ -12,6 +12,8 @@ package struct PartitionMap: Equatable, Sendable {
 
     /// From this many shards on, the mesh is about as much work as a shard's share of the rooms.
     private static let shardsToSpareOne = 5
+    /// From this many on, it is about as much as a shard's rooms and clients together.
+    private static let shardsToDedicateOne = 8
 
     package init(partitions: Int, shards: Int = 1, hasMesh: Bool = false) {
         self.partitions = partitions
@@ -26,6 +28,9 @@ package struct PartitionMap: Equatable, Sendable {
         guard hasMesh, shards >= PartitionMap.shardsToSpareOne, number < partitions else { return number % shards }
         return 1 + number % (shards - 1)
     }
+
+    /// The shards that accept WebSocket and HTTP clients.
+    package var webShards: Range<Int> { (hasMesh && shards >= PartitionMap.shardsToDedicateOne ? 1 : 0)..<shards }
 
     /// Returns the partition of a room. Each partition has a contiguous range of hash slots.
     package func partition(of room: RoomName) -> PartitionID {

@@ -1,6 +1,7 @@
 import ClusterConfiguration
 import EventLoops
 import Gateway
+import Hubs
 import NIOCore
 import RESPServer
 import Sessions
@@ -44,12 +45,13 @@ struct ClientListeners: Sendable {
         for shard in shards {
             try await shard.loop.loop.submit { try NodeHooks(setup: setup, keys: keys).install(on: shard) }.get()
         }
+        let map = PartitionMap(setup.configuration, shards: shards.count)
         do {
             return try await Gateway.open(
                 host: setup.host,
                 port: port,
                 backlog: setup.configuration.gateway.listenBacklog,
-                shards: shards,
+                shards: Array(shards[map.webShards]),
                 tls: setup.certificates?.tls
             )
         } catch {

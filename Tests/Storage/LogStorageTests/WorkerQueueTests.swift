@@ -6,7 +6,7 @@ import Testing
 @Suite struct WorkerQueueTests {
     @Test("jobs run serially, even after the queue was idle", .timeLimit(.minutes(1)))
     func order() async throws {
-        let (queue, done) = (WorkerQueue(), Done())
+        let (queue, done) = (WorkerQueue(name: "test"), Done())
         for round in 1...3 {
             for number in (round - 1) * 500..<round * 500 {
                 queue.add {

@@ -24,10 +24,9 @@ package struct BulkLane {
     package var count: Int { frames.count }
 
     /// Whether a message must be queued here, too, because appends of its group must stay in order.
-    package func holdsBack(_ message: PeerMessage) -> Bool {
-        guard !appends.isEmpty, let group = message.appendGroup else { return false }
-        return appends[group] != nil
-    }
+    package func holdsBack(_ message: PeerMessage) -> Bool { !appends.isEmpty && hasAppends(of: message.appendGroup) }
+
+    func hasAppends(of group: GroupID?) -> Bool { group.flatMap { appends[$0] } != nil }
 
     /// Queues an encoded message. `group` is its `appendGroup`.
     package mutating func append(_ frame: [UInt8], group: GroupID?) {

@@ -247,12 +247,21 @@ package final class Mesh: @unchecked Sendable {
     /// counted. Returns false if the message is larger than a frame may be, and can never be sent.
     @discardableResult
     package func send(to node: NodeID, _ message: PeerMessage) -> Bool {
-        // Iterate by index. An iterator would retain the array, so that every update of a counter would copy it.
-        for index in peers.indices {
-            if let link = peers[index].link, link.node == node { return link.send(message) }
-        }
+        if let link = link(to: node) { return link.send(message) }
         unsent += 1
         return true
+    }
+
+    /// Queues messages in order, as `send(to:_:)` would.
+    package func send(_ messages: EncodedMessages) {
+        for frame in messages.frames {
+            if let link = link(to: frame.receiver) { _ = link.send(frame, of: messages.bytes) } else { unsent += 1 }
+        }
+    }
+
+    private func link(to node: NodeID) -> MeshLink? {
+        for index in peers.indices where peers[index].link?.node == node { return peers[index].link }
+        return nil
     }
 
     /// Sends this node's watermark to the witnesses of all peers, including those that connect later.
@@ -263,9 +272,9 @@ package final class Mesh: @unchecked Sendable {
     }
 
     /// The bytes of live messages that wait for the peer's socket.
-    package func queuedBytes(to node: NodeID) -> Int { peers.first { $0.link?.node == node }?.link?.queuedBytes ?? 0 }
+    package func queuedBytes(to node: NodeID) -> Int { link(to: node)?.queuedBytes ?? 0 }
 
-    package func isUp(_ node: NodeID) -> Bool { peers.contains { $0.link?.node == node } }
+    package func isUp(_ node: NodeID) -> Bool { link(to: node) != nil }
 
     /// One row per peer, in the order in which they were added.
     package var linkStatistics: [LinkStatistics] {
@@ -293,7 +302,7 @@ package final class Mesh: @unchecked Sendable {
             unflushed[index].flush()
             index += 1
         }
-        unflushed.removeAll(keepingCapacity: true)
+        if index > 0 { unflushed.removeAll(keepingCapacity: true) }
     }
 
     /// Lets a link send more bulk messages in another turn of the loop, after the sockets were read.
@@ -302,7 +311,7 @@ package final class Mesh: @unchecked Sendable {
         shard.loop.execute { bound.value.feedBulk() }
     }
 
-    func deliver(_ message: PeerMessage, from link: MeshLink) { onEvent(.message(from: link.node, message)) }
+    func deliver(_ message: consuming PeerMessage, from link: MeshLink) { onEvent(.message(from: link.node, message)) }
 
     func count(_ link: MeshLink, _ change: (inout LinkStatistics) -> Void) {
         // The peer of an accepted connection is unknown before its proof, so these few bytes are not counted.

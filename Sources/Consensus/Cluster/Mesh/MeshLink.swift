@@ -299,10 +299,28 @@ final class MeshLink: ByteStreamHandler {
     /// larger than a frame may be.
     func send(_ message: PeerMessage) -> Bool {
         guard state == .established else { return false }
-        if message.lane() == .bulk || (!bulk.isEmpty && bulk.holdsBack(message)) { return sendBulk(message) }
+        if message.lane() == .bulk || bulk.holdsBack(message) {
+            var frame = ByteWriter()
+            message.encode(into: &frame)
+            return sendBulk(frame.bytes, group: message.appendGroup)
+        }
         let before = output.count
         message.encode(into: &output)
-        let size = output.count - before
+        return admitLastFrame(size: output.count - before)
+    }
+
+    /// The same for a message that is already encoded.
+    func send(_ frame: EncodedMessages.Frame, of bytes: [UInt8]) -> Bool {
+        guard state == .established else { return false }
+        if frame.lane == .bulk || bulk.hasAppends(of: frame.appendGroup) {
+            return sendBulk(Array(bytes[frame.range]), group: frame.appendGroup)
+        }
+        output.writeRaw(bytes[frame.range])
+        return admitLastFrame(size: frame.range.count)
+    }
+
+    /// Applies the link's limits to the live message that was just added to `output`.
+    private func admitLastFrame(size: Int) -> Bool {
         guard size <= mesh.settings.maxFrame else {
             output.bytes.removeLast(size)
             return false
@@ -329,16 +347,14 @@ final class MeshLink: ByteStreamHandler {
         list()
     }
 
-    private func sendBulk(_ message: PeerMessage) -> Bool {
-        var frame = ByteWriter()
-        message.encode(into: &frame)
+    private func sendBulk(_ frame: [UInt8], group: GroupID?) -> Bool {
         guard frame.count <= mesh.settings.maxFrame else { return false }
         guard bulk.bytes + frame.count <= mesh.settings.maxBulkQueue else {
             // Drop the message. A reset of the link would also lose votes and live messages.
             mesh.count(self) { $0.bulkDropped += 1 }
             return true
         }
-        bulk.append(frame.bytes, group: message.appendGroup)
+        bulk.append(frame, group: group)
         list()
         return true
     }

@@ -12,6 +12,15 @@ final class LinkGauges: Sendable {
         var queued = 0
     }
 
+    /// What a broker has added to the counts for a batch of messages.
+    struct Transit {
+        fileprivate var amounts: [(node: NodeID, bytes: Int)] = []
+
+        mutating func add(_ item: Envelope) {
+            if item.countedBytes > 0 { amounts.append((item.to, item.countedBytes)) }
+        }
+    }
+
     private let gauges = RankedLock(.registry, [NodeID: Gauge]())
     private let hasQueues = Atomic(false)
 
@@ -26,18 +35,13 @@ final class LinkGauges: Sendable {
         }
     }
 
-    /// Gives messages to their links. Called on the mesh's loop.
-    func send(_ messages: [Envelope], over mesh: Mesh) {
-        var areCounted = false
-        for item in messages {
-            mesh.send(to: item.to, item.message)
-            areCounted = areCounted || item.countedBytes > 0
-        }
-        guard areCounted else { return }
+    /// The batch has reached its links. Called on the mesh's loop.
+    func end(_ transit: Transit, at mesh: Mesh) {
+        guard !transit.amounts.isEmpty else { return }
         // Measure first, so that no shard briefly sees too low a count.
         measure(mesh)
         gauges.withLock { gauges in
-            for item in messages where item.countedBytes > 0 { gauges[item.to]?.count.add(-item.countedBytes) }
+            for (node, bytes) in transit.amounts { gauges[node]?.count.add(-bytes) }
         }
     }
 

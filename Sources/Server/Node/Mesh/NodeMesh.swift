@@ -9,13 +9,20 @@ import PeerProtocol
 import Primitives
 
 /// A node's side of the mesh: its links to other nodes, and the bootstrap phase in which a new cluster forms.
-struct NodeMesh: Sendable {
+final class NodeMesh: Sendable {
     /// Confined to shard 0's loop.
     let links: Mesh
     let gauges = LinkGauges()
     private let bootstrap: Bootstrap
     private let loop: any EventLoop
     private let inboxes: ShardInboxes
+
+    private init(links: Mesh, bootstrap: Bootstrap, loop: any EventLoop, inboxes: ShardInboxes) {
+        self.links = links
+        self.bootstrap = bootstrap
+        self.loop = loop
+        self.inboxes = inboxes
+    }
 
     /// Opens the mesh port and dials the known nodes.
     static func start(
@@ -208,11 +215,26 @@ struct NodeMesh: Sendable {
 
     /// Sends the messages of a shard's broker. Called on that shard's loop.
     func send(_ messages: [Envelope], from shard: Int) {
+        var transit = LinkGauges.Transit()
         if shard == 0 {
-            gauges.send(messages, over: links)
-        } else {
-            inboxes.post(.call { [links, gauges] _ in gauges.send(messages, over: links) }, to: 0)
+            for item in messages {
+                links.send(to: item.to, item.message)
+                transit.add(item)
+            }
+            return gauges.end(transit, at: links)
         }
+        var encoded = EncodedMessages(capacity: messages.count)
+        for item in messages {
+            encoded.add(item.message, for: item.to)
+            transit.add(item)
+        }
+        inboxes.post(.forPeers(encoded, transit), to: 0)
+    }
+
+    /// Sends the messages of another shard. Called on shard 0's loop.
+    func forward(_ messages: EncodedMessages, _ transit: LinkGauges.Transit) {
+        links.send(messages)
+        gauges.end(transit, at: links)
     }
 
     /// Tells all shards how full the links are. Called on shard 0's loop.

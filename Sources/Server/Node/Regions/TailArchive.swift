@@ -55,7 +55,7 @@ struct TailArchive: Sendable {
     private let dataDirectory: String
     private let roomPartitions: Int
     private let logger: Logger
-    private let queue = WorkerQueue()
+    private let queue = WorkerQueue(name: "tail archive")
 
     init(in dataDirectory: String, roomPartitions: Int, logger: Logger) {
         path = dataDirectory + "/diverged"

@@ -70,6 +70,12 @@ extension ChannelNames {
     }
 }
 
+extension PartitionMap {
+    init(_ configuration: ClusterConfiguration, shards: Int) {
+        self.init(partitions: configuration.cluster.partitions, shards: shards, hasMesh: configuration.mode == .cluster)
+    }
+}
+
 extension HubSettings {
     init(_ configuration: ClusterConfiguration, shard: Int, map: PartitionMap) {
         self.init(shard: shard, map: map, namespaces: NamespaceTable(configuration))
@@ -99,15 +105,7 @@ extension BrokerSettings {
             node: node,
             nodes: cluster.nodes,
             controlVoters: cluster.voters,
-            hub: HubSettings(
-                configuration,
-                shard: shard,
-                map: PartitionMap(
-                    partitions: configuration.cluster.partitions,
-                    shards: shards,
-                    hasMesh: configuration.mode == .cluster
-                )
-            ),
+            hub: HubSettings(configuration, shard: shard, map: PartitionMap(configuration, shards: shards)),
             replicationFactor: configuration.replicationFactor,
             seed: try SecureRandom.number()
         )

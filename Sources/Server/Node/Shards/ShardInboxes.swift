@@ -3,7 +3,7 @@ import Logging
 
 /// The inboxes of a node's shards. They exist before the `ShardRuntime`s, so that the log, the mesh and the shards can
 /// be created with access to them. Messages that arrive early wait in the inbox.
-struct ShardInboxes: Sendable {
+final class ShardInboxes: Sendable {
     private let all: [Inbox<ShardRuntime.Message>]
     private let logger: Logger
 
@@ -39,15 +39,15 @@ struct ShardInboxes: Sendable {
             messages = inboxes.indices.map { _ in [] }
         }
 
-        mutating func add(_ message: ShardRuntime.Message, for shard: Int) {
+        mutating func add(_ message: consuming ShardRuntime.Message, for shard: Int) {
             if messages[shard].isEmpty { receivers.append(shard) }
             messages[shard].append(message)
         }
 
         mutating func post() {
             while let shard = receivers.popLast() {
-                if !inboxes.all[shard].post(contentsOf: messages[shard]) { inboxes.overflowed(shard) }
-                messages[shard].removeAll(keepingCapacity: messages[shard].capacity <= 256)
+                if !inboxes.all[shard].post(emptying: &messages[shard]) { inboxes.overflowed(shard) }
+                if messages[shard].capacity > 256 { messages[shard] = [] }
             }
         }
     }

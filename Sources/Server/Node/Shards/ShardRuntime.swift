@@ -27,6 +27,7 @@ final class ShardRuntime: @unchecked Sendable {
         case peerUp(NodeID)
         case peerDown(NodeID)
         case peer(NodeID, PeerMessage)
+        case forPeers(EncodedMessages, LinkGauges.Transit)
         case shard(ShardMessage)
         case appended(ticket: UInt64, StorageError?)
         case entriesRead(token: UInt64, [Entry]?)
@@ -53,7 +54,7 @@ final class ShardRuntime: @unchecked Sendable {
     private var control = ControlRequests()
     private var forwarders: ShardForwarders?
     /// Frees large values.
-    private let collector = WorkerQueue()
+    private let collector = WorkerQueue(name: "collector")
 
     /// Appends in progress. They are kept so that they can be retried after the disk was full.
     private var appends = AppendQueue<Append>()
@@ -162,7 +163,7 @@ final class ShardRuntime: @unchecked Sendable {
     func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }
 
     /// Passes a message to this shard at once, or to another one at the end of the turn.
-    func deliver(_ message: Message, to index: Int) {
+    func deliver(_ message: consuming Message, to index: Int) {
         if index == shard.index { receive(message) } else { outgoing.add(message, for: index) }
         shard.setNeeds(.step)
     }
@@ -175,6 +176,7 @@ final class ShardRuntime: @unchecked Sendable {
             // Clock skew is measured at arrival, and a busy loop's cached time may be stale.
             if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
             broker.onPeerMessage(from: peer, message)
+        case .forPeers(let messages, let transit): node.mesh?.forward(messages, transit)
         case .shard(let message):
             countInTransit(message, -1)
             broker.onShardMessage(message)
@@ -285,7 +287,7 @@ final class ShardRuntime: @unchecked Sendable {
         case .decodeState(let group, let index, let decode):
             writer.runAtLowPriority(decode) { [self] state in post(.stateDecoded(group, index, state)) }
         case .runSlowCommand(let command):
-            WorkerThread.start { [self] in
+            WorkerThread.start(name: "slow command") { [self] in
                 command.run()
                 post(.slowCommandDone(command))
             }

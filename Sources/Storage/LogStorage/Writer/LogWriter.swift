@@ -125,8 +125,8 @@ package final class LogWriter: Sendable {
         self.onFlush = onFlush
         self.onFailure = onFailure
         threads.withLock { threads in
-            threads.append(WorkerThread { self.write() })
-            threads.append(WorkerThread { self.runMaintenance() })
+            threads.append(WorkerThread(name: "log writer") { self.write() })
+            threads.append(WorkerThread(name: "log maintenance") { self.runMaintenance() })
         }
         if store.holdsDropped { scheduleCleaning() }
     }

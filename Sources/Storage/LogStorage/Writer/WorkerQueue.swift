@@ -4,8 +4,9 @@ package final class WorkerQueue: Sendable {
 
     /// Nil while there is no thread.
     private let waiting = Monitor<[Job]?>(nil)
+    private let name: String
 
-    package init() {}
+    package init(name: String) { self.name = name }
 
     package func add(_ job: @escaping Job) {
         let needsThread = waiting.with { jobs in
@@ -14,7 +15,7 @@ package final class WorkerQueue: Sendable {
             return (isIdle, false)
         }
         guard needsThread else { return }
-        WorkerThread.start { [self] in
+        WorkerThread.start(name: name) { [self] in
             while let jobs = takeAll() { for job in jobs { job() } }
         }
     }

@@ -2,13 +2,13 @@ import CPosixShims
 import Glibc
 import Primitives
 
-/// A thread that can be joined.
+/// A thread that can be joined. Its name, which `top -H` shows, can have up to 15 bytes.
 package struct WorkerThread: @unchecked Sendable {
     // `@unchecked`: `pthread_t` is just a number on Linux.
     private let thread: pthread_t
 
-    init(_ body: @escaping @Sendable () -> Void) {
-        guard let started = WorkerThread.startIfPossible(body) else {
+    init(name: String, _ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(name, body) else {
             preconditionFailure("a thread could not be started")
         }
         self = started
@@ -16,13 +16,17 @@ package struct WorkerThread: @unchecked Sendable {
 
     private init(thread: pthread_t) { self.thread = thread }
 
-    private static func startIfPossible(_ body: @escaping @Sendable () -> Void) -> WorkerThread? {
+    private static func startIfPossible(_ name: String, _ body: @escaping @Sendable () -> Void) -> WorkerThread? {
         final class Body {
             let run: @Sendable () -> Void
             init(_ run: @escaping @Sendable () -> Void) { self.run = run }
         }
         var thread = pthread_t()
-        let context = Unmanaged.passRetained(Body(body)).toOpaque()
+        let named = Body {
+            vencejo_name_thread(name)
+            body()
+        }
+        let context = Unmanaged.passRetained(named).toOpaque()
         let code = pthread_create(
             &thread,
             nil,
@@ -43,14 +47,14 @@ package struct WorkerThread: @unchecked Sendable {
 
     /// Runs `body` on a thread of its own, and does not wait for it. If the system has no thread left, the caller's is
     /// used.
-    package static func start(_ body: @escaping @Sendable () -> Void) {
-        guard let started = WorkerThread.startIfPossible(body) else { return body() }
+    package static func start(name: String, _ body: @escaping @Sendable () -> Void) {
+        guard let started = WorkerThread.startIfPossible(name, body) else { return body() }
         pthread_detach(started.thread)
     }
 
     /// Runs `body` on a low-priority thread, and does not wait for it.
     static func startAtLowPriority(_ body: @escaping @Sendable () -> Void) {
-        let started = WorkerThread {
+        let started = WorkerThread(name: "background") {
             vencejo_give_way()
             body()
         }
@@ -65,7 +69,7 @@ package struct WorkerThread: @unchecked Sendable {
         meanwhile chore: () -> Void
     ) -> Result {
         let result = Monitor<Result?>(nil)
-        let thread = WorkerThread {
+        let thread = WorkerThread(name: "background") {
             vencejo_give_way()
             let made = body()
             result.with { value in

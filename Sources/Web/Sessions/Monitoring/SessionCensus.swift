@@ -60,5 +60,7 @@ package struct SessionCensus: Sendable {
         byHeartbeat[session.heartbeat, default: Group()].add(lag: lag, isCongested: !session.connection.isWritable)
     }
 
-    private mutating func sample(_ session: ClientSession) { sendQueues.append(session.connection.stream.sendQueueBytes) }
+    private mutating func sample(_ session: ClientSession) {
+        sendQueues.append(session.connection.stream.sendQueueBytes)
+    }
 }
