@@ -91,6 +91,7 @@ extension RoomOwner {
         if !scan.isComplete, !entries.isEmpty, scan.index <= upTo, histories.isAwaited(part, at: now) {
             return read(scan, upTo: upTo, part)
         }
+        state.cache(scan)
         answer(part, entries.isEmpty && scan.publications.isEmpty ? nil : scan)
     }
 

@@ -12,6 +12,7 @@ struct CommandReader {
 
     private var reader: ByteReader
     private let data: [UInt8]
+    private let wanted: ArraySlice<UInt8>?
     private var publishes: UInt32 = 0
     private var runs: UInt32 = 0
     /// The remaining runs of the current `move` command, last first.
@@ -21,8 +22,9 @@ struct CommandReader {
     /// The position of the first publish of the current command. A rejected command is listed under it.
     private(set) var commandOrdinal: UInt32 = 0
 
-    /// `raw` must be the bytes of `data`.
-    init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8]) {
+    /// `raw` must be the bytes of `data`. With a room, most publishes to others are skipped without being decoded.
+    init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8], lookingFor room: RoomName? = nil) {
+        wanted = room?.bytes
         reader = ByteReader(raw)
         self.data = data
     }
@@ -38,6 +40,17 @@ struct CommandReader {
         let count = min(batch?.remaining ?? 0, Int(ordinal - publishes))
         try batch?.skip(count)
         publishes += UInt32(count)
+    }
+
+    /// An encoded `PublishCommand` begins with its flags and its room.
+    private func isWanted(publish bytes: UnsafeRawBufferPointer) throws(DecodeError) -> Bool {
+        guard let wanted else { return true }
+        var command = ByteReader(bytes)
+        _ = try command.readByte()
+        let count = try command.readCount(limit: 1024, "room")
+        let name = try command.readRaw(count: count)
+        // Names tend to differ at the end.
+        return count == wanted.count && name.last == wanted.last && name.elementsEqual(wanted)
     }
 
     /// Returns nil at the end of the entry.
@@ -73,6 +86,7 @@ struct CommandReader {
                 if RoomOperation.isStreamCommand(bytes) { batch = try StreamBatchReader(command) }
                 if RoomOperation.isEncoded(in: bytes) { continue }
                 defer { publishes += 1 }
+                guard try isWanted(publish: bytes) else { continue }
                 return .publish(
                     ordinal: publishes,
                     try PublishCommand(decoding: bytes, of: data[start..<(start + count)])

@@ -19,6 +19,7 @@ package struct LogScan: Sendable {
     }
 
     package let room: RoomName
+    let epoch: UInt64
     /// The next entry that the scan needs.
     package private(set) var index: LogIndex
     private var nextOffset: UInt64
@@ -32,10 +33,12 @@ package struct LogScan: Sendable {
     private var leg: Leg
     private var legs: Deque<Leg>
     private let rejected: [PartitionState.Rejected]
-    private let copy: CopyState
+    let copy: CopyState
     private var bytes = 0
     private var clock: Timestamp
     package private(set) var publications: [Publication] = []
+    /// Retention removes whole runs, so reads start among expired messages. Without these, they would miss the cache.
+    private(set) var expired: [Publication] = []
 
     /// Returns nil if the room has no messages in the log.
     init?(
@@ -79,6 +82,7 @@ package struct LogScan: Sendable {
         }
         guard let first = legs.popFirst() else { return nil }
         self.room = room.name
+        epoch = room.epoch
         self.from = from
         self.horizon = horizon
         self.end = legs.last?.end ?? first.end
@@ -124,17 +128,15 @@ package struct LogScan: Sendable {
         guard entry.index == index else { throw .malformed("entry index in a log scan") }
         if copy.isData(entry) {
             let data = entry.data
-            var scan = self
             let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
                 do throws(DecodeError) {
-                    try scan.scan(raw, data, entry.index)
+                    try scan(raw, data, entry.index)
                     return .success(())
                 } catch {
                     return .failure(error)
                 }
             }
             try outcome.get()
-            self = scan
         }
         if nextOffset < leg.end {
             // An entry always contains the whole of a moved run.
@@ -153,7 +155,7 @@ package struct LogScan: Sendable {
         _ data: [UInt8],
         _ entryIndex: LogIndex
     ) throws(DecodeError) {
-        var reader = CommandReader(raw, data)
+        var reader = CommandReader(raw, data, lookingFor: room)
         clock = max(clock, try reader.readTimestamp())
         while !isComplete, nextOffset < leg.end, let command = try reader.next() {
             switch command {
@@ -181,6 +183,8 @@ package struct LogScan: Sendable {
         if publication.offset >= from, publication.timestamp >= horizon {
             publications.append(publication)
             bytes += publication.body.count
+        } else if publication.offset >= from, expired.count < PartitionState.anchorInterval {
+            expired.append(publication)
         }
         nextOffset = publication.offset + 1
     }

@@ -620,6 +620,13 @@ package struct PartitionState: Sendable {
         return scan.map { TailRead.log($0) } ?? .publications([])
     }
 
+    /// Keeps what a scan has found for the next reader, unless the room has been replaced since the scan began.
+    package mutating func cache(_ scan: LogScan) {
+        guard let slot = roomIndex[scan.room], rooms[slot].epoch == scan.epoch, copy.resetAt == scan.copy.resetAt
+        else { return }
+        tails.refill(slot, with: scan.expired + scan.publications, next: rooms[slot].next)
+    }
+
     /// PLANTED BUG, with which the simulator proves that it finds bugs. Not called anywhere else.
     package mutating func forgetProducers() {
         for slot in roomIndex.values { rooms[slot].producers = ProducerRegistry() }

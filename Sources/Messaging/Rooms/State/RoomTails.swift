@@ -3,7 +3,7 @@ import DequeModule
 /// The newest messages of a partition's rooms, cached for clients that resume or catch up. Not replicated.
 ///
 /// Every message passes through a short queue, from which a new owner can serve what was in flight during a failover.
-/// After that, only rooms with readers keep their messages.
+/// After that, only rooms with readers keep their messages. Those that had to be read from the log are put back.
 struct RoomTails: Sendable {
     private struct Row {
         var slot: Int32
@@ -82,6 +82,23 @@ struct RoomTails: Sendable {
         recent.append(Row(slot: Int32(slot), bytes: bytes, offset: publication.offset))
     }
 
+    /// Puts messages from the log in front of the cached ones, unless that would leave a gap before the room's `next`
+    /// offset, or take more than half of the cache.
+    mutating func refill(_ slot: Int, with found: [Publication], next: UInt64) {
+        while tails.count <= slot { tails.append(Tail()) }
+        let end = tails[slot].messages.isEmpty ? next : tails[slot].first
+        let missing = found.prefix { $0.offset < end }
+        let bytes = missing.reduce(0) { $0 + $1.body.count + RoomTails.overheadPerMessage }
+        guard let first = missing.first?.offset, bytes <= min(limit / 2, limit - RoomTails.recentLimit),
+            missing.lazy.map({ $0.offset }).elementsEqual(first..<end)
+        else { return }
+        tails[slot].messages.prepend(contentsOf: missing)
+        tails[slot].first = first
+        for offset in first..<end { tails[slot].detach(offset) }
+        kept.append(Row(slot: Int32(slot), bytes: Int32(clamping: bytes), offset: end - 1))
+        evict()
+    }
+
     /// Remaining rows may evict messages of the slot's next room early, which only costs a read of the log.
     mutating func removeAll(of slot: Int) { if slot < tails.count { tails[slot] = Tail() } }
 
@@ -94,6 +111,10 @@ struct RoomTails: Sendable {
                 tails[Int(row.slot)].remove(through: row.offset)
             }
         }
+        evict()
+    }
+
+    private mutating func evict() {
         while let row = kept.pop(ifAbove: limit - recent.bytes) { tails[Int(row.slot)].remove(through: row.offset) }
     }
 }
