@@ -335,7 +335,10 @@ package final class Hub {
 
     /// The same for a client that publishes at this priority.
     package func isBackedUp(for priority: RoomPriority) -> Bool {
-        backlog.isBackedUp(with: uncounted, for: priority) || priority == .low && router.relayRequests.count >= 128
+        if backlog.isBackedUp(with: uncounted, for: priority) { return true }
+        guard priority == .low else { return false }
+        let inFlight = backlog.total.commands + uncounted.commands
+        return inFlight > shedder.lowPriorityWindow || router.relayRequests.count >= 128
     }
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.

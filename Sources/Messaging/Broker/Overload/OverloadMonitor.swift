@@ -50,6 +50,7 @@ final class OverloadMonitor {
         shedder.tick(
             at: context.now,
             loopPressure: gauge.pressure(at: .cpu),
+            inFlight: context.hub.backlog.total.commands,
             isBacklogTight: context.hub.backlog.isTight
         )
     }

@@ -11,9 +11,9 @@ package enum Pressure: Comparable, Sendable {
 /// Admits a shard's publishes by priority.
 ///
 /// Command streams, logs and links must keep their order, so a critical message cannot overtake in them. They are kept
-/// short instead: under pressure, the rate of the lowest priority is cut until the pressure ends. Excess publishes of
-/// low priority are rejected. Those of normal and high priority only slow their clients down. The highest priority in
-/// use is never limited, so a cluster with a single priority sheds nothing.
+/// short instead. Low priority gets a small window. If there is pressure all the same, the rate of the lowest priority
+/// is cut until it ends. Excess publishes of low priority are rejected. Those of normal and high priority only slow
+/// their clients down. The highest priority in use is never limited, so a cluster with a single priority sheds nothing.
 package final class LoadShedder {
     package struct Admission: Equatable, Sendable {
         package let priority: RoomPriority
@@ -25,6 +25,9 @@ package final class LoadShedder {
     private static let period = Interval.milliseconds(50)
     /// The net number of severe periods after which the limits reach normal priority.
     private static let patience = 8
+    /// While the window bounds the queues, only this many periods of pressure in a row cut a rate. Shorter spells are
+    /// mostly stalls, which a lower rate would not prevent.
+    private static let longSpell = 4
     private static let lowestFirst: [RoomPriority] = [.low, .normal, .high]
 
     package private(set) var isEnabled = false
@@ -38,6 +41,9 @@ package final class LoadShedder {
     private var rates = LoadShedder.unlimited
     private var pressure = Pressure.calm
     private var strain = 0
+    /// The periods since the last calm one or the last cut. Severe ones count twice.
+    private var spell = 0
+    private var window = AdaptiveWindow()
     private var isBacklogTight = false
     /// Rejections take time too, so beyond this number per tick, their clients are paused.
     private var rejectionsLeft = 0
@@ -52,7 +58,7 @@ package final class LoadShedder {
         self.namespaces = namespaces
         highest = namespaces.policies.map(\.priority).min() ?? .normal
         isEnabled = namespaces.policies.contains { $0.priority != highest }
-        (rates, loopPressure, isBacklogTight) = (LoadShedder.unlimited, .calm, false)
+        (rates, window, loopPressure, isBacklogTight) = (LoadShedder.unlimited, AdaptiveWindow(), .calm, false)
     }
 
     /// All rooms count as normal while shedding is disabled.
@@ -72,6 +78,9 @@ package final class LoadShedder {
         return Admission(priority: priority, mustPause: priority != .low && !rates[row].hasTokens)
     }
 
+    /// With more commands in flight on the node, a low-priority client must wait for its replies.
+    package var lowPriorityWindow: Int { window.size }
+
     /// How many paused clients may continue on this tick. Never 0, so that none waits forever.
     package func clientsToResume(at priority: RoomPriority) -> Int {
         let rate = rates[Int(priority.rawValue)]
@@ -80,7 +89,7 @@ package final class LoadShedder {
     }
 
     package func isLimited(_ priority: RoomPriority) -> Bool {
-        rates[Int(priority.rawValue)].limit != nil || priority == .low && isBacklogTight
+        rates[Int(priority.rawValue)].limit != nil || priority == .low && (isBacklogTight || window.isBinding)
     }
 
     package var limited: [RoomPriority] { LoadShedder.lowestFirst.filter(isLimited) }
@@ -90,31 +99,49 @@ package final class LoadShedder {
     /// Some shard of some node is under pressure.
     package func note(_ reported: Pressure) { pressure = max(pressure, reported) }
 
-    /// - Parameter isBacklogTight: what is left of the node's backlog is reserved for the priorities above low.
-    package func tick(at now: Instant, loopPressure: Pressure = .calm, isBacklogTight: Bool = false) {
+    /// - Parameters:
+    ///   - inFlight: the commands in the node's backlog.
+    ///   - isBacklogTight: what is left of the backlog is reserved for the priorities above low.
+    package func tick(at now: Instant, loopPressure: Pressure = .calm, inFlight: Int = 0, isBacklogTight: Bool = false)
+    {
+        window.note(inFlight: inFlight)
         self.loopPressure = loopPressure
         self.isBacklogTight = isBacklogTight
-        // About as many as are admitted in a tick. A fixed number could saturate a slow machine all by itself.
+        // A quarter of what is admitted in a tick. A fixed number could saturate a slow machine all by itself.
         let admitted = (rates[Int(RoomPriority.low.rawValue)].limit ?? .infinity) / 100
-        rejectionsLeft = loopPressure == .calm ? Int(min(128, 8 + admitted)) : 8
+        rejectionsLeft = loopPressure == .calm ? Int(min(128, 8 + admitted / 4)) : 8
         for row in rates.indices { rates[row].refill(after: now - lastTick) }
         lastTick = now
         guard now - periodStart >= LoadShedder.period else { return }
         for row in rates.indices { rates[row].endPeriod(of: now - periodStart) }
         strain = max(0, min(LoadShedder.patience, strain + (pressure == .severe ? 2 : 0) - 1))
-        if pressure == .calm { raiseHighest() } else { cutLowest() }
+        window.endPeriod(isCalm: pressure == .calm)
+        adjustRates()
         (periodStart, pressure) = (now, .calm)
     }
 
+    private func adjustRates() {
+        spell += pressure == .severe ? 2 : 1
+        if pressure == .calm {
+            raiseHighest()
+        } else if window.isOverrun || strain == LoadShedder.patience {
+            cutLowest(to: pressure == .severe ? 0.6 : 0.8)
+        } else if spell >= LoadShedder.longSpell {
+            cutLowest(to: pressure == .severe ? 0.7 : 0.9)
+        }
+    }
+
     private func raiseHighest() {
+        spell = 0
         if let row = rates.firstIndex(where: \.isBinding) { rates[row].raise() }
     }
 
-    private func cutLowest() {
+    private func cutLowest(to share: Double) {
+        spell = 0
         for priority in LoadShedder.lowestFirst where priority > highest {
             // The flood may enter through another shard, which needs a moment to cut it.
             guard priority == .low || isLimited(priority) || strain == LoadShedder.patience else { continue }
-            if rates[Int(priority.rawValue)].cut(to: pressure == .severe ? 0.6 : 0.8) { return }
+            if rates[Int(priority.rawValue)].cut(to: share) { return }
         }
     }
 }
