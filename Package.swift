@@ -568,6 +568,17 @@ targets += folder(
     ]
 )
 
+// Cross-module optimization skips `package` declarations, unless their module is built for testing. Without it, their
+// generics run unspecialized, and calling a getter of a large struct copies the struct. It adds a tenth to a module's
+// build time, so it is only for those that other modules call on hot paths.
+let inlinedTargets = [
+    "Primitives", "Locks", "EventLoops", "Raft", "PeerProtocol", "LogFormat", "Rooms", "Hubs", "FanOut", "Tracing",
+    "RESP", "WebSocket",
+]
+for target in targets where inlinedTargets.contains(target.name) {
+    target.swiftSettings? += unsafe(["-enable-testing"], .release)
+}
+
 let package = Package(
     name: "vencejo",
     products: [
