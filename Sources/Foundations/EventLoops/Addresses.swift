@@ -15,12 +15,19 @@ extension SocketAddress {
         return withSockAddr { call(descriptor, $0, socklen_t($1)) } == 0 ? SocketAddress(localOf: descriptor) : nil
     }
 
-    /// The same as `ipAddress`, which goes through printf. Every connection needs this.
-    var hostText: String? {
-        guard case .v4(let address) = self else { return ipAddress }
+    /// The `ipAddress` of a socket's peer. Every connection needs it, and NIO would go through printf twice.
+    static func host(ofPeer descriptor: Int32) -> String? {
+        var address = sockaddr()
+        var length = socklen_t(MemoryLayout<sockaddr>.size)
+        guard getpeername(descriptor, &address, &length) == 0 else { return nil }
+        guard Int32(address.sa_family) == AF_INET else { return SocketAddress(peerOf: descriptor)?.ipAddress }
         // `sin_addr` follows the family and the port.
-        let bits = withUnsafeBytes(of: address.address) { $0.load(fromByteOffset: 4, as: UInt32.self) }.bigEndian
-        return String(unsafeUninitializedCapacity: 15) { text in
+        let bits = withUnsafeBytes(of: address) { $0.loadUnaligned(fromByteOffset: 4, as: UInt32.self) }
+        return text(ofVersion4: bits.bigEndian)
+    }
+
+    static func text(ofVersion4 bits: UInt32) -> String {
+        String(unsafeUninitializedCapacity: 15) { text in
             var count = 0
             func append(_ byte: UInt8) {
                 text[count] = byte

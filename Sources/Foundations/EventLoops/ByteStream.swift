@@ -9,6 +9,16 @@ import Primitives
 ///
 /// Confined to its shard's loop.
 package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendable {
+    /// What an idle stream does not need.
+    private final class Extras {
+        var queue = Deque<ArraySlice<UInt8>>()
+        var queueBytes = 0
+        var tail: ArraySlice<UInt8> = []
+        var proxiedAddress: SocketAddress?
+
+        var isEmpty: Bool { queue.isEmpty && tail.isEmpty && proxiedAddress == nil }
+    }
+
     // The flags come first, because they fill the padding of the superclass.
     /// The socket buffer is full. epoll reports when it has space again.
     private var isBlocked = false
@@ -29,39 +39,64 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     private var isListedForFlush = false
     /// Its last bytes were gathered, to be sent together with those of other streams in this turn.
     private var isGathered = false
+    /// How many times `firstReadSize` is doubled for the next read. Large messages should be handled together, so that
+    /// they are also written to the disk and the network together. Thousands of small messages must not delay the
+    /// shard's other connections.
+    private var readDoublings: UInt8 = 0
+    private var needed: UInt32 = 1
 
-    package let shard: Shard
+    private var group: StreamGroup
     /// Gets the input. It is set before the stream reads, and cleared after `closed`.
     package var handler: (any ByteStreamHandler)?
-    /// The most unfinished input that is kept, in bytes. Above it, the stream is closed.
-    package var maxTail: Int
-    package var bytesNeeded = 1
-
-    /// The stream is not writable with more output than `highWater`, and writable again below `lowWater`. Both are in
-    /// bytes.
-    private let highWater: UInt32
-    private let lowWater: UInt32
     /// The first write since the last flush, if nothing was waiting before it.
     private var first: [UInt8]?
-    /// All waiting output in order, if there is more than `first`.
-    private var queue = Deque<ArraySlice<UInt8>>()
-    private var queueBytes = 0
-    /// Input that the handler has not consumed.
-    @Sparse private var tail: ArraySlice<UInt8>
-    /// The most bytes to read in the next turn. Large messages should be handled together, so that they are also
-    /// written to the disk and the network together. Thousands of small messages must not delay the shard's other
-    /// connections.
-    private var readSize = ByteStream.firstReadSize
+    private var extras: Extras?
+
     private static let firstReadSize = 64 << 10
     /// If a full read was handled in less than this time, the next one may be twice as large.
     private static let quickRead = Interval.milliseconds(1)
 
-    init(shard: Shard, settings: StreamSettings) {
-        self.shard = shard
-        maxTail = settings.maxTail
-        highWater = UInt32(clamping: max(1, settings.highWater))
-        lowWater = UInt32(clamping: min(settings.lowWater, settings.highWater))
+    init(_ group: StreamGroup) {
+        self.group = group
         super.init(takesInput: true)
+    }
+
+    package var shard: Shard { group.shard }
+
+    /// The most unfinished input that is kept, in bytes. Above it, the stream is closed.
+    package var maxTail: Int {
+        get { group.settings.maxTail }
+        set { group = group.with(maxTail: newValue) }
+    }
+
+    package var bytesNeeded: Int {
+        get { Int(needed) }
+        set { needed = UInt32(clamping: newValue) }
+    }
+
+    /// There is more waiting output than `first` can hold. All of it is then in the queue.
+    private var hasQueue: Bool { extras?.queue.isEmpty == false }
+    private var queueBytes: Int { extras?.queueBytes ?? 0 }
+    /// The size of the input that the handler has not consumed.
+    private var tailCount: Int { extras?.tail.count ?? 0 }
+
+    private func openExtras() -> Extras {
+        let opened = extras ?? Extras()
+        extras = opened
+        return opened
+    }
+
+    private func trimExtras() { if extras?.isEmpty == true { extras = nil } }
+
+    private func dropTail() {
+        extras?.tail = []
+        trimExtras()
+    }
+
+    private func dropQueue() {
+        extras?.queue = Deque()
+        extras?.queueBytes = 0
+        trimExtras()
     }
 
     /// Takes over a connected, non-blocking socket. Closes it if `accept` returns no handler.
@@ -100,17 +135,20 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         return IPAddress(host)?.isLoopback == true
     }
 
-    package var peerAddress: String { remoteAddress?.hostText ?? "" }
+    package var peerAddress: String { proxiedAddress?.ipAddress ?? SocketAddress.host(ofPeer: descriptor) ?? "" }
 
     package var remoteAddress: SocketAddress? { proxiedAddress ?? socketAddress }
     private var socketAddress: SocketAddress? { descriptor >= 0 ? SocketAddress(peerOf: descriptor) : nil }
     /// The client's address, if a proxy has reported it.
-    package var proxiedAddress: SocketAddress?
+    package var proxiedAddress: SocketAddress? {
+        get { extras?.proxiedAddress }
+        set { openExtras().proxiedAddress = newValue }
+    }
 
     package func write(_ bytes: [UInt8]) {
         sendGathered()
         guard descriptor >= 0, !isBroken, !isFinishing else { return }
-        if queue.isEmpty {
+        if !hasQueue {
             guard let before = first else {
                 first = bytes
                 return
@@ -123,8 +161,9 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     private func enqueue(_ bytes: ArraySlice<UInt8>) {
-        queue.append(bytes)
-        queueBytes += bytes.count
+        let extras = openExtras()
+        extras.queue.append(bytes)
+        extras.queueBytes += bytes.count
     }
 
     /// Passes the written data to the kernel at once, with one system call if possible.
@@ -134,7 +173,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         if let bytes = first {
             first = nil
             sendFirst(bytes)
-        } else if !queue.isEmpty {
+        } else if hasQueue {
             sendQueue()
         }
     }
@@ -142,7 +181,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     /// Writes bytes and flushes. If the kernel takes them at once, the stream keeps no reference to the array.
     package func send(_ bytes: [UInt8]) {
         sendGathered()
-        guard first == nil, queue.isEmpty, descriptor >= 0, !isBlocked, !isBroken, !isFinishing else {
+        guard first == nil, !hasQueue, descriptor >= 0, !isBlocked, !isBroken, !isFinishing else {
             write(bytes)
             return flush()
         }
@@ -182,18 +221,18 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     private func sendQueue() {
-        while !queue.isEmpty {
-            let (offered, sent) = sendSome()
+        while let extras, !extras.queue.isEmpty {
+            let (offered, sent) = sendSome(of: extras.queue)
             if sent < 0, hasFailed(sent) { return }
-            take(max(sent, 0))
+            take(max(sent, 0), from: extras)
             if sent < offered {
                 block()
                 break
             }
         }
-        if queue.isEmpty {
+        if !hasQueue {
             // Frees the queue's memory, because few connections ever need it.
-            queue = Deque()
+            dropQueue()
             if isBlocked {
                 isBlocked = false
                 watch()
@@ -205,13 +244,13 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
                 finish()
             }
         }
-        guard !isWritable, queueBytes < Int(lowWater) else { return }
+        guard !isWritable, queueBytes < group.lowWater else { return }
         isWritable = true
         handler?.writabilityChanged(true)
     }
 
     /// Passes the first buffers of the queue to the kernel with one call.
-    private func sendSome() -> (offered: Int, sent: Int) {
+    private func sendSome(of queue: Deque<ArraySlice<UInt8>>) -> (offered: Int, sent: Int) {
         let count = min(queue.count, 64)
         return withUnsafeTemporaryAllocation(of: iovec.self, capacity: count) { parts in
             var offered = 0
@@ -231,14 +270,14 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     /// Removes the bytes that the kernel has taken from the queue.
-    private func take(_ sent: Int) {
-        queueBytes -= sent
+    private func take(_ sent: Int, from extras: Extras) {
+        extras.queueBytes -= sent
         var left = sent
-        while let next = queue.first, next.count <= left {
+        while let next = extras.queue.first, next.count <= left {
             left -= next.count
-            queue.removeFirst()
+            extras.queue.removeFirst()
         }
-        if left > 0 { queue[0] = queue[0].dropFirst(left) }
+        if left > 0 { extras.queue[0] = extras.queue[0].dropFirst(left) }
     }
 
     /// The error is temporary.
@@ -258,8 +297,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     private func dropOutput() {
         first = nil
-        queue = Deque()
-        queueBytes = 0
+        dropQueue()
     }
 
     private func block() {
@@ -269,7 +307,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     func checkHighWater() {
-        guard isWritable, queueBytes > Int(highWater) else { return }
+        guard isWritable, queueBytes > group.highWater else { return }
         isWritable = false
         handler?.writabilityChanged(false)
     }
@@ -288,7 +326,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     package func resumeReading() {
         guard isPaused else { return }
         isPaused = false
-        guard !tail.isEmpty, !isOffering else { return watch() }
+        guard tailCount > 0, !isOffering else { return watch() }
         // Done in a separate task, because the caller may be in the middle of changing its own state. The socket is not
         // read before that: if the handler consumes little at a time, the peer's input would accumulate here.
         isOfferDue = true
@@ -342,15 +380,16 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         // Leaves space for the buffered start of a message in front of the new data. With large messages, nearly every
         // read ends within one, and this avoids joining the two parts in another buffer.
         let memory = shard.readBuffer
-        let kept = tail.count <= memory.count / 2 ? tail.count : 0
+        let kept = tailCount <= memory.count / 2 ? tailCount : 0
         let free = UnsafeMutableRawBufferPointer(rebasing: memory[kept...])
+        let readSize = ByteStream.firstReadSize << readDoublings
         let size = min(readSize, free.count)
         let count = vencejo_receive(descriptor, free.baseAddress, size)
         guard count == size else { return received(count, behind: kept, memory) }
         let begin = MonotonicClock.now()
         received(count, behind: kept, memory)
         let isQuick = !isPaused && MonotonicClock.now() - begin < ByteStream.quickRead
-        readSize = isQuick ? min(2 * readSize, memory.count) : ByteStream.firstReadSize
+        if !isQuick { readDoublings = 0 } else if readSize < memory.count { readDoublings += 1 }
     }
 
     /// Copies the buffered start in front of the new data only if the start is the smaller part. Otherwise, a message
@@ -359,8 +398,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         guard kept > 0, count >= kept, kept + count >= bytesNeeded else {
             return received(count, UnsafeMutableRawBufferPointer(rebasing: memory[kept...]))
         }
-        tail.withUnsafeBytes { memory.copyMemory(from: $0) }
-        tail = []
+        extras?.tail.withUnsafeBytes { memory.copyMemory(from: $0) }
+        dropTail()
         received(kept + count, memory)
     }
 
@@ -377,11 +416,11 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         }
         guard !isFinishing, handler != nil else { return }
         let bytes = UnsafeMutableRawBufferPointer(rebasing: memory[..<count])
-        if tail.isEmpty && count >= bytesNeeded && !isPaused {
+        if tailCount == 0 && count >= bytesNeeded && !isPaused {
             let consumed = offer(bytes)
             if consumed < count { keep(ArraySlice(bytes[consumed...])) }
         } else {
-            tail.append(contentsOf: bytes)
+            openExtras().tail.append(contentsOf: bytes)
             offerTail()
         }
     }
@@ -393,9 +432,8 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     }
 
     private func offerTail() {
-        guard !tail.isEmpty, !isPaused, !isOffering else { return }
-        var held = tail
-        tail = []
+        guard !isPaused, !isOffering, var held = extras?.tail, !held.isEmpty else { return }
+        dropTail()
         guard held.count >= bytesNeeded else { return keep(held) }
         let consumed = held.withUnsafeMutableBytes { offer($0) }
         if consumed == held.count { return }
@@ -418,7 +456,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
 
     private func keep(_ rest: ArraySlice<UInt8>) {
         guard descriptor >= 0, !isFinishing, handler != nil else { return }
-        tail = rest
+        openExtras().tail = rest
         // A paused handler may leave a whole read unconsumed.
         if rest.count > maxTail && !isPaused { close(.tailOverflow) }
     }
@@ -441,18 +479,18 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         guard descriptor >= 0 else { return }
         shard.loop.close(self)
         dropOutput()
-        tail = []
+        dropTail()
         isWritable = false
         if isOffering { endedWhileOffering = true } else { notifyClosed(isFinishing ? .local : why) }
     }
 
     package func finish(linger: Interval = .seconds(1)) {
         guard descriptor >= 0, !isFinishing else { return }
-        tail = []
+        dropTail()
         flush()
         sendGathered()
         isFinishing = true
-        if queue.isEmpty { shutdown(descriptor, Int32(SHUT_WR)) }
+        if !hasQueue { shutdown(descriptor, Int32(SHUT_WR)) }
         shard.loop.scheduleTask(in: .nanoseconds(Int64(clamping: linger.nanoseconds))) { self.close(.local) }
     }
 

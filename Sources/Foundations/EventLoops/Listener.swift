@@ -101,8 +101,7 @@ package final class Listener: Sendable {
 
 /// A listening socket. Confined to its loop, except for `end`.
 private final class ListeningSocket: PollHandle, @unchecked Sendable {
-    private let takers: [Shard]
-    private let settings: StreamSettings
+    private let takers: [StreamGroup]
     private let pauses: SharedCounter
     private let accepted: SharedCounter
     private let accept: @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
@@ -116,8 +115,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
         _ accepted: SharedCounter,
         _ accept: @escaping @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
     ) {
-        self.takers = takers
-        self.settings = settings
+        self.takers = takers.map { StreamGroup(shard: $0, settings: settings) }
         self.pauses = pauses
         self.accepted = accepted
         self.accept = accept
@@ -135,7 +133,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
 
     func end() async {
         // The socket is on the loop of the first shard that it serves.
-        try? await takers[0].loop.submit { if self.descriptor >= 0 { self.loop?.close(self) } }.get()
+        try? await takers[0].shard.loop.submit { if self.descriptor >= 0 { self.loop?.close(self) } }.get()
     }
 
     override func ready(_ events: UInt32) {
@@ -153,17 +151,17 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
             accepted.increment()
             let taker = takers[next]
             next = (next + 1) % takers.count
-            if taker.loop === loop {
+            if taker.shard.loop === loop {
                 begin(socket, on: taker)
             } else {
-                taker.loop.execute { self.begin(socket, on: taker) }
+                taker.shard.loop.execute { self.begin(socket, on: taker) }
             }
         }
     }
 
-    private func begin(_ socket: Int32, on shard: Shard) {
-        shard.wake()
-        ByteStream(shard: shard, settings: settings).begin(socket) { accept(shard, $0) }
+    private func begin(_ socket: Int32, on taker: StreamGroup) {
+        taker.shard.wake()
+        ByteStream(taker).begin(socket) { accept(taker.shard, $0) }
     }
 
     /// Pauses accepting. The waiting connection stays in the kernel's queue, so epoll would report it again and again.

@@ -25,20 +25,22 @@ final class SessionRegistry {
     private struct Session {
         var generation: UInt32 = 0
         var isOpen = false
-        private(set) var subscriptions: [Subscription] = []
+        /// The connection is closed, but the session has not left all its rooms yet.
+        var isClosing = false
+        private(set) var subscriptions = ShortList<Subscription>()
         /// The indices of the subscriptions by room, if there are too many to search. Redis clients may have thousands.
         private var index: [HubRoomID: Int] = [:]
 
         private static let searchMax = 32
 
-        func row(_ room: HubRoomID) -> Int? {
+        @inline(__always) func row(_ room: HubRoomID) -> Int? {
             subscriptions.count > Session.searchMax
                 ? index[room] : subscriptions.firstIndex { $0.room == room }
         }
 
         subscript(_ row: Int) -> Subscription {
-            _read { yield subscriptions[row] }
-            _modify { yield &subscriptions[row] }
+            @inline(__always) get { subscriptions[row] }
+            @inline(__always) _modify { yield &subscriptions[row] }
         }
 
         mutating func add(_ subscription: Subscription) {
@@ -52,8 +54,8 @@ final class SessionRegistry {
 
         /// The last subscription takes the place of the removed one.
         mutating func remove(at row: Int) -> Subscription {
-            subscriptions.swapAt(row, subscriptions.count - 1)
-            let removed = subscriptions.removeLast()
+            var removed = subscriptions.remove(at: subscriptions.count - 1)
+            if row < subscriptions.count { swap(&removed, &subscriptions[row]) }
             if subscriptions.count > Session.searchMax {
                 index[removed.room] = nil
                 if row < subscriptions.count { index[subscriptions[row].room] = row }
@@ -188,10 +190,18 @@ final class SessionRegistry {
         return session(slot)
     }
 
+    /// Returns false if the session is closed or already closing.
+    func beginClosing(_ session: SessionID) -> Bool {
+        guard isOpen(session), !sessions[Int(session.slot)].isClosing else { return false }
+        sessions[Int(session.slot)].isClosing = true
+        return true
+    }
+
     /// Closes a session that has left all its rooms.
     func close(_ session: SessionID) {
         precondition(isOpen(session) && sessions[Int(session.slot)].subscriptions.isEmpty, "closed with subscriptions")
         sessions[Int(session.slot)].isOpen = false
+        sessions[Int(session.slot)].isClosing = false
         freeSlots.append(session.slot)
         openSessions -= 1
     }
@@ -204,7 +214,7 @@ final class SessionRegistry {
     func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
 
     func rooms(of slot: UInt32, atMost count: Int) -> [HubRoomID] {
-        sessions[Int(slot)].subscriptions.prefix(count).map(\.room)
+        (0..<min(count, subscriptionCount(of: slot))).map { self[slot, $0].room }
     }
 
     func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }

@@ -10,8 +10,6 @@ final class Departures {
     private let budget: WorkBudget
     private let presence: HubPresence
     private let counts: SubscriberCounts
-    /// Sessions whose connections are closed, but that have not left all their rooms yet.
-    private var closing: Set<SessionID> = []
 
     init(
         context: HubContext,
@@ -44,8 +42,7 @@ final class Departures {
     }
 
     func close(_ session: SessionID) {
-        guard registry.isOpen(session), closing.insert(session).inserted else { return }
-        leaveRooms(session)
+        if registry.beginClosing(session) { leaveRooms(session) }
     }
 
     /// Takes the session out of its rooms, a few at a time. A Redis client may be in 100,000 rooms, and thousands of
@@ -59,7 +56,6 @@ final class Departures {
                 leaveRooms(session)
             } else {
                 registry.close(session)
-                closing.remove(session)
             }
             return 2 * rooms.count
         }
