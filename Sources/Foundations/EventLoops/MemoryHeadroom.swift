@@ -65,7 +65,8 @@ package struct MemoryHeadroom: Equatable, Sendable {
             ("/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", "total_"),
         ] {
             let path = "\(root)/sys/fs/cgroup\(folder)\(group)/"
-            guard let most = number(path + limit), let used = number(path + usage) else { continue }
+            // Version 1 shows the lack of a limit as a huge number.
+            guard let most = number(path + limit), most < 1 << 62, let used = number(path + usage) else { continue }
             // The kernel reclaims the page cache under memory pressure.
             var taken = used
             let statistics = SystemFiles.text(path + "memory.stat")

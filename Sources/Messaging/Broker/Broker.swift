@@ -199,11 +199,29 @@ package final class Broker {
         for relay in context.relays.all { relay.tick() }
         overload.tick(lateness: lateness)
         hub.tick()
+        pacer.plan(maySleep: !comparison.hasBacklog && !driver.isEvicting, needsLightTicks: digests.hasJobs)
+        beginPause()
+    }
+
+    /// False if `tickLightly` may replace the tick that is due.
+    package var needsFullTick: Bool { pacer.needsFullTick }
+
+    /// Does only what cannot wait while the shard is asleep. It touches no partition.
+    package func tickLightly() {
+        assert(!needsFullTick, "an overdue peer or an awake group needs full ticks")
+        digests.tick()
+        pacer.sleepOn(needsLightTicks: digests.hasJobs)
+        beginPause()
+    }
+
+    private func beginPause() {
         let pause = pacer.pause
         peerMonitor.sendKeepaliveIfDue(beforePausing: pause)
         timekeeper.expectPause(pause)
-        pacer.noteTick()
     }
+
+    /// True if the shard has been idle for several seconds (see `TickPacer`).
+    package var isAsleep: Bool { pacer.isAsleep }
 
     /// How long the next tick may be postponed. Zero unless the shard is idle. Any input can shorten it.
     package var idlePause: Interval { pacer.pause }
@@ -283,11 +301,14 @@ package final class Broker {
     ///
     /// - Parameter levels: the feature level that each node supports.
     package func onNodesSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) {
-        controlAgent.noteSeen(nodes, joining: joining, levels: levels)
+        if controlAgent.noteSeen(nodes, joining: joining, levels: levels) { pacer.noteInput() }
     }
 
     /// A reload has changed `BrokerSettings.digests`.
-    package func onSettingsReloaded(digests: [String: UInt64]) { controlAgent.report(digests: digests) }
+    package func onSettingsReloaded(digests: [String: UInt64]) {
+        pacer.noteInput()
+        controlAgent.report(digests: digests)
+    }
 
     // MARK: The other region
 
@@ -317,7 +338,7 @@ package final class Broker {
     /// Entries up to `upTo` are in segments and may be evicted from memory.
     package func onFlushed(group: GroupID, upTo: LogIndex) {
         guard let replica = context.replicas[group] else { return }
-        replica.raft.evictEntries(upTo: min(upTo, replica.raft.appliedIndex))
+        driver.evictEntries(of: replica, upTo: upTo)
     }
 
     /// - Parameter bytes: the size of the encoded state, or nil if it was not saved.
@@ -363,6 +384,7 @@ package final class Broker {
         guard condition != context.disk else { return }
         let hadSpace = context.disk != .full
         context.disk = condition
+        pacer.noteInput()
         leaderships.diskChanged()
         if hadSpace != (condition != .full) { timekeeper.broadcastPulse() }
     }
@@ -372,6 +394,7 @@ package final class Broker {
     /// Sends a request to the control leader. The answer arrives in `outbox.controlReplies`. Call it only on the
     /// control group's shard.
     package func requestControl(_ token: UInt64, _ request: ControlRequest) {
+        pacer.noteInput()
         controlAgent.submit(request, token: token)
     }
 
@@ -383,7 +406,10 @@ package final class Broker {
     }
 
     /// Cancels `resign`. The node may lead again, and other nodes return the leaderships for which it is preferred.
-    package func standAgain() { leaderships.standAgain() }
+    package func standAgain() {
+        pacer.noteInput()
+        leaderships.standAgain()
+    }
 
     /// The number of groups that this node leads and that another node could take over immediately.
     package var leadershipsToHandOver: Int { leaderships.left }
@@ -397,7 +423,11 @@ package final class Broker {
 
     // MARK: Backups (see `BackupCut`)
 
-    package func hold(for backup: UInt64) -> Bool { backupCut.hold(for: backup) }
+    package func hold(for backup: UInt64) -> Bool {
+        pacer.noteInput()
+        return backupCut.hold(for: backup)
+    }
+
     package func cut(for backup: UInt64) -> [GroupCut]? { backupCut.cut(for: backup) }
     package func release(for backup: UInt64) { backupCut.release(for: backup) }
 
@@ -530,7 +560,11 @@ extension Broker: RESPBroker {
         router.publishCounted(token, room: room, body: body)
     }
 
-    package func openSession() -> SessionID? { hub.openSession() }
+    package func openSession() -> SessionID? {
+        pacer.noteInput()
+        return hub.openSession()
+    }
+
     package func closeSession(_ session: SessionID) { hub.closeSession(session) }
 
     package func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions) {

@@ -72,9 +72,12 @@ package struct BrokerSettings: Sendable {
     package var keepalive = Interval.milliseconds(100)
     /// How long a log must stay unchanged before its group goes quiet, and how often the leader then confirms that.
     package var quiesceAfter = Interval.seconds(1)
-    /// The time between the ticks of an idle shard, and of a sleeping one (see `TickPacer`).
+    /// The time between the ticks of an idle shard (see `TickPacer`).
     package var idleTick: Interval { min(keepalive, .milliseconds(100)) }
-    package var sleepTick: Interval { Interval(nanoseconds: quiesceAfter.nanoseconds / 2) }
+    /// The time between the light ticks of a sleeping node, which send its keepalives. Two fit into `suspectAfter`.
+    package var lightTick: Interval {
+        max(idleTick, Interval(nanoseconds: min(idleTick.nanoseconds, suspectAfter.nanoseconds / 4) / 5 * 9))
+    }
     /// A peer that was silent for this long is suspected, and the groups that it led may elect another leader.
     package var suspectAfter = Interval.milliseconds(400)
     /// A replica of rank r campaigns r times this after the leader is suspected.

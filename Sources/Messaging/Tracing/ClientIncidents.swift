@@ -35,6 +35,8 @@ package struct ClientIncidents: Sendable {
 
     package init() {}
 
+    package var isEmpty: Bool { tallies.isEmpty }
+
     package mutating func count(_ kind: Kind, _ reason: String, user: [UInt8], address: String, room: RoomName? = nil) {
         func count(_ name: some Collection<UInt8>, as facet: Facet) {
             guard !name.isEmpty else { return }

@@ -124,7 +124,8 @@ final class MiniCluster {
             for id in ids {
                 guard let broker = brokers[id] else { continue }
                 broker.advance(now: now, wall: wall(of: id))
-                if broker.isTickDue || !skipsIdleTicks { broker.tick() }
+                guard broker.isTickDue || !skipsIdleTicks else { continue }
+                if broker.needsFullTick || !skipsIdleTicks { broker.tick() } else { broker.tickLightly() }
             }
             settle()
         }

@@ -31,9 +31,10 @@ final class Timekeeper {
     func advance(to instant: Instant, wall reading: Timestamp) {
         let elapsed = instant - context.now
         let time = max(context.now, instant)
+        let keepalive = context.settings.keepalive
         if context.peers.areVouchedFor {
             context.peers.assumeHeard(at: time)
-        } else if elapsed > context.settings.keepalive + Interval(nanoseconds: expectedPause.nanoseconds / 2) {
+        } else if elapsed > max(keepalive, expectedPause + Interval(nanoseconds: keepalive.nanoseconds / 2)) {
             // If this process was paused, the silence of its peers during that time says nothing about them.
             context.peers.discountSilence(elapsed)
         }

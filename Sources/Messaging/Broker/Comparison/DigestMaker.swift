@@ -27,6 +27,8 @@ final class DigestMaker {
 
     init(_ context: ShardContext) { self.context = context }
 
+    var hasJobs: Bool { !jobs.isEmpty }
+
     /// Starts a digest at a barrier entry, which the leader has appended in order to compare the replicas.
     func reachBarrier(_ entry: Entry, in replica: Replica) {
         // After a restart, old barriers are replayed that nobody is waiting for. No leader is known at that point.

@@ -41,6 +41,9 @@ package final class ReplicaComparison {
     /// Groups that are compared at the same time.
     private static let maxConcurrent = 4
 
+    /// More comparisons were due at the last tick than could begin.
+    private(set) var hasBacklog = false
+
     private let context: ShardContext
     /// Indexed by group.
     private var rows: [Row]
@@ -84,6 +87,7 @@ package final class ReplicaComparison {
                 due.append(replica)
             }
         }
+        hasBacklog = due.count > max(0, free)
         due.sort { rows[$0.row].next < rows[$1.row].next }
         for replica in due.prefix(max(0, free)) { begin(replica) }
         return damaged

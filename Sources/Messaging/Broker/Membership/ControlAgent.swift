@@ -49,7 +49,7 @@ final class ControlAgent {
         departure.tick()
     }
 
-    func noteSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) {
+    func noteSeen(_ nodes: [ClusterNode], joining: [NodeID], levels: [NodeID: UInt16]) -> Bool {
         seen.update(nodes, joining: joining, levels: levels, members: context.control.members)
     }
 

@@ -16,16 +16,19 @@ final class NodesSeen {
     func featureLevel(of id: NodeID) -> UInt16 { levels[id] ?? 0 }
 
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
+    /// Returns true if anything has changed.
     func update(
         _ nodes: [ClusterNode],
         joining: [NodeID],
         levels told: [NodeID: UInt16],
         members: [ClusterNode]
-    ) {
+    ) -> Bool {
+        let before = (self.nodes, self.joining, levels)
         self.nodes = nodes.sorted { $0.id < $1.id }
         self.joining = joining
         let known = members.map(\.id) + nodes.map(\.id)
         for id in known { if let level = told[id] { levels[id] = level } }
         if levels.count > known.count { levels = levels.filter { known.contains($0.key) } }
+        return before != (self.nodes, self.joining, levels)
     }
 }

@@ -21,10 +21,8 @@ struct Peer {
     /// True if the node can take over a leadership.
     var mayTakeOver: Bool { isUp && !isSuspected && mayLead }
 
-    /// True once the peer is halfway to being suspected.
-    func isOverdue(at now: Instant, _ settings: borrowing BrokerSettings) -> Bool {
-        (now - lastHeard) * 2 > settings.suspectAfter
-    }
+    /// True once the peer is two thirds of the way to being suspected.
+    func isOverdue(at now: Instant, suspectAfter: Interval) -> Bool { (now - lastHeard) * 3 > suspectAfter * 2 }
 }
 
 /// The other nodes, sorted by id.

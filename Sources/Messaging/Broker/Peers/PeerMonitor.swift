@@ -8,6 +8,9 @@ import Raft
 /// the keepalives by which peers monitor this node.
 final class PeerMonitor {
     private var nextKeepalive: Instant
+    private var lastKeepalive = Instant.zero
+    /// The longest time between two keepalives.
+    private let longestGap: Interval
     /// On shard 0: the other shards were last told that the peers are steady.
     private var isVouching = false
 
@@ -30,6 +33,7 @@ final class PeerMonitor {
         self.leaderships = leaderships
         self.ownerships = ownerships
         nextKeepalive = context.now
+        longestGap = max(context.settings.keepalive, context.settings.lightTick)
     }
 
     func linkCameUp(to node: NodeID, waiting: (any SharedCount)?) {
@@ -85,11 +89,14 @@ final class PeerMonitor {
 
     /// Only shard 0 sends and receives keepalives.
     func sendKeepaliveIfDue(beforePausing pause: Interval) {
-        let early = Interval(nanoseconds: pause.nanoseconds / 2)
-        guard context.settings.shard == 0, nextKeepalive <= context.now + early else { return }
-        // Keeps the rhythm although ticks are late.
-        let interval = context.settings.keepalive
-        nextKeepalive = max(nextKeepalive + interval, context.now + Interval(nanoseconds: interval.nanoseconds / 2))
+        guard context.settings.shard == 0 else { return }
+        let (now, interval) = (context.now, context.settings.keepalive)
+        let half = Interval(nanoseconds: interval.nanoseconds / 2)
+        let early = min(half, Interval(nanoseconds: pause.nanoseconds / 2))
+        guard nextKeepalive <= now + early || now + pause - lastKeepalive > longestGap else { return }
+        // Keeps the rhythm although ticks are early or late.
+        nextKeepalive = min(max(nextKeepalive + interval, now + half), now + interval + early)
+        lastKeepalive = now
         context.broadcast(.keepalive)
     }
 
@@ -107,7 +114,7 @@ final class PeerMonitor {
     }
 
     private func vouchForPeers() {
-        let areSteady = context.peers.allSatisfy { !$0.isUp || !$0.isOverdue(at: context.now, context.settings) }
+        let areSteady = context.peers.allSatisfy { !$0.isUp || !$0.isOverdue(at: context.now, suspectAfter: context.settings.suspectAfter) }
         guard areSteady != isVouching else { return }
         isVouching = areSteady
         tellShards(areSteady ? .steady : .overdue(lastHeard: context.peers.map { ($0.id, $0.lastHeard) }))

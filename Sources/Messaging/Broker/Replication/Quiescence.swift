@@ -7,7 +7,7 @@ import Raft
 ///
 /// Raft is safe however late its ticks are, so only liveness is at stake. A group wakes as soon as a replica has work,
 /// or any peer seems to be in trouble. In case a message is lost or a single shard hangs, followers stay quiet only
-/// while their leader keeps asking them to.
+/// while their leader keeps asking them to, or keeps announcing that it owns the partition.
 final class Quiescence {
     private struct Row {
         var lastIndex: LogIndex = 0
@@ -19,6 +19,11 @@ final class Quiescence {
     private let context: ShardContext
     private var rows: [Row]
     private var nextRenewal = Instant.zero
+    /// As of the last tick.
+    private var earliestExpiry = Instant.distantFuture
+    private var lists: (awake: [Replica], awakeOrLeading: [Replica]) = ([], [])
+    /// The `Replicas.version` of `lists`. Nil if a replica has woken or gone quiet since.
+    private var listedVersion: Int?
 
     init(_ context: ShardContext) {
         self.context = context
@@ -27,11 +32,43 @@ final class Quiescence {
 
     func isQuiet(_ replica: Replica) -> Bool { rows[replica.row].quietUntil != nil }
 
-    /// Turns false well before a silent peer is suspected, so that all groups are awake for the failover.
+    var awake: [Replica] {
+        updateLists()
+        return lists.awake
+    }
+
+    /// The replicas with periodic work. A change of role wakes a replica.
+    var awakeOrLeading: [Replica] {
+        updateLists()
+        return lists.awakeOrLeading
+    }
+
+    private func updateLists() {
+        guard listedVersion != context.replicas.version else { return }
+        listedVersion = context.replicas.version
+        lists.awakeOrLeading = context.replicas.all.filter { !isQuiet($0) || $0.raft.role != .follower }
+        lists.awake = lists.awakeOrLeading.filter { !isQuiet($0) }
+    }
+
+    private func setQuiet(_ replica: Replica, until time: Instant?) {
+        if isQuiet(replica) != (time != nil) { listedVersion = nil }
+        rows[replica.row].quietUntil = time
+    }
+
+    /// Whether a follower wakes by that time unless it hears from its leader.
+    func expires(by time: Instant) -> Bool { earliestExpiry <= time }
+
+    /// How long a follower that hears from its leader now may stay quiet.
+    private var expiry: Instant {
+        let renewal = max(context.settings.quiesceAfter, context.settings.ownersInterval)
+        return context.now + renewal * 2 + context.settings.suspectAfter
+    }
+
+    /// Turns false before a silent peer is suspected, so that all groups are awake for the failover.
     var arePeersSteady: Bool {
         context.peers.allSatisfy { peer in
             peer.isUp && context.now - peer.upSince >= context.settings.quiesceAfter
-                && !peer.isOverdue(at: context.now, context.settings)
+                && !peer.isOverdue(at: context.now, suspectAfter: context.settings.suspectAfter)
         }
     }
 
@@ -41,17 +78,22 @@ final class Quiescence {
         let isAllowed = context.featureLevel >= FeatureLevel.quiescence && arePeersSteady
         let isRenewalDue = nextRenewal <= now
         if isRenewalDue { nextRenewal = now + context.settings.quiesceAfter }
+        earliestExpiry = .distantFuture
         for replica in context.replicas.all {
             let row = rows[replica.row]
             let lastIndex = replica.withRaft { $0.lastIndex }
+            earliestExpiry = min(earliestExpiry, row.quietUntil ?? .distantFuture)
             let hasExpired = row.quietUntil.map { $0 < now } ?? false
             if !isAllowed || hasExpired || row.lastIndex != lastIndex || isBusy(replica) {
                 wake(replica)
                 rows[replica.row] = Row(lastIndex: lastIndex, unchangedSince: now)
-            } else if isQuiet(replica) ? isRenewalDue : now - row.unchangedSince >= context.settings.quiesceAfter {
+            } else if row.quietUntil == nil {
+                guard now - row.unchangedSince >= context.settings.quiesceAfter else { continue }
                 if replica.raft.role == .leader { quiesceIfReplicated(replica) }
+            } else if isRenewalDue {
+                if replica.raft.role == .leader, !replica.isServing { quiesceIfReplicated(replica) }
                 // Snapshots fall due with time, too.
-                replica.mark()
+                if replica.group != .control { replica.saver.consider() }
             }
         }
     }
@@ -68,7 +110,7 @@ final class Quiescence {
             !status.membership.isJoint,
             followers.allSatisfy({ $0.state == .replicate && $0.match == status.lastIndex && $0.isRecentlyActive })
         else { return wake(replica) }
-        rows[replica.row].quietUntil = .distantFuture
+        setQuiet(replica, until: .distantFuture)
         for follower in followers {
             context.send(.quiesce(replica.group, term: status.term, lastIndex: status.lastIndex), to: follower.id)
         }
@@ -80,7 +122,15 @@ final class Quiescence {
             replica.raft.lastIndex == lastIndex, replica.raft.appliedIndex == lastIndex, !replica.raft.isFaulty
         else { return context.send(.wake(group), to: leader) }
         rows[replica.row].lastIndex = lastIndex
-        rows[replica.row].quietUntil = context.now + context.settings.quiesceAfter * 2 + context.settings.suspectAfter
+        setQuiet(replica, until: expiry)
+    }
+
+    /// An owner's periodic announcement shows that its shard is running, which keeps its followers quiet.
+    func noteClaim(to partition: PartitionID, term: Term, by owner: NodeID) {
+        guard let replica = context.replicas[GroupID(partition: partition)], isQuiet(replica),
+            replica.withRaft({ $0.leader == owner && $0.term == term })
+        else { return }
+        setQuiet(replica, until: expiry)
     }
 
     /// Wakes the replica and the rest of its group. A leader's heartbeats do the latter.
@@ -96,7 +146,7 @@ final class Quiescence {
     /// For a replica that has heard from another one, which is therefore awake.
     func wakeLocally(_ replica: Replica) {
         guard isQuiet(replica) else { return }
-        rows[replica.row].quietUntil = nil
+        setQuiet(replica, until: nil)
         rows[replica.row].unchangedSince = context.now
     }
 }

@@ -11,6 +11,10 @@ import Rooms
 final class RaftDriver {
     let quiescence: Quiescence
     private var nextRaftTick: Instant
+    /// All replicas were quiet at the last Raft tick, so the ticks that were skipped since need not be made up for.
+    private var wasIdle = false
+    /// Some replica may have flushed entries left in memory.
+    private(set) var isEvicting = false
     /// Replicas that have more entries to apply in the next turn.
     private var postponedReplicas: [Replica] = []
     /// Replicas that could not apply anything because this turn's budget was used up.
@@ -54,37 +58,44 @@ final class RaftDriver {
     /// Runs the Raft ticks that are due. After a long pause, the missed ones are dropped.
     func tickRaft() {
         while nextRaftTick <= context.now {
-            nextRaftTick = nextRaftTick + context.settings.raftTick
+            nextRaftTick = (wasIdle ? context.now : nextRaftTick) + context.settings.raftTick
             if context.now - nextRaftTick > context.settings.raftTick * 4 { nextRaftTick = context.now }
             quiescence.tick()
-            for replica in context.replicas.all where !quiescence.isQuiet(replica) {
+            for replica in quiescence.awake {
                 elections.prepareTick(of: replica)
                 replica.raft.takesLeases = context.featureLevel >= FeatureLevel.readLeases
                 replica.raft.tick()
                 replica.mark()
             }
             doubt.tick()
-            // An idle shard has nothing to catch up on.
-            if nextRaftTick <= context.now, context.replicas.all.allSatisfy(quiescence.isQuiet) {
-                nextRaftTick = context.now + context.settings.raftTick
-            }
+            wasIdle = quiescence.awake.isEmpty
         }
     }
 
     /// Does the periodic work of all replicas. Called about every 10 ms.
     func tickReplicas() {
-        var evictions = RaftLog.evictionBatch
-        for replica in context.replicas.all where evictions > 0 {
-            evictions -= replica.raft.evictMore(atMost: evictions)
-        }
-        installer.recountFills()
-        for replica in context.replicas.all {
+        if isEvicting { evictMore() }
+        installer.recountFills(among: quiescence.awake)
+        for replica in quiescence.awakeOrLeading {
             elections.campaignIfDue(replica)
-            if quiescence.isQuiet(replica), replica.raft.role == .follower { continue }
             if replica.withRaft({ $0.releaseDeferred() || $0.awaitsPromise }) { replica.mark() }
             housekeep(replica)
             installer.fillIfNeeded(replica)
         }
+    }
+
+    /// Begins to drop entries from memory that are in segments now.
+    func evictEntries(of replica: Replica, upTo index: LogIndex) {
+        replica.raft.evictEntries(upTo: min(index, replica.raft.appliedIndex))
+        isEvicting = true
+    }
+
+    private func evictMore() {
+        var evictions = RaftLog.evictionBatch
+        for replica in context.replicas.all where evictions > 0 {
+            evictions -= replica.raft.evictMore(atMost: evictions)
+        }
+        isEvicting = evictions == 0
     }
 
     private func housekeep(_ replica: Replica) {

@@ -11,7 +11,9 @@ final class Replicas {
     /// Indexed by group: the control group first, then the partitions.
     private var rows: [Replica?]
     /// Sorted by group.
-    private(set) var all: [Replica] = []
+    private(set) var all: [Replica] = [] { didSet { version += 1 } }
+    /// Changes with `all`.
+    private(set) var version = 0
     /// Data from the disk whose group members are not known yet, and the votes of replicas that were removed.
     private var orphans: [(group: GroupID, replica: RestoredReplica)] = []
     /// Groups whose replica is being removed from the disk.

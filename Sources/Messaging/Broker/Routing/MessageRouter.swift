@@ -145,7 +145,10 @@ final class MessageRouter {
         case .keyServed(let served): context.relays[keys: served.partition]?.receive(served)
         case .keysChanged(let changed): context.relays[keys: changed.partition]?.receive(changed)
         case .owners(let list):
-            for row in list { context.relays[row.partition]?.note(node, term: row.term) }
+            for row in list {
+                context.relays[row.partition]?.note(node, term: row.term)
+                driver.quiescence.noteClaim(to: row.partition, term: row.term, by: node)
+            }
 
         case .copies(let counts): replicaCount.receive(counts)
         case .presence(let partition, let message): receive(message, about: partition, from: node)

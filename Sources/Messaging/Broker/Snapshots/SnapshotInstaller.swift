@@ -24,7 +24,7 @@ final class SnapshotInstaller {
 
     // MARK: Pacing
 
-    func recountFills() { fills.set(to: context.replicas.all.count { $0.receiver.isFilling }) }
+    func recountFills(among replicas: [Replica]) { fills.set(to: replicas.count { $0.receiver.isFilling }) }
 
     /// Requests a snapshot for a new or damaged replica, if the limits of the shard and the node allow it.
     func fillIfNeeded(_ replica: Replica) {

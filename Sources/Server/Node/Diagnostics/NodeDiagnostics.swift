@@ -24,9 +24,13 @@ actor NodeDiagnostics {
 
     /// Runs until it is cancelled.
     func run() async {
-        while (try? await Task.sleep(for: .seconds(2))) != nil {
-            for probe in probes { try? await probe.run { $0.expireTraces() } }
-            await summarizeIncidents(isLast: false)
+        let (notices, notifier) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        for probe in probes { try? await probe.run { $0.watch { notifier.yield() } } }
+        for await _ in notices {
+            repeat {
+                await summarizeIncidents(isLast: false)
+                guard (try? await Task.sleep(for: .seconds(2))) != nil else { return }
+            } while !incidents.isEmpty
         }
     }
 

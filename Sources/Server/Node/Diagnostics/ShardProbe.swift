@@ -39,6 +39,18 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
         try await gateway.loop.loop.submit { body(self) }.get()
     }
 
+    /// From now on, expires traces every two seconds, and calls `onIncidents` if there are any to take. It uses the
+    /// shard's ticks, because polling would wake idle shards.
+    func watch(onIncidents: @escaping @Sendable () -> Void) {
+        var due = Instant.zero
+        gateway.loop.atEveryTick { [self] now, _ in
+            guard now >= due else { return }
+            due = now + .seconds(2)
+            if recorder.isActive { expireTraces() }
+            if !diagnostics.incidents.isEmpty || resp?.incidents.isEmpty == false { onIncidents() }
+        }
+    }
+
     // MARK: Traces
 
     func poll(_ id: String, _ filter: TraceFilter, stops: Bool) -> TracePage? {
@@ -48,7 +60,7 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
         return page
     }
 
-    func expireTraces() {
+    private func expireTraces() {
         recorder.expire(at: MonotonicClock.now())
         updateAttachments()
     }

@@ -9,7 +9,7 @@ import Synchronization
 /// log.
 final class DiskWatch: Sendable {
     private struct State {
-        /// The condition that each shard last saw, by shard index.
+        /// The condition that each shard last saw, by shard index, unless the disk was well.
         var seen: [Int: DiskCondition] = [:]
         var space: FreeSpace
         var free = UInt64.max
@@ -59,7 +59,7 @@ final class DiskWatch: Sendable {
         // Guaranteed messages stop before the disk is full, so that there is space left for the existing data.
         let free = isDue ? vencejo_free_bytes(directory) : nil
         let (before, worst) = state.withLock { state -> (DiskCondition, DiskCondition) in
-            state.seen[shard] = condition
+            state.seen[shard] = condition == .well ? nil : condition
             if let free {
                 state.free = free
                 state.space.look(free: free)

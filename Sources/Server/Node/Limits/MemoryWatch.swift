@@ -22,11 +22,12 @@ final class MemoryWatch: Sendable {
         self.logger = logger
     }
 
-    /// Checks at most once a second, or more often when memory is low.
-    func isShort(at now: Instant, shard: Int, largestKeyspace: Int) -> Bool {
+    /// Checks at most once a second, or more often when memory is low. A sleeping shard allocates nothing, so
+    /// it waits several seconds longer.
+    func isShort(at now: Instant, shard: Int, largestKeyspace: Int, isAsleep: Bool = false) -> Bool {
         let isDue = state.withLock { state -> Bool in
             state.keyspaces[shard] = UInt64(largestKeyspace)
-            guard now >= state.nextCheck else { return false }
+            guard now >= state.nextCheck + .seconds(isAsleep && !state.isShort ? 9 : 0) else { return false }
             state.nextCheck = now + .seconds(1)
             return true
         }

@@ -1,5 +1,6 @@
 import CPosixShims
 import Gateway
+import Glibc
 import LogStorage
 import RESPServer
 
@@ -42,8 +43,9 @@ enum SpareMemory {
 
     /// The seconds of processor time since the start.
     private static func worked() -> Double {
-        let figures = ProcessStatistics.read()
-        return figures.userSeconds + figures.systemSeconds
+        var time = timespec()
+        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
+        return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
     }
 
     /// Returns how much must be spare for a release in this round, or nil if this round releases nothing.

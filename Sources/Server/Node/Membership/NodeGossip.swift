@@ -24,13 +24,16 @@ final class NodeGossip: @unchecked Sendable {
     private let node: NodeRuntime
     private let runtimes: [ShardRuntime]
     private let limit: Int
-    private var nextCheck = Instant.zero
+    private var checkedAt = Instant.zero
+    private var checked: [Member] = []
     private var nextLookup = Instant.zero
     /// The number of client connections of each shard, at the last count.
     private let connections: RankedLock<[Int]>
     private let isDraining = RankedLock(.registry, false)
 
     private static let interval = Interval.milliseconds(200)
+    /// Replaces `interval` while the node is asleep and the members stay the same.
+    private static let sleepInterval = Interval.seconds(2)
 
     /// Opens the gossip port and contacts the seeds.
     static func start(_ node: NodeRuntime, _ shards: BrokerShards) async throws -> NodeGossip {
@@ -48,6 +51,9 @@ final class NodeGossip: @unchecked Sendable {
         guard let address = NodeGossip.address(node.setup.addresses.announced, own) else {
             throw GossipError.address(hostAndPort(own.host, own.gossipPort))
         }
+        var swim = configuration.gossip.swim
+        // The rare ticks of an idle shard must not pass for a stalled process, which would slow the probes down.
+        swim.maxTickDelay = swim.maxTickDelay + runtimes[0].broker.settings.lightTick
         let metadata = try MemberMetadata(
             node: node.identity.node,
             name: own.id,
@@ -74,7 +80,7 @@ final class NodeGossip: @unchecked Sendable {
                 // Each start has a range of 2^24 incarnations, so that the node can refute suspicions. The next start
                 // uses higher ones.
                 incarnation: node.storage.incarnation << 24,
-                settings: configuration.gossip.swim,
+                settings: swim,
                 seed: try SecureRandom.number(),
                 now: MonotonicClock.now()
             ),
@@ -133,9 +139,10 @@ final class NodeGossip: @unchecked Sendable {
     // MARK: Membership updates
 
     private func tick(_ now: Instant) {
-        guard now >= nextCheck else { return }
-        nextCheck = now + NodeGossip.interval
+        guard now - checkedAt >= NodeGossip.interval else { return }
         let members = gossip.members
+        if runtimes[0].broker.isAsleep, now - checkedAt < NodeGossip.sleepInterval, members == checked { return }
+        (checkedAt, checked) = (now, members)
         node.members.see(members)
         announce(now)
         followOwnName(now)
@@ -161,8 +168,9 @@ final class NodeGossip: @unchecked Sendable {
     /// Announces a new address when the node's name has one. After a container has moved, DNS still gives its previous
     /// address for a while.
     private func followOwnName(_ now: Instant) {
+        guard now >= nextLookup else { return }
         let own = node.setup.own
-        guard now >= nextLookup, IPAddress(own.host) == nil else { return }
+        guard IPAddress(own.host) == nil else { return nextLookup = .distantFuture }
         nextLookup = now + .seconds(5)
         let announced = gossip.node.me.address.host
         guard !OwnAddresses.isLocal(announced) else { return }

@@ -270,7 +270,9 @@ extension Simulation {
                 joining: nodesSeen.map(\.id),
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
-            for broker in node.brokers where broker.isTickDue { broker.tick() }
+            for broker in node.brokers where broker.isTickDue {
+                if broker.needsFullTick { broker.tick() } else { broker.tickLightly() }
+            }
             exchangeWatermarks(node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: wall(node))
