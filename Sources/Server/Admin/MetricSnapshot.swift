@@ -9,12 +9,16 @@ package struct MetricSnapshot: Sendable {
 
     package let node: String
     private var families: [(description: MetricDescription, series: [MetricSeries])] = []
+    /// The positions in `families`, by name.
+    private var positions: [String: [Int]] = [:]
 
     package init(node: String) { self.node = node }
 
     package mutating func add<Source>(_ metrics: [Metric<Source>], of source: Source) {
         for metric in metrics {
-            if let series = metric.read(source) { families.append((metric.description, series)) }
+            guard let series = metric.read(source) else { continue }
+            positions[metric.description.name, default: []].append(families.count)
+            families.append((metric.description, series))
         }
     }
 
@@ -22,8 +26,9 @@ package struct MetricSnapshot: Sendable {
     package var samples: [Sample] { families.flatMap(MetricSnapshot.samples) }
 
     package func samples(named name: String) -> [Sample] {
-        families.filter { name.hasPrefix($0.description.name) }.flatMap(MetricSnapshot.samples)
-            .filter { $0.name == name }
+        // The samples of a histogram have a suffix.
+        let found = positions[name] ?? name.lastIndex(of: "_").flatMap { positions[String(name[..<$0])] } ?? []
+        return found.map { families[$0] }.flatMap(MetricSnapshot.samples).filter { $0.name == name }
     }
 
     /// The sum of the samples that have this name and these labels. Nil if there are none.

@@ -332,6 +332,7 @@ package final class ClientEdge {
     package var isDraining: Bool { admission.isDraining }
     /// The number of connections that a drain has to wait for.
     package var clientsLeft: Int { admission.admittedOnShard }
+    package var hasConnections: Bool { context.metrics.activeConnections > 0 }
 
     /// Stops admitting clients. Connected ones stay until `move` and `cut`.
     package func retire() {

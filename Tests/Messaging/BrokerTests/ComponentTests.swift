@@ -233,7 +233,7 @@ import Testing
         var begun: [Bool] = []
         for isWhole in [false, true, true] {
             now = now + settings.cleanup
-            begun.append(sweep.begin(&state, at: now, settings))
+            begun.append(sweep.begin(&state, at: now, cleanup: settings.cleanup, sweepBytes: settings.sweepBytes))
             sweep.finish(isWhole: isWhole)
         }
         #expect(begun == [true, true, false])

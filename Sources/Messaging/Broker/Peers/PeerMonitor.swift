@@ -114,7 +114,9 @@ final class PeerMonitor {
     }
 
     private func vouchForPeers() {
-        let areSteady = context.peers.allSatisfy { !$0.isUp || !$0.isOverdue(at: context.now, suspectAfter: context.settings.suspectAfter) }
+        let areSteady = context.peers.allSatisfy {
+            !$0.isUp || !$0.isOverdue(at: context.now, suspectAfter: context.settings.suspectAfter)
+        }
         guard areSteady != isVouching else { return }
         isVouching = areSteady
         tellShards(areSteady ? .steady : .overdue(lastHeard: context.peers.map { ($0.id, $0.lastHeard) }))

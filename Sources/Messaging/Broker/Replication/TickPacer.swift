@@ -78,7 +78,7 @@ final class TickPacer {
     func sleepOn(needsLightTicks: Bool) {
         lastTick = context.now
         let period = needsLightTicks || context.settings.shard == 0 ? lightTick : sleepTick
-        planned = min(untilMultiple(of: period), untilSuspicion)
+        planned = min(untilMultiple(of: period), untilSuspicion, (sleepsUntil ?? .zero) - context.now)
     }
 
     private var isIdle: Bool { context.hub.sessionCount == 0 && quiescence.awake.isEmpty && quiescence.arePeersSteady }

@@ -64,9 +64,9 @@ struct RoomDeletions {
     /// Returns whether rooms may be deleted now. `isPressing` means that the partition is near its room limit.
     /// Otherwise, reconnecting clients get the same grace period as after an unsubscribe, and there is at most one
     /// deletion per second, because the epochs given to clients are only remembered for a limited number of deletions.
-    func mayDelete(isPressing: Bool, at now: Instant, _ settings: BrokerSettings) -> Bool {
-        let known = interestLostAt + settings.registrationTime
-        return ending.isEmpty && now >= (isPressing ? known : known + settings.vacancy)
+    func mayDelete(isPressing: Bool, at now: Instant, registrationTime: Interval, vacancy: Interval) -> Bool {
+        let known = interestLostAt + registrationTime
+        return ending.isEmpty && now >= (isPressing ? known : known + vacancy)
             && (isPressing || now - lastDeletion >= .seconds(1))
     }
 

@@ -503,7 +503,9 @@ final class RoomOwner: Owner {
 
     // MARK: Expired rooms and messages
 
-    override func hasDeadline(by time: Timestamp) -> Bool { withState { $0.isReleaseDue(at: time) } }
+    override func hasDeadline(by time: Timestamp) -> Bool {
+        withState { $0.isReleaseDue(at: time) || $0.nextKeyExpiry ?? .max <= time }
+    }
 
     override func housekeep() {
         presence?.tick()
@@ -525,10 +527,13 @@ final class RoomOwner: Owner {
             gather { $0.adopt(format: newest) }
             return
         }
-        if deletions.mayDelete(isPressing: isCrowded, at: now, context.settings) {
+        if mayDeleteRooms(isPressing: isCrowded) {
             ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
         }
-        if sweep.begin(&state, at: now, context.settings, isDiskFull: context.disk == .full) { continueSweep(from: 0) }
+        let (cleanup, sweepBytes) = (context.settings.cleanup, context.settings.sweepBytes)
+        if sweep.begin(&state, at: now, cleanup: cleanup, sweepBytes: sweepBytes, isDiskFull: context.disk == .full) {
+            continueSweep(from: 0)
+        }
     }
 
     /// Proposes to remove what has expired, and returns the units of work.
@@ -562,7 +567,7 @@ final class RoomOwner: Owner {
 
     /// Returns the units of work.
     private func deleteRooms(isPressing: Bool) -> Int {
-        guard deletions.mayDelete(isPressing: isPressing, at: now, context.settings) else { return 0 }
+        guard mayDeleteRooms(isPressing: isPressing) else { return 0 }
         let (commands, visited) = deletions.next(
             &state,
             audience,
@@ -573,6 +578,11 @@ final class RoomOwner: Owner {
         )
         for command in commands { gather { $0.end(command.ending, told: command.told) } }
         return visited
+    }
+
+    private func mayDeleteRooms(isPressing: Bool) -> Bool {
+        let (registration, vacancy) = (context.settings.registrationTime, context.settings.vacancy)
+        return deletions.mayDelete(isPressing: isPressing, at: now, registrationTime: registration, vacancy: vacancy)
     }
 
     /// Returns false if the answer must wait, because the room may be about to be deleted.

@@ -144,6 +144,7 @@ final class RoomRelay: Relay {
     override func tick() {
         super.tick()
         presence?.tick()
+        guard !requests.isEmpty || hasWanted || cursorsDue != nil || lifecycle != nil else { return }
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
             retryStaleRequests()

@@ -21,18 +21,19 @@ struct SweepSchedule {
     mutating func begin(
         _ state: inout PartitionState,
         at now: Instant,
-        _ settings: BrokerSettings,
+        cleanup: Interval,
+        sweepBytes: Int,
         isDiskFull: Bool = false
     ) -> Bool {
-        guard end == nil, now - last >= settings.cleanup, state.logFloor <= state.applied else { return false }
+        guard end == nil, now - last >= cleanup, state.logFloor <= state.applied else { return false }
         let (log, retained, forgotten) = (state.logBytes, state.retainedBytes, state.forgottenBytes)
         // For data that expired before this owner's first sweep, only the size of the log shows whether it was swept.
         let hasExpired = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
         // Room operations, refused publishes and acknowledgements fill the log, too, although nothing expires.
-        let isWasteful = log >= settings.sweepBytes && log / 4 >= retained
+        let isWasteful = log >= sweepBytes && log / 4 >= retained
         // Writes are refused until something is freed, so a smaller gain is worth the work.
-        let isUrgent = isDiskFull && hasExpired && log - retained >= max(settings.sweepBytes, log / 8)
-        guard isWasteful || isUrgent || hasExpired && now - last >= settings.cleanup * UInt64(1 + retained >> 20) else {
+        let isUrgent = isDiskFull && hasExpired && log - retained >= max(sweepBytes, log / 8)
+        guard isWasteful || isUrgent || hasExpired && now - last >= cleanup * UInt64(1 + retained >> 20) else {
             return false
         }
         last = now

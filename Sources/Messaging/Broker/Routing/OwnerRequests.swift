@@ -21,6 +21,7 @@ struct OwnerRequests<Question> {
     var count: Int { rows.count }
     /// Oldest first, so that iterations do not depend on the hash order.
     var tokens: [UInt64] { rows.isEmpty ? [] : rows.keys.sorted() }
+    var isEmpty: Bool { rows.isEmpty }
     subscript(token: UInt64) -> Question? { rows[token]?.question }
 
     mutating func add(_ question: Question, until deadline: Instant) -> UInt64 {

@@ -133,6 +133,7 @@ class Relay {
             context.outbox.events.append(.degraded(partition))
             degraded()
         }
+        guard !stream.isEmpty || !held.isEmpty else { return }
         if owner != nil {
             // The commands may have been lost with the owner's former term, or on the link. They are sent again, and
             // the partition recognizes repeats.

@@ -236,7 +236,8 @@ extension ClusterConfiguration.Liveness {
             "keepalive_ms",
             \.keepalive,
             1...10_000,
-            "Time between keep-alive messages for each pair of nodes."
+            "Time between keep-alive messages for each pair of nodes. A node that has had no clients and no work "
+                + "for 5 s stretches it by up to 80 %, but not beyond 180 ms or 45 % of `suspect_ms`."
         ),
         .milliseconds(
             "suspect_ms",

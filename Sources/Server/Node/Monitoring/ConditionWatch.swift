@@ -20,7 +20,7 @@ final class ConditionWatch: Sendable {
         var uptime = 0
         while !Task.isCancelled {
             let isReady = await monitor.readiness().isHealthy
-            let snapshot = await monitor.snapshot()
+            let snapshot = await monitor.snapshot(isReady: isReady)
             let changes = tracker.observe(snapshot, isReady: isReady, uptime: uptime, time: WallClock.now())
             for condition in changes.raised {
                 let text = "\(condition.name): \(condition.text)"

@@ -18,9 +18,11 @@ struct NodeMonitor: Sendable {
     }
 
     /// Waits for every shard. It changes nothing, so any number of readers can call it.
-    func snapshot() async -> MetricSnapshot {
+    func snapshot() async -> MetricSnapshot { await snapshot(isReady: readiness().isHealthy) }
+
+    func snapshot(isReady: Bool) async -> MetricSnapshot {
         var (metrics, health) = await inspectShards()
-        if await readiness().isHealthy { metrics.add(SocketHealth.metrics, of: health) }
+        if isReady { metrics.add(SocketHealth.metrics, of: health) }
         metrics.add(ProcessMetrics.all, of: ProcessMetrics(setup, metrics))
         metrics.add(NodeMetrics.drain, of: await drain.currentPhase)
         metrics.add(NodeMetrics.certificates, of: setup.certificates)

@@ -111,42 +111,58 @@ final class ShardRuntime: @unchecked Sendable {
         resp.start()
         forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
-            if shard.tickPause > .zero { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
+            advanceIfIdle()
             for message in messages { receive(message) }
             shard.setNeeds(.step)
         }
         shard.atEndOfTurn(.step) { [self] in step() }
         shard.startTicking()
-        shard.atEveryTick { [self] now, _ in
-            broker.advance(now: now, wall: WallClock.ofMachine())
-            broker.tick(lateness: broker.hub.shedder.isEnabled ? lateness.measure(shard.pulse, at: now) : .zero)
-            if shard.index == 0, let lead = broker.timeLead { WallClock.follow(lead: lead) }
-            if shard.index == 0 {
-                node.mesh?.measureLinks()
-                node.records.tick(now, self)
-                node.takeover.tick(now, self)
-                node.storage.heldLog.tick(now, freeBytes: node.disk.free)
-            }
-            gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
-            gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo
-            forwarders?.tick()
-            probe.tick(now)
-            retryDisk(now)
-            checkDisk(now)
-            descriptors.check(gateway, resp)
-            let pause = idlePause
-            if now - keysObservedAt >= (pause == .zero ? .milliseconds(50) : .seconds(1)) { observeKeys(now) }
-            shard.postponeTick(for: pause)
-            shard.setNeeds(.step)
-        }
+        shard.atEveryTick { [self] now, _ in tick(now) }
         shard.setNeeds(.step)
     }
 
+    private func tick(_ now: Instant) {
+        broker.advance(now: now, wall: WallClock.ofMachine())
+        if broker.needsFullTick || gateway.edge.hasConnections || isTakingOver {
+            tickFully(now)
+        } else {
+            broker.tickLightly()
+        }
+        if shard.index == 0 { node.records.tick(now, self) }
+        forwarders?.tick()
+        shard.postponeTick(for: idlePause)
+        shard.setNeeds(.step)
+    }
+
+    private func tickFully(_ now: Instant) {
+        broker.tick(lateness: broker.hub.shedder.isEnabled ? lateness.measure(shard.pulse, at: now) : .zero)
+        if shard.index == 0 {
+            if let lead = broker.timeLead { WallClock.follow(lead: lead) }
+            node.mesh?.measureLinks()
+            node.takeover.tick(now, self)
+            node.storage.heldLog.tick(now, freeBytes: node.disk.free)
+        }
+        gateway.namesSenders = broker.featureLevel >= FeatureLevel.senderNames
+        gateway.describesSenders = broker.featureLevel >= FeatureLevel.senderInfo
+        probe.tick(now)
+        retryDisk(now)
+        checkDisk(now)
+        descriptors.check(gateway, resp)
+        if now - keysObservedAt >= (idlePause == .zero ? .milliseconds(50) : .seconds(1)) { observeKeys(now) }
+    }
+
+    private var isTakingOver: Bool { shard.index == 0 && node.takeover.isActive }
+
     private var idlePause: Interval {
         let pause = broker.idlePause
-        guard pause > .zero, shard.index > 0 || !node.takeover.isActive else { return .zero }
+        guard pause > .zero, !isTakingOver else { return .zero }
         // HTTP connections have timers, but no sessions.
-        return gateway.edge.metrics.activeConnections == 0 ? pause : min(pause, broker.settings.idleTick)
+        return gateway.edge.hasConnections ? min(pause, broker.settings.idleTick) : pause
+    }
+
+    /// An idle shard last read the clock when it last woke.
+    private func advanceIfIdle() {
+        if shard.tickPause > .zero { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
     }
 
     private func observeKeys(_ now: Instant) {
@@ -164,7 +180,12 @@ final class ShardRuntime: @unchecked Sendable {
 
     /// Passes a message to this shard at once, or to another one at the end of the turn.
     func deliver(_ message: consuming Message, to index: Int) {
-        if index == shard.index { receive(message) } else { outgoing.add(message, for: index) }
+        if index == shard.index {
+            advanceIfIdle()
+            receive(message)
+        } else {
+            outgoing.add(message, for: index)
+        }
         shard.setNeeds(.step)
     }
 
@@ -384,7 +405,7 @@ final class ShardRuntime: @unchecked Sendable {
     private func checkDisk(_ now: Instant) {
         guard now >= nextDiskCheck else { return }
         // The disk may have answered while the loop did something else, such as decoding millions of keys.
-        let isBehind = now - nextDiskCheck > .seconds(1)
+        let isBehind = appends.count > 0 && now - nextDiskCheck > .seconds(1)
         nextDiskCheck = now + .milliseconds(50)
         guard !isBehind else { return }
         let waited = appends.oldest.map { now - $0 } ?? .zero
@@ -394,7 +415,13 @@ final class ShardRuntime: @unchecked Sendable {
         let isSlow = waited >= slowDisk
         broker.onDisk(node.disk.note(appends.isBlocked ? .full : isSlow ? .slow : .well, of: shard.index, at: now))
         let largest = broker.largestKeyspace
-        broker.onMemory(isShort: node.memory.isShort(at: now, shard: shard.index, largestKeyspace: largest))
+        let isShort = node.memory.isShort(
+            at: now,
+            shard: shard.index,
+            largestKeyspace: largest,
+            isAsleep: broker.isAsleep
+        )
+        broker.onMemory(isShort: isShort)
     }
 
     /// The number of appends in progress, for metrics and status.

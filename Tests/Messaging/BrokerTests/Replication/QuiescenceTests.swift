@@ -7,11 +7,17 @@ import Testing
 
 @Suite(.ownThread(nice: 5))
 struct QuiescenceTests {
-    private func idleCluster(level: UInt16 = FeatureLevel.quiescence) throws -> MiniCluster {
+    private func idleCluster(level: UInt16 = FeatureLevel.quiescence, milliseconds: Int = 5000) throws -> MiniCluster {
         let cluster = try MiniCluster(partitions: 2)
         cluster.skipsIdleTicks = true
         cluster.announceLevels([1: level, 2: level, 3: level])
-        cluster.run(milliseconds: 5000)
+        cluster.run(milliseconds: milliseconds)
+        return cluster
+    }
+
+    private func sleepingCluster() throws -> MiniCluster {
+        let cluster = try idleCluster(milliseconds: 12_000)
+        try #require((1...3).allSatisfy { cluster.broker($0).isAsleep })
         return cluster
     }
 
@@ -62,12 +68,44 @@ struct QuiescenceTests {
         #expect(times[1] <= times[0])
     }
 
+    @Test("sleeping nodes send a keepalive every 180 ms, and their owners' announcements keep the partitions quiet")
+    func sleeps() throws {
+        let cluster = try sleepingCluster()
+        var (keepalives, aboutGroups) = (0, 0)
+        cluster.change = { _, message in
+            switch message {
+            case .keepalive: keepalives += 1
+            case .raft, .wake, .quiesce: if message.partition != nil { aboutGroups += 1 }
+            default: break
+            }
+        }
+        cluster.run(milliseconds: 30 * 180)
+        #expect((6 * 29...6 * 32).contains(keepalives) && aboutGroups == 0)
+    }
+
+    @Test("a sleeping cluster replaces a silent owner as soon as it is suspected", arguments: [10, 70, 130])
+    func failsOverAsleep(phase: Int) throws {
+        let cluster = try sleepingCluster()
+        cluster.run(milliseconds: phase)
+        let owner = try #require(cluster.owner(of: "a"))
+        cluster.blackhole(owner)
+        #expect((220...440).contains(failover(in: cluster, from: owner)))
+    }
+
+    @Test("an operator's request wakes a sleeping shard")
+    func wakesForInput() throws {
+        let broker = try sleepingCluster().broker(1)
+        broker.resign()
+        #expect(broker.needsFullTick && broker.idlePause <= broker.settings.idleTick)
+    }
+
     @Test("a hung shard is replaced although its node sends keepalives", arguments: [true, false])
     func hungShard(isClientWaiting: Bool) throws {
-        let cluster = try idleCluster()
+        let cluster = try sleepingCluster()
         let owner = try #require(cluster.owner(of: "a"))
         cluster.isLost = { from, to, message in
-            message.partition != nil && [from, to].contains(NodeID(UInt64(owner)))
+            if case .owners = message { return from == NodeID(UInt64(owner)) }
+            return message.partition != nil && [from, to].contains(NodeID(UInt64(owner)))
         }
         if isClientWaiting { _ = MiniClient(cluster, on: owner % 3 + 1).publish("a", "1") }
         #expect(failover(in: cluster, from: owner) < (isClientWaiting ? 1500 : 4000))

@@ -57,14 +57,14 @@ import Testing
         }
     }
 
-    @Test("a sleeping shard ticks twice a second, and suspects a silent peer at the same time as shard 0")
+    @Test("a sleeping shard ticks about once a second, and suspects a silent peer at the same time as shard 0")
     func suspects() throws {
         let scene = try Scene()
         for _ in 0..<2 {
-            scene.run(for: 6000, isPeerAlive: true)
+            scene.run(for: 7000, isPeerAlive: true)
             scene.ticks = [0, 0]
-            scene.run(for: 2000, isPeerAlive: true)
-            #expect(scene.ticks[1] == 4 && scene.suspectedAt == [nil, nil])
+            scene.run(for: 5400, isPeerAlive: true)
+            #expect(scene.ticks[1] == 5 && scene.suspectedAt == [nil, nil])
             let expected = scene.milliseconds + 410
             scene.run(for: 1000, isPeerAlive: false)
             #expect(scene.suspectedAt == [expected, expected])
