@@ -113,7 +113,8 @@ package struct Identity: Equatable, Sendable {
 
     /// Whether the token itself names the room.
     func hasPermission(to action: Action, in room: RoomName) -> Bool {
-        if action == .read, rooms.contains(room) { return true }
+        guard let credentials = $credentials else { return false }
+        if action == .read, credentials.rooms.contains(room) { return true }
         return credentials.permissions.contains { $0.actions.contains(action) && $0.pattern.matches(room.bytes) }
     }
 }

@@ -17,42 +17,46 @@ package final class ClientConnection: ByteStreamHandler {
     private enum State {
         case http(HTTPExchange)
         case session(ClientSession)
-        /// The last bytes are written, and the peer has some time to read them.
-        case closing
+        /// The last bytes are written, and the peer has some time to read them. The close code is for the metrics, and
+        /// nil if the connection never had a session.
+        case closing(code: UInt16?)
         case closed
     }
 
     /// What the client holds of the quotas while it has a session or a long poll.
-    private struct Permits: SparseValue {
+    private struct Permits {
         var address: (any ConnectionPermit)?
         var identity: (any ConnectionPermit)?
         /// Of cluster-wide quotas, by namespace index. The key nil holds the permit for the user and roles.
         var cluster: [Int32?: any ConnectionPermit] = [:]
 
-        static var blank: Permits { Permits() }
-        var isBlank: Bool { address == nil && identity == nil && cluster.isEmpty }
+        var isEmpty: Bool { address == nil && identity == nil && cluster.isEmpty }
+    }
+
+    /// What an idle WebSocket without quotas does not need.
+    private struct Extras: SparseValue {
+        var permits = Permits()
+        var transport: (any SessionTransport)?
+        @Sparse var fragments: FrameParser?
+
+        static var blank: Extras { Extras() }
+        var isBlank: Bool { transport == nil && permits.isEmpty && fragments == nil }
     }
 
     let edge: ClientEdge
     let stream: any ByteStreamOutput
-    /// The index and generation in the `ConnectionRegistry`.
-    let entry: TimerWheel.Entry
     let acceptedAt: Instant
-    private var handshakeStart = Instant.distantFuture
-
-    private var state = State.closing
-    /// Set while the connection has a session.
-    private(set) var transport: (any SessionTransport)?
+    private var state = State.closed
     private(set) var lastHeard: Instant
     /// When the timer wheel checks this connection next.
     var armed = Instant.distantFuture
-    @Sparse private var permits: Permits
+    @Sparse private var extras: Extras
+    /// The index in the `ConnectionRegistry`.
+    let entry: TimerWheel.Entry
     let admission: Admission
     private(set) var isReadingPaused = false
     /// As last reported by the stream.
     private(set) var isWritable = true
-    /// The close code for the metrics. Nil if the connection never had a session.
-    private var closeCode: UInt16?
 
     init(edge: ClientEdge, stream: any ByteStreamOutput, entry: TimerWheel.Entry, admission: Admission) {
         self.edge = edge
@@ -65,21 +69,22 @@ package final class ClientConnection: ByteStreamHandler {
 
     func start() { state = .http(HTTPExchange(self)) }
 
-    /// The client has requested a session.
-    func startHandshake() {
-        handshakeStart = edge.now
-        edge.metrics.handshakeAttempts += 1
-    }
+    /// The transport of the session.
+    var transport: any SessionTransport { $extras?.transport ?? edge.webSockets }
 
-    /// The session is established.
-    func finishHandshake() { edge.metrics.handshakes.add(edge.context.loop.now - handshakeStart) }
+    /// The parser of a WebSocket, between the fragments of a message.
+    func takeFragments() -> FrameParser? { $extras?.fragments == nil ? nil : extras.fragments.take() }
+    func keepFragments(_ parser: FrameParser) { extras.fragments = parser }
+
+    private var permits: Permits {
+        get { $extras?.permits ?? Permits() }
+        set { extras.permits = newValue }
+    }
 
     /// A session takes over the connection.
     func upgrade(to session: ClientSession, over transport: any SessionTransport) {
-        self.transport = transport
+        if transport !== edge.webSockets { extras.transport = transport }
         state = .session(session)
-        // The code if the connection breaks without a close.
-        closeCode = CloseCode.abnormal.rawValue
         edge.add(session)
     }
 
@@ -94,6 +99,7 @@ package final class ClientConnection: ByteStreamHandler {
     func acquirePermit(of identity: Identity) -> Bool {
         guard edge.admission.hasCapacity(for: identity) else { return false }
         let (quota, clusterQuota) = (edge.configuration.quota, edge.configuration.clusterQuota)
+        guard quota != nil || clusterQuota != nil else { return true }
         let permit = quota?.permit(of: identity, insteadOf: permits.identity)
         guard quota == nil || permit != nil else { return false }
         if let clusterQuota {
@@ -112,14 +118,14 @@ package final class ClientConnection: ByteStreamHandler {
     }
 
     /// Releases the permit for a namespace, unless one of the client's remaining rooms needs it.
-    func releasePermit(inNamespace row: Int32, keeping rooms: [ClientSession.Membership]) {
+    func releasePermit(inNamespace row: Int32, keeping rooms: ShortList<ClientSession.Membership>) {
         guard permits.cluster[row] != nil, !rooms.contains(where: { $0.namespace == row && !$0.followsRoster }) else {
             return
         }
         permits.cluster[row] = nil
     }
 
-    func releasePermits() { permits = .blank }
+    func releasePermits() { if $extras != nil { permits = Permits() } }
 
     // MARK: Input
 
@@ -134,7 +140,7 @@ package final class ClientConnection: ByteStreamHandler {
                 guard let used = exchange.take(UnsafeRawBufferPointer(rest)) else { break taking }
                 consumed += used
             case .session(let session):
-                consumed += transport?.take(rest, for: session) ?? 0
+                consumed += transport.take(rest, for: session)
                 if case .session = state { break taking }
             case .closing, .closed:
                 consumed = bytes.count
@@ -152,7 +158,7 @@ package final class ClientConnection: ByteStreamHandler {
 
     /// Continues with the input that has waited for the session.
     func resumeInput() {
-        if case .session(let session) = state { transport?.resume(session) }
+        if case .session(let session) = state { transport.resume(session) }
         updateReading()
     }
 
@@ -209,8 +215,7 @@ package final class ClientConnection: ByteStreamHandler {
     /// Closes the connection. All written data is sent, and the peer has time to read it, unless `waitsForPeer` is
     /// false. `code` is the close code for the metrics.
     func end(code: UInt16? = nil, waitsForPeer: Bool) {
-        if let code { closeCode = code }
-        leave()
+        leave(code: code)
         if waitsForPeer { stream.finish(linger: edge.configuration.closeTimeout) } else { stream.close() }
     }
 
@@ -221,12 +226,20 @@ package final class ClientConnection: ByteStreamHandler {
         stream.finish(linger: stream.queuedBytes > 0 ? max(short, long) : short)
     }
 
+    private var closeCode: UInt16? {
+        switch state {
+        // The code if the connection breaks without a close.
+        case .session: CloseCode.abnormal.rawValue
+        case .closing(let code): code
+        case .http, .closed: nil
+        }
+    }
+
     /// Removes the client from the edge and the broker.
-    private func leave() {
+    private func leave(code: UInt16? = nil) {
         let last = state
-        state = .closing
-        transport = nil
-        releasePermits()
+        state = .closing(code: code ?? closeCode)
+        _extras = Sparse()
         if isReadingPaused {
             isReadingPaused = false
             stream.resumeReading()
@@ -241,13 +254,14 @@ package final class ClientConnection: ByteStreamHandler {
     package func closed(_ reason: StreamCloseReason) {
         if case .closed = state { return }
         edge.readClocks()
-        if closeCode != nil {
+        let code = closeCode
+        if code != nil {
             if stream.hasFailedWrite { edge.metrics.sendErrors += 1 }
             if case .failed = reason { edge.metrics.resets += 1 }
         }
         leave()
         state = .closed
-        edge.remove(self, code: closeCode)
+        edge.remove(self, code: code)
     }
 
     // MARK: Drain

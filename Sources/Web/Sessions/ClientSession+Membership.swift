@@ -15,18 +15,21 @@ extension ClientSession {
             case keyed
         }
 
-        /// What only subscriptions with a token or with acknowledgements have.
+        /// What a subscription only has while it is pending, or with a token or acknowledgements.
         private struct Terms: SparseValue {
             var cursor: [UInt8] = []
             var tokenDeadline = Instant.distantFuture
             var details = RoomDetails()
             var tokenEnd: Timestamp?
             var ackWindow: UInt32?
+            var isGrantedByHook = false
+            var sharesCursor = false
+            var pending: UInt64?
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
-                ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture && cursor.isEmpty
-                    && details.isEmpty
+                pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture && cursor.isEmpty
+                    && details.isEmpty && !isGrantedByHook && !sharesCursor
             }
         }
 
@@ -37,8 +40,6 @@ extension ClientSession {
         var room: HubRoomID = -1
         /// The index of the room's namespace.
         let namespace: Int32
-        /// The number of the subscribe request, until the broker has answered it.
-        var pending: UInt64?
         /// The server chose the room: it is in the connect reply, or `/ws` clients are in it from the start.
         let isServerSide: Bool
         /// The client has named a position to continue from.
@@ -50,44 +51,57 @@ extension ClientSession {
         /// The client has a `RoomGrant`, such as a subscription token, which may be its only authorization for the
         /// room.
         var hasToken = false
-        var isGrantedByHook = false
         /// The client requested join and leave events.
         var wantsJoinLeave = false
-        /// The cursor is shared between users.
-        var sharesCursor = false
         var map = MapRequest.Kind.none
         var stay = Stay.none
 
         init(name: RoomName, pending: UInt64, namespace: Int32, isServerSide: Bool, details: RoomDetails?) {
             nameBytes = Array(name.bytes)
-            self.pending = pending
             self.namespace = namespace
             self.isServerSide = isServerSide
+            terms = Terms(pending: pending)
             if let details { self.details = details }
         }
 
         var name: RoomName { RoomName(nameBytes) }
+        /// The number of the subscribe request, until the broker has answered it.
+        var pending: UInt64? {
+            get { $terms?.pending }
+            set { terms.pending = newValue }
+        }
+        var isGrantedByHook: Bool {
+            get { $terms?.isGrantedByHook ?? false }
+            set { terms.isGrantedByHook = newValue }
+        }
+        /// The cursor is shared between users.
+        var sharesCursor: Bool {
+            get { $terms?.sharesCursor ?? false }
+            set { terms.sharesCursor = newValue }
+        }
+        var hasData: Bool { $terms?.details.data.isEmpty == false }
+        var mayPublish: Bool { $terms?.details.mayPublish ?? false }
         var ackWindow: UInt32? {
-            get { terms.ackWindow }
+            get { $terms?.ackWindow }
             set { terms.ackWindow = newValue }
         }
         var cursor: [UInt8] {
-            get { terms.cursor }
+            get { $terms?.cursor ?? [] }
             set { terms.cursor = newValue }
         }
         /// The token's data and permissions for this room.
         var details: RoomDetails {
-            get { terms.details }
+            get { $terms?.details ?? RoomDetails() }
             set { terms.details = newValue }
         }
         /// When the client needs a new token for this room, in milliseconds since 1970. Nil: never.
         var tokenEnd: Timestamp? {
-            get { terms.tokenEnd }
+            get { $terms?.tokenEnd }
             set { terms.tokenEnd = newValue }
         }
         /// When the subscription expires unless the token is refreshed.
         var tokenDeadline: Instant {
-            get { terms.tokenDeadline }
+            get { $terms?.tokenDeadline ?? .distantFuture }
             set { terms.tokenDeadline = newValue }
         }
 
@@ -102,6 +116,8 @@ extension ClientSession {
         /// The room whose permissions and hooks apply.
         var guardedRoom: RoomName { followsRoster ? RosterMap.room(of: name, map) ?? name : name }
     }
+
+    final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
 
     /// Applies a subscription token, or the result of the subscribe hook.
     final func admit(_ membership: inout Membership, by grant: RoomGrant?) {
@@ -130,7 +146,7 @@ extension ClientSession {
 
     /// The broker has refused the subscription. If it was to replace another, the client has left the room.
     final func failed(toJoin name: RoomName) {
-        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        guard let row = row(of: name) else { return }
         let former = memberships.remove(at: row)
         departed(from: former)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)

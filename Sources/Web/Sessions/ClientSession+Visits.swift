@@ -16,7 +16,7 @@ extension ClientSession {
 
     /// Reports the disconnect and cleans up after the client.
     final func reportDeparture(code: UInt16, reason: String) {
-        for membership in memberships { stopFollowing(membership) }
+        for row in 0..<memberships.count { stopFollowing(memberships[row]) }
         guard isReported || memberships.contains(where: { $0.stay == .keyed }) else { return }
         edge.broker.perform(.departures) { [self, memberships] _ in
             for membership in memberships { endStay(membership, "disconnected") }

@@ -13,72 +13,55 @@ class ClientSession {
     /// Refers back to the session until the connection ends.
     final let connection: ClientConnection
     final let edge: ClientEdge
-    private final let stream: any ByteStreamOutput
     final let id: SessionID
     /// The encoding of the publications for this client.
     final let form: PublicationForm
-    /// The session as its protocol. It is the same object, so the reference cannot dangle.
-    final private(set) unowned(unsafe) var dialect: (any SessionProtocol)!
     /// Who the client is. It may be known only after the upgrade.
     final private(set) var identity: Identity
-    /// The connection's id, if it is not derived from the session's. Otherwise empty.
-    final let assignedID: [UInt8]
-    /// When `SessionExpiry` acts on the connection's credentials.
-    final var tokenDeadline = Instant.distantFuture
-
-    // Inbound.
-    /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
-    /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
-    private(set) final var outstanding = 0
-    @Sparse final var gateState: SessionGate.State
-
-    // Outbound.
+    final var memberships = ShortList<Membership>()
+    final var extras = SessionExtras()
     /// Frames waiting for the connection to become writable. Nil if there are none.
     private final var backlog: OutboundQueue?
-    @Sparse private final var congestion: Congestion
-    /// True if something was written since the last flush.
-    private final var hasUnflushed = false
-    /// As last reported by the connection.
-    private final var isWritable: Bool
-    /// The connection has been reported to the lifecycle room.
-    final var isReported = false
-    /// The client acknowledges through an unmodified SDK, which shows tags but not the `attempt` field.
-    final var tagsAttempts = false
-    final var pace = InputPace.open(.normal)
-    final private(set) var phase = SessionPhase.open
-    /// Nil if frames are written as they are.
-    @Sparse final var outputStamp: (any OutputStamp)?
-
-    final var memberships: [Membership] = []
-
-    // Time.
-    /// The tightest heartbeat of the rooms and the node.
-    final private(set) var heartbeat: Heartbeat
     private final var nextPing = Instant.distantFuture
     /// When the pong for the last ping is due.
     private final var pongDeadline = Instant.distantFuture
     private(set) final var pingTimer = PingTimer()
 
+    // The small fields are ordered to leave no padding.
+    /// True if something was written since the last flush.
+    private final var hasUnflushed = false
+    /// As last reported by the connection.
+    private final var isWritable: Bool
+    final private(set) var phase = SessionPhase.open
+    /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
+    /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
+    private(set) final var outstanding: Int32 = 0
+    /// The namespace with the tightest heartbeat, or -1 if that of the node is.
+    private final var heartbeatRow: Int32 = -1
+    private final let handshake: Stopwatch
+    /// The connection has been reported to the lifecycle room.
+    final var isReported = false
+    /// The client acknowledges through an unmodified SDK, which shows tags but not the `attempt` field.
+    final var tagsAttempts = false
+    final var pace = InputPace.open(.normal)
+
     init(_ link: SessionLink, _ client: AdmittedClient, _ encoding: some PushEncoding) {
         connection = link.connection
         edge = connection.edge
-        stream = connection.stream
         isWritable = connection.isWritable
         id = link.id
         identity = client.identity
-        assignedID = client.id
-        form = edge.dispatcher.forms.form(encoding, link.transport.framing)
-        heartbeat = edge.heartbeat
-        gateState = SessionGate.State(headers: edge.gate.headers(of: link.head))
+        form = edge.dispatcher.forms.form(encoding, link.framing)
+        handshake = Stopwatch(startedAt: link.request.receivedAt)
+        extras.assign(id: client.id)
+        if edge.backends.needHeaders { extras.gate = .init(headers: edge.gate.headers(of: link.request.head)) }
         if let claims = client.claims { authenticate(claims) }
     }
 
-    /// Only for `SessionLink.start`.
-    final func speak(_ dialect: some SessionProtocol) {
-        precondition(dialect === self, "a session is its own protocol")
-        self.dialect = dialect
-    }
+    /// The session as its protocol. Each subclass returns itself.
+    var dialect: any SessionProtocol { preconditionFailure("a session needs a protocol") }
 
+    private final var stream: any ByteStreamOutput { connection.stream }
     final var format: ClientFormat { form.format }
 
     /// Identifies the client in logs.
@@ -96,27 +79,25 @@ class ClientSession {
         let address = identity.address
         identity = Identity(claims)
         identity.address = address
-        tokenDeadline = expiry.schedule(claims.end)
+        extras.tokenDeadline = expiry.schedule(claims.end)
     }
 
     /// Adopts the result of the refresh hook.
     final func extend(by result: HookResult) {
         identity.refresh(by: result)
-        tokenDeadline = expiry.schedule(result.end)
+        extras.tokenDeadline = expiry.schedule(result.end)
     }
 
     /// Sets the token's expiry at a backend's request. Nil means never.
     final func setTokenExpiry(to end: Timestamp?) {
         if let end, end <= edge.wall { return close(.expired) }
-        tokenDeadline = expiry.schedule(end)
+        extras.tokenDeadline = expiry.schedule(end)
     }
 
     /// Discards the client's data for this room, which is only sent once.
     final func dataWasSent(of room: RoomName) {
-        guard identity.details[room] != nil || !memberships.isEmpty else { return }
         identity.forgetData(of: room)
-        guard let row = memberships.firstIndex(where: { $0.name == room }) else { return }
-        if !memberships[row].details.data.isEmpty { memberships[row].details.data = [] }
+        if let row = row(of: room), memberships[row].hasData { memberships[row].details.data = [] }
     }
 
     // MARK: Inbound
@@ -174,7 +155,7 @@ class ClientSession {
 
     // MARK: Rooms
 
-    final var clientSideRooms: Int { memberships.count { !$0.isServerSide } }
+    final var clientSideRooms: Int { (0..<memberships.count).count { !memberships[$0].isServerSide } }
 
     /// Subscribes to a room at the broker.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
@@ -194,7 +175,7 @@ class ClientSession {
     /// The session has joined the room.
     @discardableResult
     final func enter(_ name: RoomName, _ success: Hubs.SubscribeResult) -> Membership? {
-        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return nil }
+        guard let row = row(of: name) else { return nil }
         edge.dispatcher.register(success.room, name: name, epoch: success.epoch, isStored: success.isStored)
         memberships[row].enter(success.room, named: edge.broker.roomName(of: success.room))
         edge.metrics.replayed += UInt64(success.publications.count)
@@ -217,7 +198,7 @@ class ClientSession {
 
     /// Leaves a room. Its queued messages are removed, so that none is delivered after a new subscription.
     final func leave(_ name: RoomName) {
-        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        guard let row = row(of: name) else { return }
         let former = memberships.remove(at: row)
         departed(from: former)
         tracer?.record(.unsubscribed, .room(name), self, "left the room")
@@ -245,7 +226,7 @@ class ClientSession {
 
     /// The broker has ended a subscription.
     final func resubscribe(_ name: RoomName) {
-        guard let row = memberships.firstIndex(where: { $0.name == name }) else { return }
+        guard let row = row(of: name) else { return }
         let membership = memberships.remove(at: row)
         departed(from: membership)
         if membership.room >= 0 { forget(membership.room) }
@@ -258,7 +239,7 @@ class ClientSession {
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
         dialect.left(room)
-        congestion.pausedRooms.removeAll { $0 == room }
+        if extras.isCongested { extras.congestion.pausedRooms.removeAll { $0 == room } }
         if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
             edge.presence.discardBacklog(in: RoomName(name), of: id)
         }
@@ -317,15 +298,15 @@ class ClientSession {
         if !edge.dispatcher.delivery.give(frame, to: id.slot) { enqueueBehind(frame) }
     }
 
-    final func isPaused(_ room: HubRoomID) -> Bool { congestion.pausedRooms.contains(room) }
+    final func isPaused(_ room: HubRoomID) -> Bool { extras.congestion.pausedRooms.contains(room) }
     /// Output is waiting for the connection.
-    final var isBehind: Bool { backlog != nil || !congestion.pausedRooms.isEmpty || !isWritable }
+    final var isBehind: Bool { backlog != nil || !extras.congestion.pausedRooms.isEmpty || !isWritable }
 
     /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
     /// the list is full.
     final func enqueueBehind(_ frame: OutboundFrame) {
         guard !hasEnded else { return }
-        if frame.isStored, congestion.pausedRooms.contains(frame.room) { return }
+        if frame.isStored, extras.congestion.pausedRooms.contains(frame.room) { return }
         if writeEarly(), edge.dispatcher.delivery.give(frame, to: id.slot) { return }
         guard !hasEnded else { return }
         // A session that leaves still gets what is queued. Later messages that do not fit are left to the client's next
@@ -403,7 +384,7 @@ class ClientSession {
 
     /// The room's messages stay in the log until the queue is empty.
     private final func pause(_ room: HubRoomID, nextOffset: UInt64) {
-        if !congestion.pausedRooms.contains(room) { congestion.pausedRooms.append(room) }
+        if !extras.congestion.pausedRooms.contains(room) { extras.congestion.pausedRooms.append(room) }
         edge.metrics.pauses += 1
         edge.diagnostics.paused(room, at: nextOffset, for: self)
         edge.broker.pause(id, room, nextOffset: nextOffset)
@@ -412,8 +393,8 @@ class ClientSession {
 
     private final func countDrop(_ frame: OutboundFrame) {
         let room = frame.room
-        edge.diagnostics.dropped(frame, for: self, isFirst: congestion.droppedCount == 0)
-        congestion.countDrop(in: room)
+        edge.diagnostics.dropped(frame, for: self, isFirst: extras.congestion.droppedCount == 0)
+        extras.congestion.countDrop(in: room)
         edge.metrics.drop(edge.dispatcher.rooms[room]?.deliveryClass ?? .bestEffort, .slow)
     }
 
@@ -426,7 +407,7 @@ class ClientSession {
 
     /// Ends a hold early if it has held nothing back, so that the reply need not go through the queue.
     final func releaseIfUnused() {
-        guard phase == .held, backlog?.isEmpty == true, isWritable, $congestion == nil else { return }
+        guard phase == .held, backlog?.isEmpty == true, isWritable, !extras.isCongested else { return }
         phase.release()
         backlog = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
@@ -458,11 +439,11 @@ class ClientSession {
             stream.flush()
         }
         // Usually the connection was writable and still is, so there is nothing to note.
-        if !hasEnded, $congestion?.stalledSince != nil || !isWritable { noteWritability() }
+        if !hasEnded, extras.isCongested || !isWritable { noteWritability() }
     }
 
     private final func writeList(_ list: FrameList) {
-        if let outputStamp { return writeList(list, through: outputStamp) }
+        if let stamp = extras.outputStamp { return writeList(list, through: stamp) }
         tracer?.sent(edge.dispatcher.delivery.frames(of: list), to: self)
         let bytes = edge.dispatcher.delivery.bytes(of: list)
         let count = edge.dispatcher.delivery.count(of: list)
@@ -492,10 +473,10 @@ class ClientSession {
         while isWritable, let first = queue.popFirst() {
             edge.metrics.messagesSent += 1
             if first.traceNumber != 0 { tracer?.sent([first], to: self, wasQueued: true) }
-            var bytes = outputStamp?.stamp(first) ?? first.bytes
+            var bytes = extras.outputStamp?.stamp(first) ?? first.bytes
             while let next = queue.first, bytes.count + next.count <= ClientSession.joinedBytes {
                 if next.traceNumber != 0 { tracer?.sent([next], to: self, wasQueued: true) }
-                bytes += outputStamp?.stamp(next) ?? next.bytes
+                bytes += extras.outputStamp?.stamp(next) ?? next.bytes
                 _ = queue.popFirst()
                 edge.metrics.messagesSent += 1
             }
@@ -506,16 +487,16 @@ class ClientSession {
         guard queue.isEmpty, isWritable else { return }
         backlog = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
-        if congestion.droppedCount > 0 {
-            let room = congestion.droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
+        if extras.congestion.droppedCount > 0 {
+            let room = extras.congestion.droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
             let notice = form.frame(
-                MessageLoss(room: room, extent: .dropped(count: congestion.droppedCount), reason: "slow")
+                MessageLoss(room: room, extent: .dropped(count: extras.congestion.droppedCount), reason: "slow")
             )
-            congestion.forgetDrops()
+            extras.congestion.forgetDrops()
             if !notice.isEmpty { write(notice) }
         }
-        if !congestion.pausedRooms.isEmpty, phase == .open {
-            congestion.pausedRooms = []
+        if !extras.congestion.pausedRooms.isEmpty, phase == .open {
+            extras.congestion.pausedRooms = []
             edge.broker.sessionWritable(id)
             edge.calledBroker()
         }
@@ -536,12 +517,12 @@ class ClientSession {
 
     private final func noteWritability() {
         if isWritable {
-            congestion.stalledSince = nil
+            extras.congestion.stalledSince = nil
             if backlog == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
         } else {
             edge.dispatcher.delivery.setDirect(id.slot, false)
-            if congestion.stalledSince == nil {
-                congestion.stalledSince = edge.now
+            if extras.congestion.stalledSince == nil {
+                extras.congestion.stalledSince = edge.now
                 edge.timers.arm(connection, at: edge.now + edge.configuration.slowTimeout)
             }
         }
@@ -549,11 +530,13 @@ class ClientSession {
 
     // MARK: Heartbeat
 
+    /// The tightest heartbeat of the rooms and the node.
+    final var heartbeat: Heartbeat { (heartbeatRow < 0 ? nil : edge.namespaces[heartbeatRow].heartbeat) ?? edge.heartbeat }
     private final var idleDeadline: Instant { dialect.answersPings ? connection.idleDeadline : .distantFuture }
 
     /// The session is established. Schedules the first ping.
     final func beginHeartbeat() {
-        connection.finishHandshake()
+        edge.metrics.handshakes.add(handshake.elapsed(at: edge.context.loop.now))
         nextPing = edge.timers.firstPing(heartbeat)
         edge.timers.arm(connection, at: min(nextPing, idleDeadline))
     }
@@ -561,7 +544,7 @@ class ClientSession {
     /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
     private final func joinedNamespace(_ row: Int32) {
         guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: heartbeat) else { return }
-        heartbeat = wanted
+        heartbeatRow = row
         // The next ping moves forward. The deadline for a pending pong stays the same.
         guard nextPing < .distantFuture else { return }
         nextPing = min(nextPing, edge.now + wanted.pingInterval)
@@ -571,10 +554,10 @@ class ClientSession {
     /// The client has left a room of this namespace. The tightest heartbeat of the remaining rooms is used.
     private final func leftNamespace(_ row: Int32) {
         guard edge.namespaces[row].heartbeat == heartbeat else { return }
-        heartbeat = edge.heartbeat
+        heartbeatRow = -1
         for membership in memberships where membership.room >= 0 {
             if let wanted = edge.namespaces[membership.namespace].heartbeat, wanted.isTighter(than: heartbeat) {
-                heartbeat = wanted
+                heartbeatRow = membership.namespace
             }
         }
     }
@@ -588,7 +571,7 @@ class ClientSession {
         }
         expiry.handleDue()
         if hasEnded { return .distantFuture }
-        if let stalled = congestion.stalledSince, stalled + edge.configuration.slowTimeout <= now {
+        if let stalled = extras.congestion.stalledSince, stalled + edge.configuration.slowTimeout <= now {
             close(.slow, waitsForPeer: false)
             return .distantFuture
         }
@@ -608,7 +591,7 @@ class ClientSession {
             dialect.sendPing()
         }
         let next = min(nextPing, pongDeadline, idleDeadline, dialect.deadline, expiry.nextDeadline)
-        return congestion.stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
+        return extras.congestion.stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
     }
 
     // MARK: Closing
@@ -661,8 +644,8 @@ class ClientSession {
         phase = .ended
         if let backlog { edge.metrics.queuedBytes -= backlog.bytes }
         backlog = nil
-        memberships = []
-        gateState = SessionGate.State()
+        memberships = ShortList()
+        if extras.hasGateState { extras.gate = .blank }
         dialect.ended()
         edge.remove(self)
     }

@@ -75,7 +75,7 @@ extension SessionProtocol {
     func presenceAnswered(_ number: UInt64, _ result: Result<PresencePage, PresenceError>) {}
     func tableWasRead(_ number: UInt64, _ result: Result<ChannelReply, RequestError>) {}
 
-    var connectionID: [UInt8] { !assignedID.isEmpty ? assignedID : edge.clientIDs.derived(from: id) }
+    var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
     func hasAlias(_ user: ArraySlice<UInt8>) -> Bool { false }
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}

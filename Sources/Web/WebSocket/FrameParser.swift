@@ -56,6 +56,9 @@ package struct FrameParser: Sendable {
         if case .closed = phase { true } else { false }
     }
 
+    /// True between the first and the last fragment of a message.
+    package var isWithinMessage: Bool { opened != nil }
+
     /// The number of bytes that the parser holds for an unfinished fragmented message.
     package var bufferedBytes: Int { fragments.count }
 

@@ -74,12 +74,10 @@ package enum Handshake {
         guard fields.hasToken("websocket", in: "upgrade"), fields.hasToken("upgrade", in: "connection") else {
             throw .upgradeRequired
         }
-        guard fields.count(of: "sec-websocket-version") == 1,
-            let version = fields.first("sec-websocket-version"), version.elementsEqual("13".utf8)
-        else { throw .unsupportedVersion }
-        guard fields.count(of: "sec-websocket-key") == 1, let key = fields.first("sec-websocket-key"),
-            Base64.standard.decode(key)?.count == 16
-        else { throw .invalidKey }
+        guard let version = fields.only("sec-websocket-version"), Octet.equals(version, "13") else {
+            throw .unsupportedVersion
+        }
+        guard let key = fields.only("sec-websocket-key"), isKey(key) else { throw .invalidKey }
         guard fields.count(of: "origin") <= 1 else { throw .invalidOrigin }
         let origin = fields.text("origin")
         guard fields.first("origin") == nil || origin != nil else { throw .invalidOrigin }
@@ -89,6 +87,14 @@ package enum Handshake {
             origin: origin,
             deflate: PermessageDeflate.accept(oneOf: fields.list("sec-websocket-extensions"))
         )
+    }
+
+    /// Returns true for 16 bytes in canonical base64: 21 digits, one whose last four bits are zero, and the padding.
+    private static func isKey(_ text: ArraySlice<UInt8>) -> Bool {
+        text.withUnsafeBufferPointer { key in
+            key.count == 24 && key[..<21].allSatisfy(Octet.isBase64Digit) && "AQgw".utf8.contains(key[21])
+                && key[22] == UInt8(ascii: "=") && key[23] == UInt8(ascii: "=")
+        }
     }
 
     private static func subprotocols(_ fields: HTTPFields) throws(HandshakeRefusal) -> [String] {

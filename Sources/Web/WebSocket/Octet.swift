@@ -18,6 +18,13 @@ enum Octet {
         }
     }
 
+    static func isBase64Digit(_ byte: UInt8) -> Bool {
+        switch lowercased(byte) {
+        case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"): true
+        default: byte == UInt8(ascii: "+") || byte == UInt8(ascii: "/")
+        }
+    }
+
     static func lowercased(_ byte: UInt8) -> UInt8 {
         byte >= UInt8(ascii: "A") && byte <= UInt8(ascii: "Z") ? byte | 0x20 : byte
     }
@@ -31,11 +38,19 @@ enum Octet {
         }
     }
 
+    static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool { matches(bytes, text) { $0 == $1 } }
+
     static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
+        matches(bytes, text) { $0 == $1 || lowercased($0) == lowercased($1) }
+    }
+
+    @inline(__always)
+    private static func matches(_ bytes: ArraySlice<UInt8>, _ text: String, by isSame: (UInt8, UInt8) -> Bool) -> Bool {
         var text = text
-        return text.withUTF8 { other in
-            bytes.count == other.count
-                && other.indices.allSatisfy { lowercased(bytes[bytes.startIndex + $0]) == lowercased(other[$0]) }
+        return text.withUTF8 { right in
+            bytes.withUnsafeBufferPointer { left in
+                left.count == right.count && left.indices.allSatisfy { isSame(left[$0], right[$0]) }
+            }
         }
     }
 

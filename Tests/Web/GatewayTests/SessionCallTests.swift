@@ -23,7 +23,7 @@ private final class OwnEdge: SessionFinder {
 }
 
 /// Admits every client, but none to the namespace `news:`.
-private struct FullNewsQuota: ClusterQuota {
+private final class FullNewsQuota: ClusterQuota {
     private final class Granted: ConnectionPermit {}
 
     func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)? {

@@ -61,25 +61,25 @@ struct TableTests {
         var wheel = TimerWheel(granularity: .milliseconds(10), slots: 8, now: .zero)
         var due: [TimerWheel.Entry] = []
         func at(_ milliseconds: UInt64) -> Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
-        wheel.arm(.init(index: 1, generation: 0), at: at(25))
+        wheel.arm(1, at: at(25))
         wheel.advance(to: at(25), due: &due)
         #expect(due.isEmpty)
         wheel.advance(to: at(30), due: &due)
-        #expect(due == [.init(index: 1, generation: 0)])
+        #expect(due == [1])
         due = []
-        wheel.arm(.init(index: 2, generation: 0), at: at(5000))
+        wheel.arm(2, at: at(5000))
         wheel.advance(to: at(90), due: &due)
         #expect(due.isEmpty)
         wheel.advance(to: at(110), due: &due)
-        #expect(due.map(\.index) == [2], "beyond the wheel: looked at early, armed again by its owner")
+        #expect(due == [2], "beyond the wheel: looked at early, armed again by its owner")
         due = []
-        wheel.arm(.init(index: 3, generation: 0), at: at(115))
+        wheel.arm(3, at: at(115))
         wheel.advance(to: at(900_000), due: &due)
-        #expect(due.map(\.index) == [3] && wheel.count == 0)
+        #expect(due == [3] && wheel.count == 0)
         // An instant in the past is due with the next slot.
         due = []
-        wheel.arm(.init(index: 4, generation: 0), at: .zero)
+        wheel.arm(4, at: .zero)
         wheel.advance(to: at(900_010), due: &due)
-        #expect(due.map(\.index) == [4])
+        #expect(due == [4])
     }
 }

@@ -3,7 +3,8 @@ import Primitives
 /// A command of the Centrifugo client protocol v2. Its byte slices share the frame's storage, so copy whatever has to
 /// outlive the frame.
 package struct ClientCommand: Equatable, Sendable {
-    package enum Method: Equatable, Sendable {
+    /// Indirect, because requests are large, and a command is passed on many times.
+    package indirect enum Method: Equatable, Sendable {
         /// The empty command `{}`, which answers the server's ping.
         case pong
         case connect(ConnectRequest)

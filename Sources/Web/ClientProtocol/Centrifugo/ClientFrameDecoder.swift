@@ -149,7 +149,7 @@ private struct CommandReader {
     }
 
     private mutating func set(_ new: ClientCommand.Method) {
-        if method != nil { isRepeated = true }
+        if case .some = method { isRepeated = true }
         method = new
     }
 

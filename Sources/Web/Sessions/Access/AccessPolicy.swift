@@ -7,11 +7,14 @@ import WebSocket
 
 /// Applies the namespaces' policies to the requests of all client protocols, and counts refusals. It refuses what needs
 /// the consent of a hook, which only `RoomGate` can obtain.
-struct AccessPolicy {
+final class AccessPolicy {
     private let context: EdgeContext
+    /// The broadcast room, or none.
+    private let commonRooms: [RoomName]
 
     init(context: EdgeContext) {
         self.context = context
+        commonRooms = [context.configuration.broadcastRoom].filter { !$0.isEmpty }.map { RoomName($0) }
     }
 
     /// Records access to an audited room, and denials in any room.
@@ -79,14 +82,14 @@ struct AccessPolicy {
 
     /// Returns the rooms that every connection of this client is subscribed to, without those that it may not read.
     func serverRooms(of identity: Identity) -> [RoomName] {
-        var names: [RoomName] = []
-        if !context.configuration.broadcastRoom.isEmpty { names.append(RoomName(context.configuration.broadcastRoom)) }
-        if let personal = identity.personalRoom { names.append(personal) }
-        names += identity.rooms.filter { !names.contains($0) }
-        names.removeAll {
-            Access.decide(identity, .read, $0, under: context.namespaces[context.namespaces.row(of: $0)].access) != nil
+        func mayRead(_ room: RoomName) -> Bool {
+            let rules = context.namespaces[context.namespaces.row(of: room)]
+            return Access.decide(identity, .read, room, under: rules.access) == nil
         }
-        return names
+        var names = commonRooms
+        if let personal = identity.personalRoom { names.append(personal) }
+        if !identity.rooms.isEmpty { names += identity.rooms.filter { !names.contains($0) } }
+        return names.allSatisfy(mayRead) ? names : names.filter(mayRead)
     }
 
     /// Returns why a publication with a payload of `bytes` bytes is refused. Returns nil if it is accepted; it has then

@@ -16,10 +16,10 @@ struct Attribution {
     }
 
     /// - Parameter client: the id of the connection.
-    func sender(of request: PublishRequest, client: [UInt8]) -> MessageBody.Sender? {
+    func sender(of request: PublishRequest, client: @autoclosure () -> [UInt8]) -> MessageBody.Sender? {
         guard edge.namesSenders, !identity.isBackend else { return nil }
         guard identity.isGuest else {
-            return MessageBody.Sender(user: identity.user[...], client: client[...], info: identity.info[...])
+            return MessageBody.Sender(user: identity.user[...], client: client()[...], info: identity.info[...])
         }
         // Without a sender, the message would look like one from a backend, which may name any user.
         let needsOne = edge.knowsUsers && PlainAttribution.isMessage(request.data)

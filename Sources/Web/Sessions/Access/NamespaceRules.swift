@@ -2,9 +2,9 @@ import Access
 import Primitives
 import Rooms
 
-/// A namespace's policy as plain numbers, so that a lookup needs no reference counting.
-struct NamespaceRules {
-    var access = AccessRules()
+/// A namespace's policy in the form that each request needs. It is a class, so that a lookup copies nothing.
+final class NamespaceRules {
+    let access: AccessRules
     /// The largest payload of a publication in bytes.
     var maxMessageSize = Int.max
     /// Nil means unlimited.
@@ -19,8 +19,6 @@ struct NamespaceRules {
     var countsDeliveries = false
     var presence = PresenceRules()
     var recovery = RecoveryMode.stream
-
-    init() {}
 
     init(_ namespace: GatewayNamespace, knowsUsers: Bool, deniesByDefault: Bool) {
         access = namespace.accessRules(knowsUsers: knowsUsers, deniesByDefault: deniesByDefault)
@@ -45,8 +43,7 @@ final class NamespaceIndex {
     private let index: PrefixIndex
     /// Longest prefix first. The last one is empty and matches all remaining rooms.
     private let prefixes: [[UInt8]]
-    private var rules: ContiguousArray<NamespaceRules>
-    /// Kept separate from `rules`, whose entries are copied on every publish.
+    private let rules: ContiguousArray<NamespaceRules>
     private let redeliveries: [RedeliveryRules?]
     private let tables: [TableRules?]
     /// Empty if no namespace has a hook.
@@ -90,6 +87,7 @@ final class NamespaceIndex {
     func prefix(_ row: Int32) -> [UInt8] { prefixes[Int(row)] }
     func redelivery(_ row: Int32) -> RedeliveryRules? { redeliveries[Int(row)] }
     func table(_ row: Int32) -> TableRules? { tables[Int(row)] }
+    var haveHooks: Bool { !hooks.isEmpty }
     func hooks(of room: RoomName) -> RoomHooks? { hooks.isEmpty ? nil : hooks[Int(row(of: room))] }
     func rate(_ row: Int32) -> RateLimit? { rules[Int(row)].rate }
 

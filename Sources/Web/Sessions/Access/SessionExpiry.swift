@@ -30,14 +30,14 @@ struct SessionExpiry {
 
     /// The seconds until the client must present a new token. 0 means never.
     func timeToLive(of membership: ClientSession.Membership? = nil) -> UInt32 {
-        guard hook(for: membership) == nil else { return 0 }
-        return edge.authenticator.timeToLive(until: membership == nil ? session.identity.end : membership?.tokenEnd)
+        let end = if let membership { membership.tokenEnd } else { session.identity.end }
+        return end == nil || hook(for: membership) != nil ? 0 : edge.authenticator.timeToLive(until: end)
     }
 
-    var nextDeadline: Instant { session.memberships.reduce(session.tokenDeadline) { min($0, $1.tokenDeadline) } }
+    var nextDeadline: Instant { session.memberships.reduce(session.extras.tokenDeadline) { min($0, $1.tokenDeadline) } }
 
     func handleDue() {
-        if session.tokenDeadline <= edge.now { refreshConnection() }
+        if session.extras.tokenDeadline <= edge.now { refreshConnection() }
         while let row = session.memberships.firstIndex(where: { $0.tokenDeadline <= edge.now }) {
             session.memberships[row].tokenDeadline = .distantFuture
             refresh(session.memberships[row])
@@ -46,10 +46,10 @@ struct SessionExpiry {
 
     private func refreshConnection() {
         guard let hook = hook(for: nil) else { return session.close(.expired, waitsForPeer: false) }
-        session.tokenDeadline = .distantFuture
+        session.extras.tokenDeadline = .distantFuture
         ask(hook, about: nil) { result in
             // A new token or the server API may have set another time in the meantime.
-            guard session.tokenDeadline == .distantFuture else { return }
+            guard session.extras.tokenDeadline == .distantFuture else { return }
             guard let result, result.end != nil else { return session.close(.expired) }
             session.extend(by: result)
         }

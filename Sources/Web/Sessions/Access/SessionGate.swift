@@ -31,7 +31,7 @@ struct SessionGate {
     /// Adds the headers that an SDK has sent in its connect command.
     func addHeaders(of command: ConnectRequest) {
         guard edge.backends.needHeaders else { return }
-        session.gateState.headers.insert(contentsOf: edge.configuration.forwardedHeaders.select(from: command), at: 0)
+        session.extras.gate.headers.insert(contentsOf: edge.configuration.forwardedHeaders.select(from: command), at: 0)
     }
 
     func caller(as identity: Identity? = nil, withHeaders: Bool = true) -> HookCaller {
@@ -40,7 +40,7 @@ struct SessionGate {
             client: session.dialect.connectionID,
             transport: session.form.framing.transportName,
             format: session.format,
-            headers: withHeaders ? session.gateState.headers : []
+            headers: withHeaders ? session.extras.gate.headers : []
         )
     }
 
@@ -63,15 +63,36 @@ struct SessionGate {
     func publish(_ request: PublishRequest, _ done: @escaping Done<PublishRequest>) {
         let room = RoomName(request.channel)
         decide(in: room, done) { answer in
-            let isGranted = session.memberships.contains { $0.details.mayPublish && $0.name == room }
-            let publisher = caller(as: isGranted ? session.identity.asPublisher : nil)
-            // `answer` may run during the call, and must be free to use the session's state.
-            var allowance = session.gateState.allowance
-            allowance.canPause = true
-            edge.gate.publish(request, by: publisher, &allowance, answer)
-            if let admission = allowance.admission.take() { edge.throttle.apply(admission, to: session) }
-            session.gateState.allowance = allowance
+            withAllowance { edge.gate.publish(request, by: caller(as: publisher(in: room)), &$0, answer) }
         }
+    }
+
+    /// True if a decision may have to wait for a backend. Otherwise the following two methods decide the
+    /// same as `subscribe` and `publish`, without the cost of a callback.
+    var mayAskHook: Bool { edge.namespaces.haveHooks }
+
+    func subscribeRefusal(in room: RoomName) -> ClientError? { edge.policy.readRefusal(of: room, by: session.identity) }
+
+    func publishRefusal(of request: PublishRequest) -> ClientError? {
+        let (room, bytes, isKeyed) = (RoomName(request.channel), request.data.count, request.key != nil)
+        return withAllowance {
+            edge.policy.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher(in: room), &$0)?.error
+        }
+    }
+
+    private func publisher(in room: RoomName) -> Identity {
+        let isGranted = session.memberships.contains { $0.mayPublish && $0.name == room }
+        return isGranted ? session.identity.asPublisher : session.identity
+    }
+
+    /// Passes a copy of the allowance, so that `body` is free to use the session's state.
+    private func withAllowance<Value>(_ body: (inout PublishAllowance) -> Value) -> Value {
+        var allowance = session.extras.hasGateState ? session.extras.gate.allowance : PublishAllowance()
+        allowance.canPause = true
+        let result = body(&allowance)
+        if let admission = allowance.admission.take() { edge.throttle.apply(admission, to: session) }
+        if !allowance.isUnused { session.extras.gate.allowance = allowance }
+        return result
     }
 
     /// Returns why an action is refused that is only subject to the rate limits of publishes.
@@ -81,7 +102,7 @@ struct SessionGate {
             in: room,
             namespace: namespace,
             by: session.identity,
-            &session.gateState.allowance
+            &session.extras.gate.allowance
         )
     }
 
@@ -112,13 +133,13 @@ struct SessionGate {
 
     // MARK: Order
 
-    func isWaiting(in room: RoomName) -> Bool { session.gateState.pending.isBlocked(room) }
-    var isWaiting: Bool { !session.gateState.pending.isEmpty }
+    func isWaiting(in room: RoomName) -> Bool { session.extras.gate.pending.isBlocked(room) }
+    var isWaiting: Bool { session.extras.hasGateState && !session.extras.gate.pending.isEmpty }
 
     /// Runs a command immediately, or after the session's earlier ones in the room if those are waiting for a hook.
     func inOrder(_ room: RoomName, _ command: @escaping () -> Void) {
         guard isWaiting(in: room) else { return command() }
-        session.gateState.pending.append(command, in: room)
+        session.extras.gate.pending.append(command, in: room)
         session.asked()
     }
 
@@ -128,14 +149,14 @@ struct SessionGate {
         _ done: @escaping Done<Value>,
         ask: @escaping (@escaping Done<Value>) -> Void
     ) {
-        guard edge.namespaces.hooks(of: room) != nil else { return ask(done) }
+        guard mayAskHook else { return ask(done) }
         inOrder(room) {
             var isAsking = true
             var immediate: Result<Value, RoomRefusal>?
             ask { if isAsking { immediate = $0 } else { finish(in: room, $0, done) } }
             isAsking = false
             if let immediate { return done(immediate) }
-            session.gateState.pending.block(room)
+            session.extras.gate.pending.block(room)
             session.asked()
         }
     }
@@ -143,10 +164,10 @@ struct SessionGate {
     private func finish<Value>(in room: RoomName, _ result: Result<Value, RoomRefusal>, _ done: Done<Value>) {
         guard !session.hasEnded else { return }
         if case .failure(let refusal) = result, let disconnect = refusal.disconnect { return session.close(disconnect) }
-        session.gateState.pending.unblock(room)
+        session.extras.gate.pending.unblock(room)
         done(result)
         session.answered()
-        while !session.hasEnded, let command = session.gateState.pending.next(in: room) {
+        while !session.hasEnded, let command = session.extras.gate.pending.next(in: room) {
             command()
             session.answered()
         }

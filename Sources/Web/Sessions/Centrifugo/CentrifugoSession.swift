@@ -8,7 +8,7 @@ import WebSocket
 /// A session of the Centrifugo client protocol, JSON or Protobuf. It handles `connect` and server-side subscriptions,
 /// and passes the other commands to its `CommandHandler`s.
 final class CentrifugoSession: ClientSession, SessionProtocol {
-    private enum State {
+    private indirect enum State {
         /// Only a connect command is accepted, until the deadline.
         case new(deadline: Instant)
         /// The connect command was refused. The client may send another one until the deadline. Other commands were
@@ -17,22 +17,28 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         /// Waiting for the authorizer to identify the client.
         case asking(deadline: Instant)
         /// The rooms of the connect command are being joined.
-        indirect case connecting(Connecting)
+        case connecting(Connecting)
         case connected
     }
 
-    private struct Connecting {
-        struct Room {
-            var name: RoomName
+    private final class Connecting {
+        final class Room {
+            let name: RoomName
             /// The client's position in the room, from the connect command.
-            var known: SubscribeRequest?
+            let known: SubscribeRequest?
             /// Nil until the broker has answered.
             var result: ClientProtocol.SubscribeResult?
+            var isPending: Bool { if case .none = result { true } else { false } }
+
+            init(name: RoomName, known: SubscribeRequest?) {
+                self.name = name
+                self.known = known
+            }
         }
 
-        var id: UInt32
+        let id: UInt32
         /// The deadline for the reply. SDKs wait 5 s, including for the subscribes that follow the connect command.
-        var deadline: Instant
+        let deadline: Instant
         /// A room's index is part of its request's number.
         var rooms: [Room] = []
         /// The client has sent its token in the connect command, so its SDK can get another one.
@@ -41,6 +47,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var data: [UInt8] = []
         /// Gaps after the positions in the command. They are sent after the reply, which must be the first message.
         var gaps: [(gap: Gap, room: RoomName, epoch: UInt64)] = []
+
+        init(id: UInt32, deadline: Instant) {
+            self.id = id
+            self.deadline = deadline
+        }
     }
 
     /// Tags the request numbers of the connect command's rooms, which contain the room's index. The client's own
@@ -60,14 +71,28 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var isBlank: Bool { request == nil && outdated == nil && greeting.isEmpty }
     }
 
-    /// The handlers with state, which are created on first use.
-    private struct Handlers: SparseValue {
+    /// What an idle WebSocket does not need.
+    private struct Occasional: SparseValue {
+        @Sparse var upgrade: Upgrade
+        /// The rest of a frame whose commands wait until replies have been sent.
+        var pausedFrame: PausedFrame?
+        var emulationKey: [UInt8]?
+        // The handlers with state are created on first use.
         var consumers: ConsumerCommands?
         var queries: RoomQueries?
         var maps: MapSubscriptions?
 
-        static var blank: Handlers { Handlers() }
-        var isBlank: Bool { consumers == nil && queries == nil && maps == nil }
+        static var blank: Occasional { Occasional() }
+        var isBlank: Bool {
+            pausedFrame == nil && $upgrade == nil && emulationKey == nil && consumers == nil && queries == nil
+                && maps == nil
+        }
+    }
+
+    private final class PausedFrame {
+        let decoder: ClientFrameDecoder
+
+        init(_ decoder: ClientFrameDecoder) { self.decoder = decoder }
     }
 
     private static let connectsMax: UInt8 = 3
@@ -75,13 +100,10 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
     /// The connection's id, which others see in its publications.
-    var clientID: [UInt8] { assignedID.isEmpty ? ClientIDs.uuid(randomID.high, randomID.low) : assignedID }
-    @Sparse private var upgrade: Upgrade
+    var clientID: [UInt8] { extras.assignedID ?? ClientIDs.uuid(randomID.high, randomID.low) }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
-    let emulationKey: [UInt8]?
-    @Sparse private var handlers: Handlers
-    /// The rest of a frame whose commands wait until replies have been sent.
-    @Sparse private var pausedFrame: ClientFrameDecoder?
+    var emulationKey: [UInt8]? { $occasional?.emulationKey }
+    @Sparse private var occasional: Occasional
     private var state: State
 
     init(_ link: SessionLink, _ client: AdmittedClient, format: ClientFormat, emulationKey: [UInt8]? = nil) {
@@ -89,24 +111,26 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         let deadline = edge.now + edge.configuration.handshakeTimeout
         state = .new(deadline: deadline)
         randomID = (edge.context.loop.randomNumber(), edge.context.loop.randomNumber())
-        self.emulationKey = emulationKey
         super.init(link, client, CentrifugoEncoding(format: format))
-        upgrade = Upgrade(
-            request: client.claims == nil && edge.authorizer != nil ? link.head : nil,
+        if let emulationKey { occasional.emulationKey = emulationKey }
+        let upgrade = Upgrade(
+            request: client.claims == nil && edge.authorizer != nil ? link.request.head : nil,
             outdated: client.outdated,
             greeting: client.claims?.data ?? []
         )
+        if !upgrade.isBlank { occasional.upgrade = upgrade }
         edge.timers.arm(connection, at: min(deadline, connection.idleDeadline))
     }
 
     func ended() {
-        pausedFrame = nil
-        handlers.consumers?.endAll()
+        if hasPausedInput { occasional.pausedFrame = nil }
+        $occasional?.consumers?.endAll()
         state = .connected
     }
 
     var connectionID: [UInt8] { clientID }
     var idleCode: UInt16 { 3000 }
+    override var dialect: any SessionProtocol { self }
     var farewell: Disconnect { .shutdown }
     var watchesMembers: Bool { true }
 
@@ -122,9 +146,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     var subscribes: SubscribeCommands { SubscribeCommands(session: self) }
     var publishes: PublishCommands { PublishCommands(session: self) }
-    var consumers: ConsumerCommands { handler(&handlers.consumers, ConsumerCommands.init) }
-    var queries: RoomQueries { handler(&handlers.queries, RoomQueries.init) }
-    var maps: MapSubscriptions { handler(&handlers.maps, MapSubscriptions.init) }
+    var consumers: ConsumerCommands { handler(&occasional.consumers, ConsumerCommands.init) }
+    var queries: RoomQueries { handler(&occasional.queries, RoomQueries.init) }
+    var maps: MapSubscriptions { handler(&occasional.maps, MapSubscriptions.init) }
     private var tokens: TokenCommands { TokenCommands(session: self) }
 
     private func handler<Handler>(_ stored: inout Handler?, _ make: (CentrifugoSession) -> Handler) -> Handler {
@@ -133,7 +157,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return handler
     }
 
-    func resumeReplies() { handlers.queries?.resume() }
+    func resumeReplies() { $occasional?.queries?.resume() }
 
     private var isConnecting: Bool {
         switch state {
@@ -147,12 +171,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         isConnecting || memberships.contains { $0.pending != nil && !$0.isServerSide }
     }
 
-    var hasPausedInput: Bool { pausedFrame != nil }
+    var hasPausedInput: Bool { $occasional?.pausedFrame != nil }
 
     func resumeInput() {
-        guard let frame = pausedFrame, !isConnecting, mayRequest else { return }
-        pausedFrame = nil
-        handle(frame)
+        guard !isConnecting, mayRequest, let frame = occasional.pausedFrame.take() else { return }
+        handle(frame.decoder)
     }
 
     func receive(_ payload: [UInt8], isBinary: Bool) {
@@ -166,7 +189,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var decoder = frame
         while !hasEnded {
             guard mayRequest, !isConnecting else {
-                if !decoder.isAtEnd { pausedFrame = decoder }
+                if !decoder.isAtEnd { occasional.pausedFrame = PausedFrame(decoder) }
                 return
             }
             do throws(ClientFrameError) {
@@ -227,7 +250,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         switch state {
         case .new(let deadline), .refused(let deadline), .asking(let deadline): deadline
         case .connecting(let connecting): connecting.deadline
-        case .connected: handlers.consumers?.nextRedelivery ?? .distantFuture
+        case .connected: $occasional?.consumers?.nextRedelivery ?? .distantFuture
         }
     }
 
@@ -236,7 +259,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         case .new, .refused, .asking: close(.stale)
         // After the connect command, the server is responsible for any delay.
         case .connecting: finishConnect()
-        case .connected: handlers.consumers?.redeliver()
+        case .connected: $occasional?.consumers?.redeliver()
         }
     }
 
@@ -249,7 +272,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         // Attempts are limited, because each may call the backend.
         connects += 1
         guard connects <= CentrifugoSession.connectsMax else { return close(.tooManyRequests) }
-        if request.token.isEmpty, let authorizer = edge.authorizer, let head = upgrade.request {
+        if request.token.isEmpty, let authorizer = edge.authorizer, let head = $occasional?.upgrade.request {
             state = .asking(deadline: deadline)
             let client = UnknownClient(
                 id: clientID,
@@ -262,7 +285,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
                 self?.identified(answer, id, request, before: rest, deadline)
             }
         }
-        if request.token.isEmpty, !identity.isAuthenticated, let outdated = upgrade.outdated {
+        if request.token.isEmpty, !identity.isAuthenticated, let outdated = $occasional?.upgrade.outdated {
             // The page may have a new cookie when it reconnects.
             return close(outdated.disconnect)
         }
@@ -282,7 +305,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             }
             return
         }
-        welcome(id, request, before: rest, upgrade.greeting)
+        welcome(id, request, before: rest, $occasional?.upgrade.greeting ?? [])
     }
 
     /// Joins the server-side rooms, once the client is identified.
@@ -292,14 +315,14 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         before rest: ClientFrameDecoder,
         _ data: [UInt8]
     ) {
-        upgrade = .blank
+        if $occasional != nil { occasional.upgrade = .blank }
         gate.addHeaders(of: request)
         guard connection.acquirePermit(of: identity) else {
             // SDKs retry after this code. A dead connection of the user may still be counted.
             return close(Disconnect(code: 3013, reason: "this user or its role has too many connections"))
         }
         arrive()
-        var connecting = Connecting(id: id, deadline: edge.now + .seconds(1))
+        let connecting = Connecting(id: id, deadline: edge.now + .seconds(1))
         connecting.canRefresh = !request.token.isEmpty
         connecting.data = data
         // The client only supplies positions. A room that is no longer among its server-side rooms is left out of the
@@ -360,7 +383,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             case .error(let error):
                 state = .refused(deadline: deadline)
                 reply(id, error)
-                if pausedFrame != nil { edge.deferred.resume(self) }
+                if hasPausedInput { edge.deferred.resume(self) }
             }
         }
         connection.updateReading()
@@ -375,8 +398,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         result.client = clientID[...]
         result.data = encoded(connecting.data)
         result.session = (emulationKey ?? edge.clientIDs.nextUUID())[...]
-        result.version = Array(edge.configuration.version.utf8)[...]
-        result.node = Array(edge.configuration.nodeName.utf8)[...]
+        result.version = edge.version[...]
+        result.node = edge.nodeName[...]
         // The protocol has whole seconds. Clients wait for this interval plus ten seconds. Pings may come earlier,
         // because of the settings of a room's namespace, but never later.
         result.pingInterval = UInt32(clamping: max(1, (edge.configuration.pingInterval.milliseconds + 999) / 1000))
@@ -393,7 +416,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         release()
         guard !hasEnded else { return }
         for room in connecting.rooms { appear(in: room.name) }
-        if pausedFrame != nil { edge.deferred.resume(self) }
+        if hasPausedInput { edge.deferred.resume(self) }
         beginHeartbeat()
         edge.timers.arm(connection, at: deadline)
     }
@@ -429,7 +452,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     ) {
         switch result {
         case .success(let success):
-            guard case .connecting(var connecting) = state else { return joinedLate(name, success) }
+            guard case .connecting(let connecting) = state else { return joinedLate(name, success) }
             guard let membership = enter(name, success) else { return }
             var (answer, rest) = subscribes.describe(success, to: membership)
             subscribes.fill(&answer, from: &rest, room: success.room)
@@ -437,8 +460,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             // These are held back until the reply has been sent.
             deliver(rest, room: success.room)
             if let gap = success.gap { connecting.gaps.append((gap, name, success.epoch)) }
-            state = .connecting(connecting)
-            if connecting.rooms.allSatisfy({ $0.result != nil }) { finishConnect() }
+            if connecting.rooms.allSatisfy({ !$0.isPending }) { finishConnect() }
         case .failure(.namespaceFull): close(Disconnect(code: 3013, reason: "a namespace has too many connections"))
         case .failure:
             // If a room is missing, its messages would be lost unnoticed. So the connection fails, and the client
@@ -496,17 +518,17 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func attempt(at offset: UInt64, in room: HubRoomID) -> UInt64 {
-        handlers.consumers?.attempt(at: offset, in: room) ?? 0
+        $occasional?.consumers?.attempt(at: offset, in: room) ?? 0
     }
 
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
         if membership.ackWindow != nil { consumers.beginRedelivery(membership, success) }
     }
 
-    func left(_ room: HubRoomID) { handlers.consumers?.endRedelivery(in: room) }
+    func left(_ room: HubRoomID) { $occasional?.consumers?.endRedelivery(in: room) }
 
     func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
-        handlers.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
+        $occasional?.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
     }
 
     func gaveUp(_ number: UInt64) {
@@ -584,7 +606,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func dismiss(from room: RoomName) -> Bool {
-        handlers.maps?.forgetGrant(for: room)
+        $occasional?.maps?.forgetGrant(for: room)
         guard memberships.contains(where: { $0.name == room }), completeConnect() else { return false }
         expel(from: room, .server)
         return true

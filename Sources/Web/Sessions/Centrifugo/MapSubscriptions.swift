@@ -65,7 +65,7 @@ final class MapSubscriptions: CommandHandler {
     /// An SDK with six tables asks for six pages at once, so each further outstanding request gets a smaller share of
     /// the queue.
     private var pageBytes: Int {
-        let others = session.outstanding
+        let others = Int(session.outstanding)
         return max(1024, (edge.queueBytes / 2 - session.waitingBytes) >> (others == 0 ? 0 : others + 1))
     }
 

@@ -41,13 +41,24 @@ struct PublishCommands: CommandHandler {
             return reply(id, error)
         }
         let token = RequestToken(session: session.id, command: UInt64(id) | form.tag)
+        guard session.gate.mayAskHook else {
+            if let error = session.gate.publishRefusal(of: request) { return reply(id, error) }
+            return accept(id, request, mode, token)
+        }
         session.gate.publish(request) { decision in
-            do throws(ClientError) {
-                try submit(try decision.mapError { $0.error }.get(), mode, token)
-                session.asked()
-            } catch {
-                reply(id, error)
+            switch decision {
+            case .success(let request): accept(id, request, mode, token)
+            case .failure(let refusal): reply(id, refusal.error)
             }
+        }
+    }
+
+    private func accept(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
+        do throws(ClientError) {
+            try submit(request, mode, token)
+            session.asked()
+        } catch {
+            reply(id, error)
         }
     }
 

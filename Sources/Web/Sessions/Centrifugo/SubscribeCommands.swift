@@ -25,6 +25,10 @@ struct SubscribeCommands: CommandHandler {
         }
         guard request.map.kind == .none else { return session.maps.step(id, request, token: token) }
         guard token == nil else { return subscribe(id, request, grant: token) }
+        guard session.gate.mayAskHook else {
+            if let error = session.gate.subscribeRefusal(in: room) { return reply(id, error) }
+            return subscribe(id, request, grant: nil)
+        }
         session.gate.subscribe(to: room, data: request.data) { [request] decision in
             switch decision {
             case .success(let grant): subscribe(id, request, grant: grant)
@@ -56,7 +60,7 @@ struct SubscribeCommands: CommandHandler {
         var options = SubscribeOptions(request)
         options.timeout = .brief
         var stay = ClientSession.Membership.Stay.none
-        if let row = session.memberships.firstIndex(where: { $0.name == name }) {
+        if let row = session.row(of: name) {
             guard session.memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
             stay = session.takeOver(row)
             options.takesOver = true
@@ -150,7 +154,7 @@ struct SubscribeCommands: CommandHandler {
                 offset: (success.publications.first?.offset ?? success.offset + 1) - 1
             )
         }
-        result.data = session.encoded(membership.details.data)
+        if membership.hasData { result.data = session.encoded(membership.details.data) }
         result.timeToLive = session.expiry.timeToLive(of: membership)
         result.expires = result.timeToLive > 0
         result.wasRecovering = success.wasRecovering || membership.recovers

@@ -21,17 +21,20 @@ final class ClientIDs {
 
     static func uuid(_ high: UInt64, _ low: UInt64) -> [UInt8] {
         let digits: StaticString = "0123456789abcdef"
-        var words = (high & ~0xF000 | 0x4000, low & ~(3 << 62) | 1 << 63)
-        return [UInt8](unsafeUninitializedCapacity: 36) { text, count in
-            for index in 0..<36 {
-                if index == 8 || index == 13 || index == 18 || index == 23 {
-                    text[index] = UInt8(ascii: "-")
-                } else {
-                    text[index] = digits.utf8Start[Int(words.0 >> 60)]
-                    words = (words.0 << 4 | words.1 >> 60, words.1 << 4)
+        let (high, low) = (high & ~0xF000 | 0x4000, low & ~(3 << 62) | 1 << 63)
+        var uuid = [UInt8](repeating: UInt8(ascii: "-"), count: 36)
+        uuid.withUnsafeMutableBytes { text in
+            func write(_ bits: UInt64, to places: Range<Int>) {
+                for place in places {
+                    text[place] = digits.utf8Start[Int(bits &>> (4 &* (places.upperBound &- 1 &- place)) & 15)]
                 }
             }
-            count = 36
+            write(high >> 32, to: 0..<8)
+            write(high >> 16, to: 9..<13)
+            write(high, to: 14..<18)
+            write(low >> 48, to: 19..<23)
+            write(low, to: 24..<36)
         }
+        return uuid
     }
 }

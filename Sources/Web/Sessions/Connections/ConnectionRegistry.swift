@@ -1,15 +1,11 @@
-/// The open connections of an edge. Slots are reused, and each use has a new generation, so that a timer of a closed
-/// connection never fires for its successor.
+/// The open connections of an edge. Slots are reused. The timer of a closed connection does not disturb its successor,
+/// which is only called when its own deadline is due.
 final class ConnectionRegistry {
     /// Indexed by `ClientConnection.entry`. Free slots are nil.
     private(set) var slots: ContiguousArray<ClientConnection?> = []
-    private var generations: ContiguousArray<UInt32> = []
     private var freeIndices: [UInt32] = []
 
-    /// Nil if the connection has been removed.
-    subscript(entry: TimerWheel.Entry) -> ClientConnection? {
-        generations[Int(entry.index)] == entry.generation ? slots[Int(entry.index)] : nil
-    }
+    subscript(entry: TimerWheel.Entry) -> ClientConnection? { slots[Int(entry)] }
 
     /// Allocates a slot, and stores the connection that `make` creates for it.
     func insert(_ make: (TimerWheel.Entry) -> ClientConnection) -> ClientConnection {
@@ -19,21 +15,19 @@ final class ConnectionRegistry {
         } else {
             index = UInt32(slots.count)
             slots.append(nil)
-            generations.append(0)
         }
-        generations[Int(index)] &+= 1
         assert(slots[Int(index)] == nil, "a free slot holds no connection")
-        let connection = make(TimerWheel.Entry(index: index, generation: generations[Int(index)]))
+        let connection = make(index)
         slots[Int(index)] = connection
         return connection
     }
 
     /// Returns false if the connection was already removed.
     func remove(_ connection: ClientConnection) -> Bool {
-        let index = Int(connection.entry.index)
+        let index = Int(connection.entry)
         guard slots[index] === connection else { return false }
         slots[index] = nil
-        freeIndices.append(connection.entry.index)
+        freeIndices.append(connection.entry)
         return true
     }
 }

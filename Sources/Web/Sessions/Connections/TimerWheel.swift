@@ -6,11 +6,8 @@ import Primitives
 /// deadline, the owner just changes it: when the entry is due, the owner finds that it is too early and arms the wheel
 /// again. Cancelling costs nothing either, and there are no allocations once the slots have grown.
 struct TimerWheel {
-    /// An index into the caller's registry, and its generation.
-    struct Entry: Equatable {
-        var index: UInt32
-        var generation: UInt32
-    }
+    /// An index into the caller's registry.
+    typealias Entry = UInt32
 
     private let granularity: UInt64
     private var slots: [[Entry]]

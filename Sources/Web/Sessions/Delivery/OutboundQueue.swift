@@ -13,11 +13,8 @@ final class OutboundQueue {
     }
 
     /// The stored frames of rank r are in row `2r`, the others in `2r + 1`, so that each kind can be dropped without a
-    /// search.
-    private var rows: [Deque<Waiting>] = Array(
-        repeating: Deque(),
-        count: 2 * (Int(OutboundFrame.Rank.lowest) + 1)
-    )
+    /// search. There are no rows before the first frame, because most queues only exist for a brief hold.
+    private var rows: [Deque<Waiting>] = []
     private var sequence: UInt64 = 0
     private(set) var bytes = 0
     /// The part of `bytes` that is in frames with `isRequested`.
@@ -27,6 +24,7 @@ final class OutboundQueue {
     var isEmpty: Bool { count == 0 }
 
     func append(_ frame: OutboundFrame) {
+        if rows.isEmpty { rows = Array(repeating: Deque(), count: 2 * (Int(OutboundFrame.Rank.lowest) + 1)) }
         rows[2 * Int(frame.rank) + (frame.isStored ? 0 : 1)].append(Waiting(frame: frame, sequence: sequence))
         sequence += 1
         bytes += frame.count
@@ -53,7 +51,7 @@ final class OutboundQueue {
     /// Drops the oldest unstored frame of the lowest rank, if that rank is not better than `rank`.
     func dropBestEffort(notBetterThan rank: UInt8) -> OutboundFrame? {
         var current = OutboundFrame.Rank.lowest
-        while current >= max(rank, 1) {
+        while !isEmpty, current >= max(rank, 1) {
             let row = 2 * Int(current) + 1
             if !rows[row].isEmpty { return take(row) }
             current -= 1
@@ -65,7 +63,7 @@ final class OutboundQueue {
     /// `rank`. Returns the room and the offset of its first frame, from which it is read again later.
     func evictRoom(worseThan rank: UInt8) -> (room: HubRoomID, from: UInt64)? {
         var current = OutboundFrame.Rank.lowest
-        while current > rank {
+        while !isEmpty, current > rank {
             if let room = rows[2 * Int(current)].last?.frame.room, let first = remove(room) {
                 return (room, first)
             }

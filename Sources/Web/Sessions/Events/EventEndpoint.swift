@@ -12,7 +12,7 @@ struct EventEndpoint {
         let cache = EventStamp.Cache()
         // After a redirect to another host, a browser hides the page's origin, and `auth.origins` would refuse it.
         let kind = HTTPRoute.Kind.sessionWithoutRedirects { $0.refuseAdmission() }
-        var route = HTTPRoute("/sse", methods: "GET", kind) { EventEndpoint($0, cache)?.open() }
+        let route = HTTPRoute("/sse", methods: "GET", kind) { EventEndpoint($0, cache)?.open() }
         route.answerRefusal = answerRefusal
         return route
     }

@@ -27,9 +27,9 @@ final class EventSession: ClientSession, SessionProtocol {
     ) {
         let dispatcher = link.connection.edge.dispatcher
         connectionID = id
-        stamp = EventStamp(positions, dispatcher, dispatcher.forms.form(EventEncoding(), link.transport.framing), cache)
+        stamp = EventStamp(positions, dispatcher, dispatcher.forms.form(EventEncoding(), link.framing), cache)
         super.init(link, client, EventEncoding())
-        outputStamp = stamp
+        extras.outputStamp = stamp
         // Without pongs, only TCP can notice that the client has vanished.
         connection.stream.setSendTimeout(edge.configuration.slowTimeout)
     }
@@ -136,6 +136,7 @@ final class EventSession: ClientSession, SessionProtocol {
 
     // MARK: The connection
 
+    override var dialect: any SessionProtocol { self }
     var farewell: Disconnect { .shutdown }
     var answersPings: Bool { false }
 

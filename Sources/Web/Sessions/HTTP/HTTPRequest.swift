@@ -13,6 +13,7 @@ package typealias HTTPHeaders = [(name: String, value: String)]
 final class HTTPRequest {
     let head: HTTPRequestHead
     let connection: ClientConnection
+    let receivedAt: Instant
     /// The origin of the page that sent the request. Nil if there is none, or if it is not allowed.
     let origin: String?
     var answerRefusal: HTTPRoute.RefusalAnswer?
@@ -22,6 +23,7 @@ final class HTTPRequest {
         self.head = head
         self.connection = connection
         self.exchange = exchange
+        receivedAt = connection.edge.now
         origin = head.fields.first("origin").flatMap { origin in
             let isAllowed = head.fields.count(of: "origin") == 1 && connection.edge.configuration.origins.allows(origin)
             return isAllowed ? String(decoding: origin, as: UTF8.self) : nil

@@ -1,7 +1,7 @@
 import WebSocket
 
 /// An endpoint of the gateway's port: the requests that it takes, and their handler.
-struct HTTPRoute {
+final class HTTPRoute {
     typealias Handler = (HTTPRequest) -> Void
     /// Returns what to send with status 200 instead of a refusal, for a client that could not handle its status.
     typealias RefusalAnswer = (HTTPRequest, HTTPStatus, _ reason: String) -> (type: String, body: [UInt8])?
@@ -42,7 +42,7 @@ struct HTTPRoute {
     }
 
     /// Creates the route for all paths that start with `prefix`.
-    init(prefix: String, methods: String, checksMethod: Bool = true, _ kind: Kind = .request, handle: @escaping Handler)
+    convenience init(prefix: String, methods: String, checksMethod: Bool = true, _ kind: Kind = .request, handle: @escaping Handler)
     {
         self.init(prefix, methods: methods, checksMethod: checksMethod, kind, handle: handle)
         isPrefix = true

@@ -37,7 +37,7 @@ struct HTTPRouter {
         if case .sessionInput = route?.kind { return true }
         let (edge, admission) = (request.edge, request.connection.admission)
         let opensSession = route?.opensSession == true && request.head.method != .options
-        if opensSession { request.connection.startHandshake() }
+        if opensSession { edge.metrics.handshakeAttempts += 1 }
         // Checked first, so that one address cannot exhaust the node's rate limit or keep it busy verifying tokens.
         if opensSession,
             edge.context.limits.addressQuota?.takeUpgrade(from: request.clientAddress, at: edge.now) == false

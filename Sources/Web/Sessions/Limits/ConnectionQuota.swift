@@ -2,7 +2,7 @@ import Access
 import Primitives
 
 /// Decides whether a client may have one more WebSocket. All shards of a node share it.
-package protocol ConnectionQuota: Sendable {
+package protocol ConnectionQuota: AnyObject, Sendable {
     /// Acquires a permit for the client's address. Returns nil if the limit is reached.
     ///
     /// - Parameters:
@@ -17,19 +17,19 @@ package protocol ConnectionQuota: Sendable {
 }
 
 /// The publish rate limit per user. All shards of a node share it.
-package protocol PublishQuota: Sendable {
+package protocol PublishQuota: AnyObject, Sendable {
     func take(_ identity: Identity, at now: Instant) -> Bool
 }
 
 /// The connect and publish rate limits per IP address. All shards of a node share them.
-package protocol AddressQuota: Sendable {
+package protocol AddressQuota: AnyObject, Sendable {
     func takeUpgrade(from address: String, at now: Instant) -> Bool
     /// Rooms of critical priority have an allowance of their own, which other traffic cannot use up.
     func takePublish(of identity: Identity, isCritical: Bool, at now: Instant) -> Bool
 }
 
 /// The quotas that count the clients of all nodes. All shards of a node share it.
-package protocol ClusterQuota: Sendable {
+package protocol ClusterQuota: AnyObject, Sendable {
     /// As in `ConnectionQuota`.
     func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
     /// Returns nil if the namespace is at its connection limit.

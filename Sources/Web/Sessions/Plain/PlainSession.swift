@@ -33,6 +33,7 @@ final class PlainSession: ClientSession, SessionProtocol {
 
     func ended() { ids = [:] }
 
+    override var dialect: any SessionProtocol { self }
     var farewell: Disconnect { Disconnect(code: CloseCode.serviceRestart.rawValue, reason: "service restart") }
 
     var isBusy: Bool {

@@ -354,6 +354,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     // MARK: Closing
 
     var isBusy: Bool { false }
+    override var dialect: any SessionProtocol { self }
     var farewell: Disconnect { .shutdown }
     var idleCode: UInt16 { PusherError.Code.inactive.rawValue }
 

@@ -14,6 +14,8 @@ package final class EdgeDiagnostics {
     package var incidents = ClientIncidents()
     package private(set) var publishes: PublishTracer?
     private(set) var deliveries: DeliveryTracer?
+    /// Thousands of clients may leave for the same reason at once.
+    private var lastClose: (code: UInt16, reason: String, text: String) = (0, "", "")
 
     /// - Parameter otherClient: describes the hub's sessions that belong to another edge.
     package func startTracing(
@@ -93,7 +95,8 @@ package final class EdgeDiagnostics {
         if cause == .slow { countSlow(session, "disconnected", in: nil) }
         let isLost = cause != nil && cause != .deploy
         if isLost || cause == nil && life < EdgeDiagnostics.shortLife {
-            incidents.count(.reconnects, "\(code) \(reason)", user: identity.user, address: identity.address)
+            if lastClose.code != code || lastClose.reason != reason { lastClose = (code, reason, "\(code) \(reason)") }
+            incidents.count(.reconnects, lastClose.text, user: identity.user, address: identity.address)
         }
         deliveries?.record(
             .disconnected,

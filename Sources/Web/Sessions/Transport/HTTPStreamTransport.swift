@@ -10,12 +10,9 @@ final class HTTPStreamTransport: SessionTransport {
     /// What a waiting message costs in addition to its bytes.
     private static let messageOverhead = 64
 
-    let framing: Framing
     /// Messages that wait until the session takes input again. A WebSocket would leave them in the kernel.
     private var inbox: Deque<[UInt8]> = []
     private var inboxBytes = 0
-
-    private init(_ framing: Framing) { self.framing = framing }
 
     /// Starts the response. Its head is only sent together with the session's first output. Returns nil after refusing
     /// the request if the shard has no capacity.
@@ -23,8 +20,8 @@ final class HTTPStreamTransport: SessionTransport {
         -> SessionLink?
     {
         guard let id = request.handOver(responseHead(to: request, type: type, headers: headers)) else { return nil }
-        let transport = HTTPStreamTransport(.http(layout, isChunked: request.head.minorVersion > 0))
-        return SessionLink(connection: request.connection, id: id, transport: transport, head: request.head)
+        let framing = Framing.http(layout, isChunked: request.head.minorVersion > 0)
+        return SessionLink(request: request, id: id, transport: HTTPStreamTransport(), framing: framing)
     }
 
     static func responseHead(to request: HTTPRequest, type: String, headers: HTTPHeaders) -> [UInt8] {

@@ -1,10 +1,8 @@
 import Hubs
-import WebSocket
 
-/// How the messages of a session travel. The transport belongs to the connection, and turns input into whole messages.
-/// Output only needs its `framing`, so that many connections can share the same bytes.
+/// How the messages of a session travel. The transport turns input into whole messages. Output only needs a
+/// `Framing`, so that many connections can share the same bytes.
 protocol SessionTransport: AnyObject {
-    var framing: Framing { get }
     /// Passes the session as many messages from the socket as it takes. Returns the number of bytes consumed.
     func take(_ raw: UnsafeMutableRawBufferPointer, for session: ClientSession) -> Int
     /// The session takes input again. Passes it the waiting messages that did not come through the socket.
@@ -13,16 +11,18 @@ protocol SessionTransport: AnyObject {
 
 /// A connection whose request was accepted, and that is ready for a session.
 struct SessionLink {
-    let connection: ClientConnection
+    /// The request that has opened the session.
+    let request: HTTPRequest
     let id: SessionID
     let transport: any SessionTransport
-    /// The request that has opened the session.
-    let head: HTTPRequestHead
+    let framing: Framing
+
+    var connection: ClientConnection { request.connection }
 
     /// Connects the session to the transport and the edge. It cannot be used before this.
-    func start(_ session: some SessionProtocol) {
+    func start(_ session: ClientSession) {
         assert(session.id == id, "the session was created for this link")
-        session.speak(session)
+        assert(session.dialect === session, "a session is its own protocol")
         connection.upgrade(to: session, over: transport)
     }
 }

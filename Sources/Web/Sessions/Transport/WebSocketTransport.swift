@@ -2,7 +2,8 @@ import ClientProtocol
 import Primitives
 import WebSocket
 
-/// Reads the frames of a WebSocket. It answers control frames itself, and passes messages to the session.
+/// Reads the frames of all WebSockets of a shard. It answers control frames itself, and passes messages to the session.
+/// A connection only keeps a parser while a fragmented message is incomplete.
 final class WebSocketTransport: SessionTransport {
     static let ping: [UInt8] = {
         var frame: [UInt8] = []
@@ -10,20 +11,17 @@ final class WebSocketTransport: SessionTransport {
         return frame
     }()
 
-    private var parser: FrameParser
-    private let windowBits: UInt8?
-    var framing: Framing { .webSocket(windowBits: windowBits.map { Int($0) }) }
+    private let maxMessageSize: Int
 
-    /// - Parameter windowBits: nil unless compression was negotiated.
-    init(maxMessageSize: Int, windowBits: Int?) {
-        self.windowBits = windowBits.map { UInt8($0) }
-        parser = FrameParser(role: .server, maxMessageSize: maxMessageSize)
-        parser.allowsDeflate = windowBits != nil
-    }
+    init(maxMessageSize: Int) { self.maxMessageSize = maxMessageSize }
 
     func take(_ raw: UnsafeMutableRawBufferPointer, for session: ClientSession) -> Int {
+        guard !raw.isEmpty else { return 0 }
+        var parser = session.connection.takeFragments() ?? FrameParser(role: .server, maxMessageSize: maxMessageSize)
+        parser.allowsDeflate = session.form.compression != nil
+        defer { if parser.isWithinMessage, !session.hasEnded { session.connection.keepFragments(parser) } }
         var consumed = 0
-        while !session.isBlocked {
+        while consumed < raw.count, !session.isBlocked {
             var event: FrameEvent?
             do throws(WebSocketError) {
                 event = try parser.next(raw, consumed: &consumed)

@@ -3,7 +3,7 @@ import Primitives
 import WebSocket
 
 /// A valid request for a WebSocket.
-struct WebSocketUpgrade {
+final class WebSocketUpgrade {
     private static let tokenPrefix = "token."
 
     private let request: HTTPRequest
@@ -35,12 +35,10 @@ struct WebSocketUpgrade {
     /// Completes the handshake. Returns nil after refusing the request if the shard has no capacity.
     func accept(subprotocol: String? = nil) -> SessionLink? {
         guard let id = request.handOver(response(subprotocol)) else { return nil }
-        request.connection.stream.flush()
-        let transport = WebSocketTransport(
-            maxMessageSize: request.edge.configuration.maxSize,
-            windowBits: deflate.map { min($0.windowBits, request.edge.configuration.compressionWindowBits) }
-        )
-        return SessionLink(connection: request.connection, id: id, transport: transport, head: request.head)
+        request.connection.stream.flushAtEndOfTurn()
+        let edge = request.edge
+        let bits = deflate.map { min($0.windowBits, edge.configuration.compressionWindowBits) }
+        return SessionLink(request: request, id: id, transport: edge.webSockets, framing: .webSocket(windowBits: bits))
     }
 
     /// Completes the handshake and closes the WebSocket immediately, for clients that only understand close codes.

@@ -51,10 +51,14 @@ package struct HTTPFields: Sendable {
     }
 
     /// Returns the index of the first field with this name, from `start` on.
-    @inline(never)
+    @inline(__always)
     private func index(of name: String, from start: Int = 0) -> Int? {
+        nameLengths & (1 &<< UInt64(name.utf8.count)) == 0 ? nil : search(for: name, from: start)
+    }
+
+    @inline(never)
+    private func search(for name: String, from start: Int) -> Int? {
         let length = name.utf8.count
-        guard nameLengths & (1 &<< UInt64(length)) != 0 else { return nil }
         return (start..<fields.count).first {
             fields[$0].name.count == length && Octet.equalsIgnoringCase(storage[fields[$0].name], name)
         }
@@ -70,6 +74,12 @@ package struct HTTPFields: Sendable {
 
     /// Returns the first value of `name`.
     package func first(_ name: String) -> ArraySlice<UInt8>? { index(of: name).map { storage[fields[$0].value] } }
+
+    /// Returns the value of `name`, or nil unless it occurs exactly once.
+    func only(_ name: String) -> ArraySlice<UInt8>? {
+        guard let found = index(of: name), index(of: name, from: found + 1) == nil else { return nil }
+        return storage[fields[found].value]
+    }
 
     /// Returns how often `name` occurs.
     package func count(of name: String) -> Int {

@@ -12,6 +12,10 @@ struct HTTPHeadScanner: Sendable {
     mutating func end(in buffer: UnsafeRawBufferPointer) throws(HTTPError) -> Int? {
         let end = min(buffer.count, byteLimit)
         while scanned < end {
+            if scanned == 0 || buffer[scanned - 1] != Octet.carriageReturn {
+                scanned = HTTPHeadScanner.skipText(in: buffer, from: scanned, to: end)
+                if scanned == end { break }
+            }
             let byte = buffer[scanned]
             if scanned > 0, buffer[scanned - 1] == Octet.carriageReturn, byte != Octet.lineFeed {
                 throw .bareLineBreak
@@ -32,5 +36,12 @@ struct HTTPHeadScanner: Sendable {
             throw hasFirstLine ? .headTooLarge(limit: byteLimit) : .targetTooLong(limit: byteLimit)
         }
         return nil
+    }
+
+    /// Returns the index of the next byte that is not printable ASCII, or `end`.
+    private static func skipText(in buffer: UnsafeRawBufferPointer, from start: Int, to end: Int) -> Int {
+        var index = start
+        while index < end, buffer[index] &- 0x20 < 0x5F { index &+= 1 }
+        return index
     }
 }

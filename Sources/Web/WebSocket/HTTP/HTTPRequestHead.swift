@@ -16,7 +16,7 @@ package enum HTTPMethod: Sendable {
 /// We use our own small parser instead of a library, because one handler serves a connection from its first byte on,
 /// including the upgrade, and the heads are small. It only supports what the gateway needs, and refuses the rest:
 /// transfer codings other than chunked, folded headers, bare line breaks and control characters (RFC 9112).
-package struct HTTPRequestHead: Sendable {
+package final class HTTPRequestHead: Sendable {
     package let method: HTTPMethod
     /// The path as it was sent, with percent-encoding. It begins with `/`, or is `*` in an OPTIONS request about the
     /// whole server.
@@ -34,6 +34,27 @@ package struct HTTPRequestHead: Sendable {
     package let expectsContinue: Bool
     /// The length of the head, including the empty line. The body or the next request starts there.
     package let byteCount: Int
+
+    init(
+        method: HTTPMethod,
+        target: (path: ArraySlice<UInt8>, query: ArraySlice<UInt8>?),
+        minorVersion: Int,
+        fields: HTTPFields,
+        contentLength: Int?,
+        isChunked: Bool,
+        expectsContinue: Bool,
+        byteCount: Int
+    ) {
+        self.method = method
+        rawPath = target.path
+        rawQuery = target.query
+        self.minorVersion = minorVersion
+        self.fields = fields
+        self.contentLength = contentLength
+        self.isChunked = isChunked
+        self.expectsContinue = expectsContinue
+        self.byteCount = byteCount
+    }
 
     /// True if another request may follow on this connection. HTTP/1.0 clients have to ask for this.
     package var isKeepAlive: Bool {
@@ -61,7 +82,7 @@ package struct HTTPRequestHead: Sendable {
 
     /// Returns true if the path is exactly `path`, which must not need percent-encoding. This is the fast way to route
     /// requests.
-    package func isPath(_ path: String) -> Bool { rawPath.elementsEqual(path.utf8) }
+    package func isPath(_ path: String) -> Bool { Octet.equals(rawPath, path) }
 
     /// Returns the decoded value of a query parameter (`+` is a space), or nil if it is missing. The only forbidden
     /// control character is NUL, because values may be JSON documents.

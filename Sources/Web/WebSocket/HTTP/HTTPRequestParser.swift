@@ -46,8 +46,7 @@ package struct HTTPRequestParser: Sendable {
         }
         return HTTPRequestHead(
             method: method,
-            rawPath: path,
-            rawQuery: query,
+            target: (path, query),
             minorVersion: minorVersion,
             fields: fields,
             contentLength: try HTTPVersion.contentLength(fields),
@@ -60,12 +59,12 @@ package struct HTTPRequestParser: Sendable {
     private static func method(_ bytes: ArraySlice<UInt8>) throws(HTTPError) -> HTTPMethod {
         guard !bytes.isEmpty, bytes.count <= 20, bytes.allSatisfy(Octet.isToken) else { throw .malformedStartLine }
         // Methods are case-sensitive (RFC 9110, 9.1).
-        if bytes.elementsEqual("GET".utf8) { return .get }
-        if bytes.elementsEqual("POST".utf8) { return .post }
-        if bytes.elementsEqual("HEAD".utf8) { return .head }
-        if bytes.elementsEqual("OPTIONS".utf8) { return .options }
-        if bytes.elementsEqual("PUT".utf8) { return .put }
-        if bytes.elementsEqual("DELETE".utf8) { return .delete }
+        if Octet.equals(bytes, "GET") { return .get }
+        if Octet.equals(bytes, "POST") { return .post }
+        if Octet.equals(bytes, "HEAD") { return .head }
+        if Octet.equals(bytes, "OPTIONS") { return .options }
+        if Octet.equals(bytes, "PUT") { return .put }
+        if Octet.equals(bytes, "DELETE") { return .delete }
         return .other
     }
 
@@ -114,8 +113,8 @@ package struct HTTPRequestParser: Sendable {
 enum HTTPVersion {
     /// 0 or 1, from `HTTP/1.0` or `HTTP/1.1`.
     static func minor(_ bytes: ArraySlice<UInt8>) throws(HTTPError) -> Int {
-        if bytes.elementsEqual("HTTP/1.1".utf8) { return 1 }
-        if bytes.elementsEqual("HTTP/1.0".utf8) { return 0 }
+        if Octet.equals(bytes, "HTTP/1.1") { return 1 }
+        if Octet.equals(bytes, "HTTP/1.0") { return 0 }
         throw bytes.starts(with: "HTTP/".utf8) ? .unsupportedVersion : .malformedStartLine
     }
 

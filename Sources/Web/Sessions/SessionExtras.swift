@@ -1,0 +1,54 @@
+import Primitives
+
+/// The state that many sessions never need. It costs them one pointer, and is allocated by the first change.
+struct SessionExtras {
+    private final class Storage {
+        var assignedID: [UInt8] = []
+        var tokenDeadline = Instant.distantFuture
+        @Sparse var gate: SessionGate.State
+        @Sparse var congestion: Congestion
+        @Sparse var outputStamp: (any OutputStamp)?
+    }
+
+    private var storage: Storage?
+
+    private mutating func open() -> Storage {
+        let opened = storage ?? Storage()
+        storage = opened
+        return opened
+    }
+
+    /// The connection's id, if the connect hook was given one.
+    var assignedID: [UInt8]? { storage.flatMap { $0.assignedID.isEmpty ? nil : $0.assignedID } }
+    mutating func assign(id: [UInt8]) { if !id.isEmpty { open().assignedID = id } }
+
+    /// When `SessionExpiry` acts on the connection's credentials.
+    var tokenDeadline: Instant {
+        get { storage?.tokenDeadline ?? .distantFuture }
+        set { if newValue != tokenDeadline { open().tokenDeadline = newValue } }
+    }
+
+    var hasGateState: Bool { storage?.$gate != nil }
+    var gate: SessionGate.State {
+        get { storage?.gate ?? .blank }
+        _modify {
+            let storage = open()
+            yield &storage.gate
+        }
+    }
+
+    var isCongested: Bool { storage?.$congestion != nil }
+    var congestion: Congestion {
+        get { storage?.congestion ?? .blank }
+        _modify {
+            let storage = open()
+            yield &storage.congestion
+        }
+    }
+
+    /// Nil if frames are written as they are.
+    var outputStamp: (any OutputStamp)? {
+        get { storage?.outputStamp }
+        set { open().outputStamp = newValue }
+    }
+}
