@@ -30,7 +30,7 @@ struct PeerRun {
     /// Keeps one server's leftover work out of the next one's round.
     private func rest() { Processors.awaitRest(seconds: scale / 2) }
 
-    private func room(at contender: Contender, subscribers: Int, inFlight: Int = 1) -> FanoutRound {
+    private func room(at contender: Contender, subscribers: Int, inFlight: Int) -> FanoutRound {
         FanoutRound(
             backend: contender.deployment,
             room: ClusterFile.room("peers", bestEffort: true),
@@ -47,20 +47,19 @@ struct PeerRun {
     private mutating func connections() throws {
         let cpu = PeerFigure("CPU to upgrade, subscribe and close", "us", .ratio(.atMost(1.5)))
         let memory = PeerFigure("memory per idle connection", "KiB", .absolute(.atMost(0.6)))
-        let count = scaled(10_000)
+        let (count, name) = (scaled(10_000), ClusterFile.room("peers", bestEffort: true))
         for round in 0..<rounds {
             // A used server would serve the connections from memory that it already has.
             let contenders = try [scene.vencejo()] + scene.uWebSockets()
             for contender in contenders.turns(in: round).map({ contenders[$0] }) {
                 // These clients stay, and bear what a server allocates only once.
-                let (early, earlyLoop) = (room(at: contender, subscribers: count / 20), try LoadLoop())
-                _ = try early.connect(earlyLoop)
+                let early = try Subscribers.connect(count / 20, to: contender, room: name)
                 rest()
-                let (server, loop) = (contender.deployment.servers[0], try LoadLoop())
+                let server = contender.deployment.servers[0]
                 let (bytes, descriptors) = (Double(server.ownBytes()), server.descriptorCount())
-                let (load, meter) = (room(at: contender, subscribers: count), ProcessorMeter([server]))
-                defer { withExtendedLifetime((load, early, earlyLoop)) {} }
-                _ = try load.connect(loop)
+                let meter = ProcessorMeter([server])
+                defer { withExtendedLifetime(early) {} }
+                let loop = try Subscribers.connect(count, to: contender, room: name)
                 _ = loop.turn(seconds: scale / 2) { false }
                 let growth = Double(server.ownBytes()) - bytes
                 loop.closeAll()

@@ -23,7 +23,7 @@ struct Peers: ParsableCommand {
     var scale = 1.0
     @Option(help: "Shards of each node, except where a workload sets them; by default the server's choice.")
     var threads: Int?
-    @Option(help: "A program that takes a port, and relays WebSocket messages from /pub/ROOM to /sub/ROOM.")
+    @Option(help: "A WebSocket relay that takes a port, as described in docs/internals/benchmarking.md.")
     var uwebsockets: String?
     @Option(help: "The nats-server program; by default the installed one, if there is one.")
     var natsServer: String?
