@@ -20,11 +20,31 @@ package struct ClientIncidents: Sendable {
         }
     }
 
-    private enum Facet: CaseIterable { case reasons, users, addresses, rooms }
+    private enum Facet: Int, CaseIterable { case reasons, users, addresses, rooms }
 
     private struct Tally: Sendable {
+        private static let longestName = 160
+
         var count = 0
-        var names: [Facet: FrequentStrings] = [:]
+        /// By facet.
+        var names = Facet.allCases.map { _ in FrequentStrings() }
+
+        mutating func add(_ reason: String, user: [UInt8], address: String, room: RoomName?) {
+            count += 1
+            add(reason, as: .reasons)
+            if !user.isEmpty { add(user[...], as: .users) }
+            add(address, as: .addresses)
+            if let room, room.count > 0 { add(room.bytes, as: .rooms) }
+        }
+
+        private mutating func add(_ name: String, as facet: Facet) {
+            guard name.utf8.count <= Tally.longestName else { return add(ArraySlice(name.utf8), as: facet) }
+            if !name.isEmpty { names[facet.rawValue].add(name, count: 1) }
+        }
+
+        private mutating func add(_ name: ArraySlice<UInt8>, as facet: Facet) {
+            names[facet.rawValue].add(String(decoding: name.prefix(Tally.longestName), as: UTF8.self), count: 1)
+        }
     }
 
     private static let window = Interval.seconds(60)
@@ -38,25 +58,14 @@ package struct ClientIncidents: Sendable {
     package var isEmpty: Bool { tallies.isEmpty }
 
     package mutating func count(_ kind: Kind, _ reason: String, user: [UInt8], address: String, room: RoomName? = nil) {
-        func count(_ name: some Collection<UInt8>, as facet: Facet) {
-            guard !name.isEmpty else { return }
-            let text = String(decoding: name.prefix(160), as: UTF8.self)
-            tallies[kind, default: Tally()].names[facet, default: FrequentStrings()].add(text, count: 1)
-        }
-        tallies[kind, default: Tally()].count += 1
-        count(reason.utf8, as: .reasons)
-        count(user, as: .users)
-        count(address.utf8, as: .addresses)
-        count(room?.bytes ?? [], as: .rooms)
+        tallies[kind, default: Tally()].add(reason, user: user, address: address, room: room)
     }
 
     /// Moves the counts of `other` here.
     package mutating func take(from other: inout ClientIncidents) {
         for (kind, tally) in other.tallies {
             tallies[kind, default: Tally()].count += tally.count
-            for (facet, names) in tally.names {
-                tallies[kind]?.names[facet, default: FrequentStrings()].add(names)
-            }
+            for (facet, names) in tally.names.enumerated() { tallies[kind]?.names[facet].add(names) }
         }
         other.tallies = [:]
     }
@@ -72,7 +81,7 @@ package struct ClientIncidents: Sendable {
             guard isNotable else { return nil }
             quietUntil[kind] = now + ClientIncidents.window
             let head = "\(kind.headline) \(tally.count == 1 ? "once" : "\(tally.count) times")"
-            let facets = Facet.allCases.compactMap { facet in tally.names[facet].map { "\(facet): \($0.summary)" } }
+            let facets = zip(Facet.allCases, tally.names).filter { !$1.isEmpty }.map { "\($0): \($1.summary)" }
             return (kind, PrintableText.of(([head] + facets).joined(separator: "; ")))
         }
     }
@@ -84,6 +93,8 @@ private struct FrequentStrings: Sendable {
     private static let shown = 5
 
     private var counts: [String: Int] = [:]
+
+    var isEmpty: Bool { counts.isEmpty }
 
     mutating func add(_ name: String, count: Int) {
         counts[name, default: 0] += count

@@ -22,6 +22,8 @@ package final class ClientEdge {
     let knowsUsers: Bool
     let verifiesTokens: Bool
     let queueBytes: Int
+    let version: [UInt8]
+    let nodeName: [UInt8]
     let protocolLimits: ClientProtocolLimits
     let namespaces: NamespaceIndex
     /// The heartbeat of connections without a room that requires a tighter one.
@@ -31,6 +33,7 @@ package final class ClientEdge {
 
     let context: EdgeContext
     let router: HTTPRouter
+    let webSockets: WebSocketTransport
     let admission: AdmissionControl
     private let connections = ConnectionRegistry()
     let timers: ConnectionTimers
@@ -74,6 +77,8 @@ package final class ClientEdge {
         knowsUsers = configuration.knowsUsers
         verifiesTokens = configuration.tokens != nil
         queueBytes = configuration.queueBytes
+        version = Array(configuration.version.utf8)
+        nodeName = Array(configuration.nodeName.utf8)
         apiKeys = configuration.apiKey.isEmpty ? [] : [BackendKey(secret: configuration.apiKey)]
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
@@ -83,6 +88,7 @@ package final class ClientEdge {
         namespaces = context.namespaces
         inflater = namespaces.deflates ? MessageInflater() : nil
         router = HTTPRouter(configuration)
+        webSockets = WebSocketTransport(maxMessageSize: configuration.maxSize)
         admission = AdmissionControl(context: context)
         timers = ConnectionTimers(context: context, connections: connections)
         sessions = SessionRegistry(context: context)

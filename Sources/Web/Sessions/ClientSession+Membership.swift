@@ -28,7 +28,8 @@ extension ClientSession {
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
-                pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture && cursor.isEmpty
+                pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
+                    && cursor.isEmpty
                     && details.isEmpty && !isGrantedByHook && !sharesCursor
             }
         }

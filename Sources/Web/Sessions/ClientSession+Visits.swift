@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import Hubs
+import Primitives
 import Rooms
 import Tracing
 

@@ -531,7 +531,9 @@ class ClientSession {
     // MARK: Heartbeat
 
     /// The tightest heartbeat of the rooms and the node.
-    final var heartbeat: Heartbeat { (heartbeatRow < 0 ? nil : edge.namespaces[heartbeatRow].heartbeat) ?? edge.heartbeat }
+    final var heartbeat: Heartbeat {
+        (heartbeatRow < 0 ? nil : edge.namespaces[heartbeatRow].heartbeat) ?? edge.heartbeat
+    }
     private final var idleDeadline: Instant { dialect.answersPings ? connection.idleDeadline : .distantFuture }
 
     /// The session is established. Schedules the first ping.

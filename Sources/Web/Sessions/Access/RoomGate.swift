@@ -8,7 +8,7 @@ import WebSocket
 /// and then by asking the backend if the room's namespace has a hook.
 ///
 /// `done` is always called once. Without a hook, that happens before the method returns.
-final class RoomGate {
+struct RoomGate {
     private let context: EdgeContext
     private let policy: AccessPolicy
     private let backends: HookBackends

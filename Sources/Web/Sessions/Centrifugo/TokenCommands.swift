@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import Hubs
+import Primitives
 import Rooms
 
 /// The commands `refresh` and `sub_refresh`, and the tokens in `subscribe`.

@@ -25,7 +25,9 @@ struct FlushPacer {
     /// Counts a write, after which `waiting` connections are left. Returns false if they have to wait for a later turn.
     mutating func wrote(bytes: Int, waiting: Int, clock: () -> Instant) -> Bool {
         writes += 1
-        guard waiting > 0, writes % FlushPacer.writesPerClockRead == 0, bytes < FlushPacer.largeWrite else { return true }
+        guard waiting > 0, writes % FlushPacer.writesPerClockRead == 0, bytes < FlushPacer.largeWrite else {
+            return true
+        }
         let now = clock()
         if now >= sliceEnd { interrupted = now }
         return interrupted == nil

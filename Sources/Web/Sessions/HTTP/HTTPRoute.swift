@@ -42,8 +42,13 @@ final class HTTPRoute {
     }
 
     /// Creates the route for all paths that start with `prefix`.
-    convenience init(prefix: String, methods: String, checksMethod: Bool = true, _ kind: Kind = .request, handle: @escaping Handler)
-    {
+    convenience init(
+        prefix: String,
+        methods: String,
+        checksMethod: Bool = true,
+        _ kind: Kind = .request,
+        handle: @escaping Handler
+    ) {
         self.init(prefix, methods: methods, checksMethod: checksMethod, kind, handle: handle)
         isPrefix = true
     }
