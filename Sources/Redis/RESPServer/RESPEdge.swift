@@ -72,6 +72,8 @@ package final class RESPEdge: @unchecked Sendable {
     private var awaitingCapacity: Deque<RESPConnection> = []
     /// Connections with a long-running operation. One of them advances at each tick.
     private var awaitingTick: Deque<RESPConnection> = []
+    /// The ids of connections whose replies may be waiting for the rest of a burst of publishes.
+    private var bursting: Set<UInt64> = []
 
     // Output.
     /// Each session's form is its RESP version.
@@ -211,6 +213,7 @@ package final class RESPEdge: @unchecked Sendable {
         if let pause, pause.until <= now { pauseChanged(nil) }
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
+        if !bursting.isEmpty { releaseOverdueReplies() }
         if !leaving.isEmpty { closeDrainedConnections() }
         if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {
@@ -290,6 +293,16 @@ package final class RESPEdge: @unchecked Sendable {
     }
 
     func awaitCapacity(_ connection: RESPConnection) { awaitingCapacity.append(connection) }
+
+    func watchBursts(of connection: RESPConnection) { bursting.insert(connection.id) }
+
+    private func releaseOverdueReplies() {
+        for id in bursting.sorted() {
+            // Replies may resume the input, which can begin another burst.
+            bursting.remove(id)
+            if clients[id]?.releaseOverdueReplies() == true { bursting.insert(id) }
+        }
+    }
 
     func awaitTick(_ connection: RESPConnection) { awaitingTick.append(connection) }
 

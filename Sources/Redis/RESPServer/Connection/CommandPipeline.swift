@@ -7,6 +7,8 @@ struct CurrentCommand {
     var row = 0
     var started = Instant.zero
     var arguments: [[UInt8]] = []
+    /// Replaces `arguments` for a publish outside of a transaction.
+    var excerpt: PublishExcerpt?
 }
 
 /// Tracks one connection's commands from input to reply: what is being batched, what is in flight, and what is being
@@ -55,6 +57,7 @@ struct CommandPipeline {
     private var writes = 0
     private var blocker: Blocker?
     private var publishes = Flight<CurrentCommand, Result<Int, RequestError>>()
+    private var bursts = PublishBursts()
 
     /// Long commands that have parts staged at a key partition.
     private var parts: [KeyTicket] = []
@@ -395,18 +398,29 @@ struct CommandPipeline {
         let cost = bytes + CommandPipeline.publishOverhead
         lastRequest += 1
         publishes.add(command, number: lastRequest, bytes: cost, answer: answer)
+        // Several bursts fit into the window, so that a client that fills it keeps all stages busy.
+        if case nil = answer { bursts.add(lastRequest, longest: budget.publishes / 4, at: command.started) }
         budget.spend(cost)
         stage = .publishes
     }
 
-    /// Stores the answer to a publish. Returns false if there is no such publish in flight.
-    mutating func answerPublish(_ request: UInt64, _ result: Result<Int, RequestError>) -> Bool {
-        publishes.answer(request, result)
+    /// Called at the end of an input, and at each tick for as long as it returns true. See `PublishBursts`.
+    mutating func updateBursts(at now: Instant) -> Bool {
+        bursts.close(at: now)
+        bursts.expire(at: now)
+        return !bursts.isEmpty
     }
 
-    /// Removes the oldest publish in flight if it has been answered.
+    /// Stores the answer to a publish. Returns false if there is no such publish in flight.
+    mutating func answerPublish(_ request: UInt64, _ result: Result<Int, RequestError>) -> Bool {
+        let isFailure = if case .failure = result { true } else { false }
+        bursts.noteAnswer(to: request, isFailure: isFailure)
+        return publishes.answer(request, result)
+    }
+
+    /// Removes the oldest publish in flight if it has been answered, and does not wait for the rest of its burst.
     mutating func nextPublish(_ budget: inout FlightBudget) -> (CurrentCommand, Result<Int, RequestError>)? {
-        guard let (command, answer, cost) = publishes.next() else { return nil }
+        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (command, answer, cost) = publishes.next() else { return nil }
         budget.refund(cost)
         if publishes.isEmpty { stage = .idle }
         return (command, answer)

@@ -22,12 +22,17 @@ extension RESPConnection {
         )
     }
 
+    static let shownBytes = 128
+
+    /// Shortens an argument of `length` bytes that begins like `start`.
+    static func shortened(_ start: some Collection<UInt8>, length: Int) -> [UInt8] {
+        let shown = [UInt8](start.prefix(min(length, shownBytes)))
+        return length > shownBytes ? shown + "... (\(length - shownBytes) more bytes)".utf8 : shown
+    }
+
     /// Shortens a command to 32 arguments of 128 bytes, as SLOWLOG keeps it.
     static func shortened<Argument: Collection<UInt8>>(_ arguments: [Argument]) -> [[UInt8]] {
-        var kept = arguments.prefix(arguments.count > 32 ? 31 : 32).map { argument -> [UInt8] in
-            guard argument.count > 128 else { return [UInt8](argument) }
-            return [UInt8](argument.prefix(128)) + Array("... (\(argument.count - 128) more bytes)".utf8)
-        }
+        var kept = arguments.prefix(arguments.count > 32 ? 31 : 32).map { shortened($0, length: $0.count) }
         if arguments.count > 32 { kept.append(Array("... (\(arguments.count - 31) more arguments)".utf8)) }
         return kept
     }

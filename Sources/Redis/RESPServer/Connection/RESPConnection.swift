@@ -89,6 +89,7 @@ final class RESPConnection: ByteStreamHandler {
             }
         }
         sendBatch()
+        if pipeline.isPublishing, pipeline.updateBursts(at: shard.now) { shard.watchBursts(of: self) }
         isTakingInput = false
         if !isOpen { consumed = bytes.count }
         shard.metrics.bytesIn &+= UInt64(consumed)

@@ -33,8 +33,7 @@ extension RESPConnection {
             write(answer)
             finishPublish(taken)
         } else {
-            // For SLOWLOG.
-            taken.arguments = RESPConnection.shortened(command.ranges.map { command.input[$0] })
+            taken.excerpt = PublishExcerpt(name: command[0], channel: command[1], payload: command[2])
             expectAnswer(taken, bytes: command[2].count, answer)
         }
         return true
@@ -47,12 +46,13 @@ extension RESPConnection {
         _ payload: UnsafeRawBufferPointer
     ) -> Result<Int, RequestError>? {
         if listenerRole.kind == .sentinel { return .success(0) }
-        guard !name.isEmpty, name.count <= settings.channelBytes, !ChannelName.isReserved(name) else {
+        guard !name.isEmpty, name.count <= shard.settings.channelBytes, !ChannelName.isReserved(name) else {
             return .failure(.notStored)
         }
         let name = [UInt8](name)
-        if let limit = settings.messageLimits.exceeded(by: payload.count, in: shard.room(kind, name)) {
-            reportIncident(.refusals, in: shard.room(kind, name), "publish: over max_message_size")
+        let room = shard.room(kind, name)
+        if let limit = shard.settings.messageLimits.exceeded(by: payload.count, in: room) {
+            reportIncident(.refusals, in: room, "publish: over max_message_size")
             return .failure(.messageTooLarge(limit: limit))
         }
         if kind == .channel { audit(name, isPublish: true) }
@@ -61,7 +61,7 @@ extension RESPConnection {
         shard.calledBroker()
         return shard.broker.publishCounted(
             token(pipeline.nextRequest),
-            room: shard.room(kind, name),
+            room: room,
             body: body[...]
         ).map { .success($0) }
     }
@@ -83,7 +83,17 @@ extension RESPConnection {
     }
 
     func published(_ request: UInt64, _ result: Result<Int, RequestError>) {
-        guard pipeline.answerPublish(request, result) else { return }
+        if pipeline.answerPublish(request, result) { writePublishReplies() }
+    }
+
+    /// Writes the replies that have waited too long for the rest of their burst. Returns true if others still wait.
+    func releaseOverdueReplies() -> Bool {
+        let isWaiting = pipeline.updateBursts(at: shard.now)
+        if pipeline.isPublishing { writePublishReplies() }
+        return isWaiting
+    }
+
+    private func writePublishReplies() {
         while let (command, answer) = pipeline.nextPublish(&shard.budget) {
             // Delivery is at most once. An error would make the client retry a publish that is in doubt.
             if case .failure(let error) = answer, !error.isDefinite { return closeInDoubt() }
@@ -101,7 +111,7 @@ extension RESPConnection {
     private func finishPublish(_ command: CurrentCommand) {
         let microseconds = (shard.now - command.started).nanoseconds / 1000
         shard.metrics.count(command.row, microseconds: microseconds, reply: reply.bytes)
-        noteSlow(microseconds, command.arguments)
+        noteSlow(microseconds, command.excerpt?.arguments ?? command.arguments)
         flushReply()
     }
 
