@@ -99,17 +99,17 @@ package struct Ready: Equatable, Sendable {
         snapshotNeeded = []
     }
 
-    /// Removes all content but keeps the capacity.
+    /// Removes all content but keeps the capacity, except that of `entries`, which storage still holds.
     package mutating func removeAll() {
         softState = nil
         hardState = nil
         mustSync = false
         snapshot = nil
-        // Most are empty, and emptying them again would take two calls into the runtime each.
-        if !entries.isEmpty { entries.removeAll(keepingCapacity: true) }
-        if !messages.isEmpty { messages.removeAll(keepingCapacity: true) }
-        if !messagesAfterAppend.isEmpty { messagesAfterAppend.removeAll(keepingCapacity: true) }
-        if !committed.isEmpty { committed.removeAll(keepingCapacity: true) }
+        // Popping a few elements is inlined, whereas `removeAll` destroys them with the runtime's generic code.
+        if !entries.isEmpty { entries = [] }
+        while messages.popLast() != nil {}
+        while messagesAfterAppend.popLast() != nil {}
+        while committed.popLast() != nil {}
         if !readStates.isEmpty { readStates.removeAll(keepingCapacity: true) }
         if !logReads.isEmpty { logReads.removeAll(keepingCapacity: true) }
         if !snapshotNeeded.isEmpty { snapshotNeeded.removeAll(keepingCapacity: true) }

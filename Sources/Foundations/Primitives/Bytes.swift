@@ -61,7 +61,9 @@ public struct ByteWriter {
 
     @inlinable package mutating func writeRaw(_ content: some Sequence<UInt8>) { bytes.append(contentsOf: content) }
     @inlinable package mutating func writeRaw(_ content: [UInt8]) { bytes.append(contentsOf: content) }
-    @inlinable package mutating func writeRaw(_ content: ArraySlice<UInt8>) { bytes.append(contentsOf: content) }
+    @inlinable package mutating func writeRaw(_ content: ArraySlice<UInt8>) {
+        content.withUnsafeBytes { bytes.append(contentsOf: $0) }
+    }
     @inlinable package mutating func writeRaw(_ content: UnsafeRawBufferPointer) { bytes.append(contentsOf: content) }
 
     /// Writes a varint length, then the bytes.
@@ -75,7 +77,7 @@ public struct ByteWriter {
     @usableFromInline @inline(never)
     package mutating func writeBytes(_ content: ArraySlice<UInt8>) {
         writeVarint(UInt64(content.count))
-        bytes.append(contentsOf: content)
+        writeRaw(content)
     }
 
     /// Writes a varint length, then the text as UTF-8.

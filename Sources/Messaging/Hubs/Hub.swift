@@ -391,8 +391,9 @@ package final class Hub {
         guard !context.settings.keyedRooms.contains(room) else {
             return context.emit(.received(token, .failure(.keyed)))
         }
-        let command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
-        send(command.encoded(), to: room, token, isCounted: true)
+        let expires = context.settings.namespaces.messageTimeToLive(in: room) > 0
+        let command = PlainPublish.encoded(room: room, body: expires ? stamped(body, policy(for: room)) : body)
+        send(command, to: room, token, isCounted: true)
     }
 
     /// Sends a command to the log of the room's partition.

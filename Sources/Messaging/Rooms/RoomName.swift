@@ -27,6 +27,10 @@ import Primitives
         }
     }
 
+    func equals(_ other: UnsafeRawBufferPointer) -> Bool {
+        bytes.withUnsafeBytes { $0.count == other.count && RoomName.isEqual($0, other) }
+    }
+
     /// Compares eight bytes at a time, because names are looked up several times per message.
     private static func isEqual(_ a: UnsafeRawBufferPointer, _ b: UnsafeRawBufferPointer) -> Bool {
         var index = 0

@@ -193,13 +193,13 @@ package struct RaftLog: Sendable {
             if bytes > maxBytes, end > start { break }
             end += 1
         }
-        return Array(memory[start..<end])
+        return end == start + 1 ? [memory[start]] : Array(memory[start..<end])
     }
 
     /// Appends the entries that storage has not received yet to `ready`.
     package mutating func takeUnwritten(into ready: inout [Entry]) {
         guard handed < lastIndex else { return }
-        ready.append(contentsOf: memory[Int(handed + 1 - memoryFirst)...])
+        for position in Int(handed + 1 - memoryFirst)..<memory.count { ready.append(memory[position]) }
         handed = lastIndex
     }
 

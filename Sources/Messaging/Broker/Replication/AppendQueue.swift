@@ -7,23 +7,22 @@ import Raft
 /// Combines what all replicas write in one turn into a single append, and holds back the Raft messages that depend on
 /// an append until it is durable.
 final class AppendQueue {
-    private struct PendingAppend {
-        struct Part {
-            var replica: Replica
-            var term: Term
-            var index: LogIndex
-            var messages: [RaftMessage]
-        }
+    /// One replica's share of an append.
+    private struct Write {
         var ticket: UInt64
-        var parts: [Part]
+        var replica: Replica
+        var term: Term
+        var index: LogIndex
+        /// How many of `heldMessages` wait for it.
+        var messageCount: Int
     }
 
     private var nextTicket: UInt64 = 1
-    /// The appends that storage has not confirmed, oldest first.
-    private var pendingAppends: Deque<PendingAppend> = []
+    /// The writes that storage has not confirmed, oldest first.
+    private var writes: Deque<Write> = []
+    private var heldMessages: Deque<RaftMessage> = []
     // This turn's append.
     private var items: [StorageRequest.Item] = []
-    private var parts: [PendingAppend.Part] = []
     private var isKeysOnly = true
 
     private let context: ShardContext
@@ -35,7 +34,7 @@ final class AppendQueue {
         if replica.ready.mustSync {
             write(replica)
         } else if !replica.ready.messagesAfterAppend.isEmpty {
-            deliver(replica.ready.messagesAfterAppend, from: replica)
+            for message in replica.ready.messagesAfterAppend { deliver(message, from: replica) }
         }
     }
 
@@ -55,55 +54,52 @@ final class AppendQueue {
                 entries: replica.ready.entries
             )
         )
-        parts.append(
-            PendingAppend.Part(
+        for message in replica.ready.messagesAfterAppend { heldMessages.append(message) }
+        writes.append(
+            Write(
+                ticket: nextTicket,
                 replica: replica,
                 term: replica.raft.term,
                 index: replica.ready.entries.last?.index ?? replica.withRaft { $0.lastIndex },
-                messages: replica.ready.messagesAfterAppend
+                messageCount: replica.ready.messagesAfterAppend.count
             )
         )
     }
 
     /// Hands this turn's append to storage.
     func submit() {
-        assert(items.count == parts.count, "every write is confirmed to exactly one replica")
         guard !items.isEmpty else { return }
         context.outbox.storage.append(.append(ticket: nextTicket, items: items, isKeysOnly: isKeysOnly))
-        pendingAppends.append(PendingAppend(ticket: nextTicket, parts: parts))
         nextTicket += 1
         isKeysOnly = true
-        items.removeAll(keepingCapacity: true)
-        parts.removeAll(keepingCapacity: true)
+        let count = items.count
+        items = []
+        items.reserveCapacity(count)
     }
 
     func confirm(upTo ticket: UInt64) {
         assert(ticket < nextTicket, "only a submitted append can become durable")
-        while let first = pendingAppends.first, first.ticket <= ticket {
-            pendingAppends.removeFirst()
-            for part in first.parts {
-                assert(part.replica.pendingAppends > 0, "an append is confirmed once")
-                assert(!part.replica.isRemoved, "a replica is not removed while it is being written")
-                part.replica.pendingAppends -= 1
-                part.replica.raft.onAppended(term: part.term, index: part.index)
-                part.replica.keyOwner?.runAhead(written: part.index)
-                deliver(part.messages, from: part.replica)
-                part.replica.receiver.installWhenIdle()
-                part.replica.mark()
-            }
+        while !writes.isEmpty, writes[0].ticket <= ticket {
+            let write = writes.removeFirst()
+            let replica = write.replica
+            assert(replica.pendingAppends > 0, "an append is confirmed once")
+            assert(!replica.isRemoved, "a replica is not removed while it is being written")
+            replica.pendingAppends -= 1
+            replica.raft.onAppended(term: write.term, index: write.index)
+            replica.keyOwner?.runAhead(written: write.index)
+            for _ in 0..<write.messageCount { deliver(heldMessages.removeFirst(), from: replica) }
+            replica.receiver.installWhenIdle()
+            replica.mark()
         }
     }
 
-    /// Sends messages of a group. Messages to this node itself, such as a candidate's own vote, are stepped
-    /// immediately.
-    private func deliver(_ messages: [RaftMessage], from replica: Replica) {
-        for message in messages {
-            if message.to == context.settings.node {
-                replica.raft.step(message)
-                replica.mark()
-            } else {
-                context.outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
-            }
+    /// A message to this node itself, such as a candidate's own vote, is stepped immediately.
+    private func deliver(_ message: RaftMessage, from replica: Replica) {
+        if message.to == context.settings.node {
+            replica.raft.step(message)
+            replica.mark()
+        } else {
+            context.outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
         }
     }
 }

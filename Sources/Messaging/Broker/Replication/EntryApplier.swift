@@ -63,7 +63,7 @@ final class EntryApplier {
             ownerships.beginServing(replica, owner)
         }
         if owner.isServing, !isAnswered { owner.sendResults() }
-        replica.roomOwner?.effects.removeAll(keepingCapacity: true)
+        if let rooms = replica.roomOwner, !rooms.effects.isEmpty { rooms.effects.removeAll(keepingCapacity: true) }
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
     }
 

@@ -22,6 +22,8 @@ struct Audience {
 
     var roomNames: Dictionary<RoomName, some Any>.Keys { rooms.keys }
 
+    var isEmpty: Bool { rooms.isEmpty && patterns.allSatisfy { $0.list.isEmpty } }
+
     func hasListeners(_ room: RoomName) -> Bool { rooms[room] != nil }
 
     /// Returns the nodes that a message of the room is sent to, and the total number of subscribers there.

@@ -58,7 +58,8 @@ final class RoomOwner: Owner {
 
     /// Applies a committed entry, and adds its results to `effects`.
     func apply(_ entry: Entry) throws(DecodeError) {
-        try state.apply(index: entry.index, data: entry.data, into: &effects) { room in
+        let isLeader = replica.raft.role == .leader
+        try state.apply(index: entry.index, data: entry.data, into: &effects, needsEffects: isLeader) { room in
             isServing && (audience.hasListeners(room) || expectedReaders.contains(room, at: now))
         }
     }
@@ -154,10 +155,10 @@ final class RoomOwner: Owner {
     }
 
     /// Adds commands to the entry that this turn will propose.
-    func gather(_ add: (inout RoomEntryWriter) -> Void) {
+    func gather(capacity: Int = 512, _ add: (inout RoomEntryWriter) -> Void) {
         guard acceptsWrites else { return }
         closeOldEntry()
-        if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry()) }
+        if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
         replica.mark()
@@ -179,12 +180,17 @@ final class RoomOwner: Owner {
 
     // MARK: Publishing
 
+    /// The usual bytes of an entry that describe a publish.
+    private static let publishOverhead = 20
+
     override func take(_ message: PublishStream) {
         makeSpace(for: message.commands.count)
         let (commands, limit) = (message.commands, context.settings.batchBytes)
+        // The entry stays in memory until it is flushed, and would waste up to half of a buffer that grew by doubling.
+        var left = commands.reduce(8) { $0 + $1.count + RoomOwner.publishOverhead }
         var next = 0
         while next < commands.count, acceptsWrites {
-            gather { batch in
+            gather(capacity: min(left, limit + 4096)) { batch in
                 repeat {
                     batch.publish(
                         relay: message.relay,
@@ -192,6 +198,7 @@ final class RoomOwner: Owner {
                         acknowledgedBelow: message.acknowledgedBelow,
                         command: commands[next]
                     )
+                    left -= commands[next].count + RoomOwner.publishOverhead
                     next += 1
                 } while next < commands.count && batch.byteCount < limit
             }
@@ -202,28 +209,15 @@ final class RoomOwner: Owner {
     /// per room and interested node.
     override func sendResults() {
         var results: [PublishedResults] = []
-        var rooms: [(name: RoomName, epoch: UInt64, nodes: [NodeID], receivers: Int, publications: [Publication])] = []
-        // All rows but the last. Most entries concern a single room, and need no dictionary.
-        var roomRow: [RoomName: Int] = [:]
+        var rooms = OutgoingRooms()
+        let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
         var changedStreams: [(room: RoomName, epoch: UInt64)] = []
-        /// Returns the row of the room.
+        /// Returns the number of subscribers.
         func spread(_ publication: Publication, in room: RoomName, _ epoch: UInt64) -> Int {
             context.counters.publishesAccepted += 1
             context.busyNames.sample(room, partition)
-            let row: Int
-            if let last = rooms.indices.last, rooms[last].name == room {
-                row = last
-            } else if let known = roomRow[room] {
-                row = known
-            } else {
-                let listeners = audience.listeners(to: room)
-                row = rooms.count
-                if row > 0 { roomRow[rooms[row - 1].name] = row - 1 }
-                rooms.append((room, epoch, listeners.nodes, listeners.receivers, []))
-            }
             if context.hub.observer != nil { notifyObserver(of: publication, in: room, epoch: epoch) }
-            if !rooms[row].nodes.isEmpty { rooms[row].publications.append(publication) }
-            return row
+            return needsRooms ? rooms.add(publication, in: room, epoch: epoch, audience) : 0
         }
         for effect in effects {
             guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
@@ -242,13 +236,12 @@ final class RoomOwner: Owner {
                 }
                 continue
             }
-            var row: Int?
+            var receivers: UInt32 = 0
             if let publication, case .appended(let position) = outcome {
-                row = spread(publication, in: room, position.epoch)
+                receivers = UInt32(clamping: spread(publication, in: room, position.epoch))
             } else if case .duplicate = outcome {
                 context.counters.duplicates += 1
             }
-            let receivers = UInt32(clamping: row.map { rooms[$0].receivers } ?? 0)
             let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
             if let row = results.indices.first(where: { results[$0].relay == relay }) {
                 results[row].results.append(result)
@@ -261,11 +254,11 @@ final class RoomOwner: Owner {
         }
         tables?.note(effects)
         for watch in context.prefixWatches where acceptsWrites { watch.note(effects) }
-        if let invalidator = context.roomInvalidator { for row in rooms { invalidator.check(row.name) } }
+        if let invalidator = context.roomInvalidator { for row in rooms.rows { invalidator.check(row.name) } }
         for result in results {
             if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
         }
-        for row in rooms {
+        for row in rooms.rows {
             for node in row.nodes {
                 context.counters.fannedOut += UInt64(row.publications.count)
                 context.send(.publications(partition, row.name, epoch: row.epoch, row.publications), to: node)

@@ -16,6 +16,8 @@ package struct ProducerStamp: Equatable, Sendable {
 
 /// A publish to a stored room, before it has an offset.
 package struct PublishCommand: Equatable, Sendable {
+    static let authorFlag: UInt8 = 8
+
     package var room: RoomName
     package var producer: ProducerStamp?
     /// The client's idempotency key, or empty.
@@ -48,7 +50,7 @@ package struct PublishCommand: Equatable, Sendable {
         if producer != nil { flags |= 1 }
         if !idempotencyKey.isEmpty { flags |= 2 }
         if terms != nil { flags |= 4 }
-        if author.isKnown { flags |= 8 }
+        if author.isKnown { flags |= PublishCommand.authorFlag }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -91,7 +93,7 @@ package struct PublishCommand: Equatable, Sendable {
         }
         idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
-        author = flags & 8 != 0 ? try Author(from: &reader) : .unknown
+        author = flags & PublishCommand.authorFlag != 0 ? try Author(from: &reader) : .unknown
         body = data[(data.startIndex + reader.position)...]
     }
 
@@ -130,9 +132,9 @@ package struct RoomEntryWriter {
         case expire = 12
     }
 
-    package init(timestamp: Timestamp) {
+    package init(timestamp: Timestamp, capacity: Int = 512) {
         self.timestamp = timestamp
-        writer = ByteWriter(capacity: 512)
+        writer = ByteWriter(capacity: capacity)
         writer.write(RoomEntryWriter.version)
         writer.writeVarint(timestamp)
     }

@@ -103,6 +103,8 @@ package struct NamespaceTable: Equatable, Sendable {
     /// Same as `policy(for:).deliveryClass`, but does not copy the policy.
     package func deliveryClass(of room: RoomName) -> DeliveryClass { policies[row(of: room)].deliveryClass }
 
+    package func messageTimeToLive(in room: RoomName) -> UInt64 { policies[row(of: room)].messageTimeToLive }
+
     package func priority(of room: RoomName) -> RoomPriority { policies[row(of: room)].priority }
 
     private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }

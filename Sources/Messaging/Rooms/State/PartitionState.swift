@@ -59,8 +59,7 @@ package struct PartitionState: Sendable {
     var rooms: [Room] = []
     var freeSlots: [Int32] = []
     var roomIndex: [RoomName: Int] = [:]
-    /// The result of the last lookup, which spares a run of messages to one room the hashing.
-    private var lastSlot = 0
+    private var hints = SlotHints()
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var schedule = Schedule()
@@ -99,8 +98,8 @@ package struct PartitionState: Sendable {
     package internal(set) var retainedBytes = 0
     /// Approximate size of all messages that were dropped since this value was created.
     package internal(set) var forgottenBytes = 0
-    /// How many times entries have visited a room without publishing to it. This measures the cost of commands that are
-    /// small but touch many rooms.
+    /// How many times entries have visited a room without reporting an effect. This measures the cost of commands that
+    /// are small but touch many rooms.
     package internal(set) var roomVisits = 0
 
     struct Rejected: Equatable, Sendable {
@@ -124,6 +123,10 @@ package struct PartitionState: Sendable {
         let sequence: UInt64
         /// The relay has seen the outcomes of all its commands below this sequence number.
         let acknowledgedBelow: UInt64
+
+        func effect(in room: RoomName, _ outcome: PublishOutcome, _ publication: Publication? = nil) -> Effect {
+            .published(relay: relay, sequence: sequence, room: room, outcome: outcome, publication: publication)
+        }
     }
 
     /// An effect of an applied entry.
@@ -153,11 +156,13 @@ package struct PartitionState: Sendable {
     /// Applies one committed entry of kind `.command`. Throws if this build cannot decode the entry. The replica must
     /// then stop, because it would differ from others if it skipped the entry.
     ///
+    /// - Parameter needsEffects: if false, the effects of publishes may be left out.
     /// - Parameter hasReaders: whether a room's messages are worth caching. It has no effect on the replicated state.
     package mutating func apply(
         index: LogIndex,
         data: [UInt8],
         into effects: inout [Effect],
+        needsEffects: Bool = true,
         hasReaders: (RoomName) -> Bool = { _ in true }
     ) throws(DecodeError) {
         precondition(index > applied, "entries are applied once, in order")
@@ -165,7 +170,7 @@ package struct PartitionState: Sendable {
         guard !data.isEmpty, try admit(index: index, data: data) else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
-                try applyCommands(raw, of: data, index: index, into: &effects)
+                try applyCommands(raw, of: data, index: index, needsEffects: needsEffects, into: &effects)
                 return .success(())
             } catch {
                 return .failure(error)
@@ -184,6 +189,7 @@ package struct PartitionState: Sendable {
         _ raw: UnsafeRawBufferPointer,
         of data: [UInt8],
         index: LogIndex,
+        needsEffects: Bool,
         into effects: inout [Effect]
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
@@ -207,6 +213,21 @@ package struct PartitionState: Sendable {
                 let count = try reader.readCount(limit: reader.remaining, "publish command")
                 let start = reader.position
                 let bytes = try reader.readRaw(count: count)
+                if let plain = try PlainPublish(bytes), let slot = slot(accepting: plain, from: origin) {
+                    let body = data[(reader.position - plain.bodyLength)..<reader.position]
+                    let publication = append(body: body, to: slot, index: index, ordinal: ordinal)
+                    let outcome = PublishOutcome.appended(
+                        Position(epoch: rooms[slot].epoch, offset: publication.offset)
+                    )
+                    record(outcome, from: origin)
+                    if needsEffects {
+                        effects.append(origin.effect(in: rooms[slot].name, outcome, publication))
+                    } else {
+                        roomVisits += 1
+                    }
+                    ordinal += 1
+                    continue
+                }
                 if RoomPart.isEncoded(in: bytes) {
                     let part = try RoomPart(decoding: bytes, of: data[start..<(start + count)])
                     applyPart(part, from: origin, index: index, ordinal: movedRuns, into: &effects)
@@ -295,13 +316,29 @@ package struct PartitionState: Sendable {
         switch relays.verdict(origin.relay, origin.sequence) {
         case .fresh:
             outcome = decide(&self)
-            relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
+            record(outcome, from: origin)
         case .repeated(let first?): outcome = first
         case .repeated(nil), .outOfOrder: return
         }
-        effects.append(
-            .published(relay: origin.relay, sequence: origin.sequence, room: room, outcome: outcome, publication: nil)
-        )
+        effects.append(origin.effect(in: room, outcome))
+    }
+
+    private mutating func record(_ outcome: PublishOutcome, from origin: Origin) {
+        relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
+    }
+
+    /// Returns the room's slot if the message only has to be appended. Otherwise `applyPublish` decides.
+    private mutating func slot(accepting publish: PlainPublish, from origin: Origin) -> Int? {
+        guard format >= PartitionState.identityFormat, let slot = hintedSlot(of: publish.room),
+            case nil = rooms[slot].stream, case .fresh = relays.verdict(origin.relay, origin.sequence)
+        else { return nil }
+        relays.resumeLooks(now: now)
+        return slot
+    }
+
+    private mutating func hintedSlot(of name: UnsafeRawBufferPointer) -> Int? {
+        let slot = hints[name]
+        return slot < rooms.count && rooms[slot].epoch != 0 && rooms[slot].name.equals(name) ? slot : nil
     }
 
     private mutating func applyPublish(
@@ -317,17 +354,7 @@ package struct PartitionState: Sendable {
         case .fresh: break
         case .repeated(let first):
             rejected.append(Rejected(index: index, ordinal: ordinal))
-            if let first {
-                effects.append(
-                    .published(
-                        relay: origin.relay,
-                        sequence: origin.sequence,
-                        room: command.room,
-                        outcome: first,
-                        publication: nil
-                    )
-                )
-            }
+            if let first { effects.append(origin.effect(in: command.room, first)) }
             return
         case .outOfOrder:
             rejected.append(Rejected(index: index, ordinal: ordinal))
@@ -358,16 +385,8 @@ package struct PartitionState: Sendable {
             outcome = refusalOfRoom(by: command.author) ?? .limitReached
         }
         if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
-        relays.record(origin.relay, origin.sequence, outcome, acknowledgedBelow: origin.acknowledgedBelow, now: now)
-        effects.append(
-            .published(
-                relay: origin.relay,
-                sequence: origin.sequence,
-                room: command.room,
-                outcome: outcome,
-                publication: publication
-            )
-        )
+        record(outcome, from: origin)
+        effects.append(origin.effect(in: command.room, outcome, publication))
     }
 
     /// Returns why the user cannot create another room, or nil if they can.
@@ -386,9 +405,9 @@ package struct PartitionState: Sendable {
 
     /// Returns the slot of `name`, and creates the room if necessary. Returns nil if there are too many rooms.
     mutating func room(_ name: RoomName, by author: Author = .unknown) -> Int? {
-        if lastSlot < rooms.count, rooms[lastSlot].epoch != 0, rooms[lastSlot].name == name { return lastSlot }
+        if let slot = name.bytes.withUnsafeBytes({ hintedSlot(of: $0) }) { return slot }
         if let slot = roomIndex[name] {
-            lastSlot = slot
+            name.bytes.withUnsafeBytes { hints[$0] = slot }
             return slot
         }
         guard refusalOfRoom(by: author) == nil else { return nil }
@@ -423,28 +442,46 @@ package struct PartitionState: Sendable {
             if rooms[slot].streamExpiry <= now { expire(slot) }
             rooms[slot].stream?.noteUse(at: now)
         }
+        var due = Timestamp.max
+        if !command.idempotencyKey.isEmpty { due = now.later(by: limits.keyWindow) }
+        if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
+        if command.producer != nil || !command.idempotencyKey.isEmpty {
+            let (offset, limits) = (rooms[slot].next, self.limits)
+            rooms[slot].producers.record(
+                producer: command.producer,
+                key: command.idempotencyKey,
+                of: command.author.user,
+                offset: offset,
+                now: now,
+                limits: limits
+            )
+        }
+        return append(body: command.body, to: slot, index: index, ordinal: ordinal, due: due)
+    }
+
+    /// - Parameter due: when the record of the message's producer or idempotency key expires.
+    private mutating func append(
+        body: ArraySlice<UInt8>,
+        to slot: Int,
+        index: LogIndex,
+        ordinal: UInt32,
+        due: Timestamp = .max
+    ) -> Publication {
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
-        let publication = rooms[slot].append(
-            command,
-            index: index,
-            ordinal: ordinal,
-            now: now,
-            limits: limits,
-            isTimed: format > PartitionState.firstFormat
-        )
+        let publication = Publication(offset: rooms[slot].next, timestamp: now, body: body)
+        let isTimed = format > PartitionState.firstFormat
+        rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
         tails.append(publication, to: slot)
-        let added = command.body.count + command.room.count + 48
+        let added = body.count + rooms[slot].name.count + 48
         noteRetained(slot, before: retained, added: added)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty { vacancies.set(slot, to: now) } else { vacancies.remove(slot) }
-        var due = Timestamp.max
+        var due = due
         let retention = rooms[slot].policy.retentionMilliseconds
-        if retention > 0 { due = now.later(by: retention) }
+        if retention > 0 { due = min(due, now.later(by: retention)) }
         // Once a consumer's backlog reaches its limit, its oldest messages are subject to retention again.
         if rooms[slot].isHeld { due = min(due, rooms[slot].nextTrim) }
-        if !command.idempotencyKey.isEmpty { due = min(due, now.later(by: limits.keyWindow)) }
-        if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
         // Keep an earlier due time: `expire` then finds out what is due next.
         if due < expiries.key(of: slot) ?? .max { expiries.set(slot, to: due) }
         return publication
@@ -638,20 +675,5 @@ package struct PartitionState: Sendable {
         var hash: UInt64 = 0xcbf2_9ce4_8422_2325
         for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
         return hash
-    }
-}
-
-/// The current position of a room.
-package struct RoomHead: Equatable, Sendable {
-    package var epoch: UInt64
-    /// The first retained offset, or `next` if there is none.
-    package var first: UInt64
-    /// The offset of the next message.
-    package var next: UInt64
-
-    package init(epoch: UInt64, first: UInt64, next: UInt64) {
-        self.epoch = epoch
-        self.first = first
-        self.next = next
     }
 }

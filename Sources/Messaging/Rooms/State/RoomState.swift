@@ -113,35 +113,22 @@ extension PartitionState {
         /// Appends a message. If `isTimed` is true, runs also cover a limited time, so that expired messages can be
         /// separated from others.
         mutating func append(
-            _ command: PublishCommand,
+            bodyLength: Int,
             index: LogIndex,
             ordinal: UInt32,
             now: Timestamp,
-            limits: RoomLimits,
             isTimed: Bool
-        ) -> Publication {
+        ) {
             let offset = next
             if beginsRun(offset, now, after: anchors.last, isTimed: isTimed) || anchors.last?.isMoved == true {
                 anchors.append(
                     Anchor(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
                 )
             }
-            let publication = Publication(offset: offset, timestamp: now, body: command.body)
             next = offset + 1
-            bytes += UInt64(command.body.count)
+            bytes += UInt64(bodyLength)
             lastTime = now
-            if command.producer != nil || !command.idempotencyKey.isEmpty {
-                producers.record(
-                    producer: command.producer,
-                    key: command.idempotencyKey,
-                    of: command.author.user,
-                    offset: offset,
-                    now: now,
-                    limits: limits
-                )
-            }
             trim(now: now)
-            return publication
         }
 
         /// Appends messages that already have offsets and timestamps, and are stored in the log like a moved run.

@@ -45,7 +45,7 @@ struct RoomTails: Sendable {
 
         mutating func remove(through offset: UInt64) {
             guard let last = position(of: offset) else { return }
-            if last + 1 == messages.count { messages = [] } else { messages.removeFirst(last + 1) }
+            if last + 1 == messages.count { messages = [] } else { for _ in 0...last { messages.removeFirst() } }
             first = offset + 1
         }
 

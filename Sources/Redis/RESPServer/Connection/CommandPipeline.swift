@@ -420,7 +420,8 @@ struct CommandPipeline {
 
     /// Removes the oldest publish in flight if it has been answered, and does not wait for the rest of its burst.
     mutating func nextPublish(_ budget: inout FlightBudget) -> (CurrentCommand, Result<Int, RequestError>)? {
-        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (command, answer, cost) = publishes.next() else { return nil }
+        guard !bursts.holds(nextRequest - UInt64(publishes.count)), let (command, answer, cost) = publishes.next()
+        else { return nil }
         budget.refund(cost)
         if publishes.isEmpty { stage = .idle }
         return (command, answer)

@@ -74,14 +74,17 @@ extension LogStore {
             writer.batchNumber += 1
             throw error
         }
-        let staged = writer.staged
-        for part in staged { if let first = part.entries.first?.index { writer.noteUnsynced(part.slot, from: first) } }
-        let (lsn, end) = (writer.nextLSN - 1, writer.offset)
-        let entries = staged.reduce(0) { $0 + $1.entries.count }
+        let (lsn, end, rows) = (writer.nextLSN - 1, writer.offset, writer.staged.indices)
+        var entries = 0
+        for row in rows {
+            guard let first = writer.staged[row].entries.first?.index else { continue }
+            writer.noteUnsynced(writer.staged[row].slot, from: first)
+            entries += writer.staged[row].entries.count
+        }
         writer.entries += entries
-        shared.withLock { state in
-            state.noteWritten(lsn, end: end, items: staged.count, entries: entries)
-            for part in staged { state.apply(part.item, entries: part.entries, slot: part.slot) }
+        shared.withLock { [entries] state in
+            state.noteWritten(lsn, end: end, items: rows.count, entries: entries)
+            for part in writer.staged { state.apply(part.item, entries: part.entries, slot: part.slot) }
         }
         forgetStaged()
         return lsn
@@ -119,6 +122,7 @@ extension LogStore {
     /// Fails with `.full` if the disk is full, which some file systems report only here. Then nothing since the last
     /// sync is durable, and the next sync writes all of it again, into another file. Any other error poisons the log:
     /// the process must exit.
+    @_specialize(where D == PosixDisk)
     @discardableResult
     package func sync() throws(StorageError) -> UInt64 {
         guard let sync = try beginSync() else { return writer.durableLSN }
@@ -192,6 +196,7 @@ extension LogStore {
         placed.reserveCapacity(items.count)
         // Where each group's log ends after the items checked so far. Only stored if all items are valid.
         var ends: [(slot: Int, last: LogIndex)] = []
+        ends.reserveCapacity(items.count)
         for item in items {
             let slot = state.slot(of: item.group)
             placed.append((slot, state.groups[slot].incarnation))
@@ -248,7 +253,7 @@ extension LogStore {
             }
             let slice = entries[from..<to]
             writer.encoder.add(part, entries: slice)
-            writer.staged.append((slot, part, slice))
+            writer.staged.append(StagedItem(slot: slot, item: part, entries: slice))
             part.hardState = nil
             part.floor = nil
             part.change = nil
@@ -475,6 +480,13 @@ extension LogStore {
         }
         return (DiskFile(descriptor: file.descriptor, path: path), isRecycled)
     }
+}
+
+/// An item of the record that is being built.
+struct StagedItem: Sendable {
+    let slot: Int
+    let item: StoredItem
+    let entries: ArraySlice<Entry>
 }
 
 /// A sync that has begun.

@@ -208,6 +208,12 @@ extension LogStore {
     /// Returns the directory of a group's incarnation, and makes it if necessary.
     func groupDirectory(_ group: GroupID, _ incarnation: UInt64) throws(StorageError) -> String {
         let path = directory.group(group, incarnation)
+        // Listing all groups for each of them would make a flush quadratic.
+        let hasSegments = shared.withLock { state -> Bool in
+            guard let slot = state.slots[group] else { return false }
+            return state.groups[slot].incarnation == incarnation && !state.groups[slot].segments.isEmpty
+        }
+        if hasSegments { return path }
         try maintain { () throws(DiskError) in
             if try !disk.exists(DataDirectory.groupName(group, incarnation), in: directory.groups) {
                 try disk.makeDirectory(path)

@@ -45,7 +45,7 @@ package final class LogStore<D: Disk>: @unchecked Sendable {
         /// By slot: the first index written since the last sync, or 0. `unsyncedSlots` lists the slots that are not 0.
         var unsynced: [LogIndex] = []
         var unsyncedSlots: [Int] = []
-        var staged: [(slot: Int, item: StoredItem, entries: ArraySlice<Entry>)] = []
+        var staged: [StagedItem] = []
         /// By slot: the last index of the log including staged items. Only valid if `stagedBatch` equals `batchNumber`.
         var stagedLast: [LogIndex] = []
         var stagedBatch: [UInt64] = []

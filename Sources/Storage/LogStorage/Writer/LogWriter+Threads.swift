@@ -22,9 +22,9 @@ extension LogWriter {
         var cleanBy: Instant?
         var pacer = SealPacer()
         while true {
-            gather(until: gatherUntil)
-            let deadline = [syncBy, pauseUntil, cleanBy].compactMap { $0 }.min()
-            let next = inbox.wait(until: deadline) { inbox -> Next? in
+            if gatherUntil > .zero { gather(until: gatherUntil) }
+            let deadline = min(syncBy ?? .distantFuture, pauseUntil ?? .distantFuture, cleanBy ?? .distantFuture)
+            let next = inbox.wait(until: deadline == .distantFuture ? nil : deadline) { inbox -> Next? in
                 if inbox.turn == .writers { inbox.turn = .nobodys }
                 // A caller is writing. It wakes this thread when it is done.
                 inbox.writerWaits = inbox.turn == .callers
@@ -39,7 +39,7 @@ extension LogWriter {
                     next = .batch(LogWriter.takeBatch(&inbox))
                 } else if inbox.isStopping {
                     next = .stop
-                } else if [syncBy, pauseUntil, cleanBy].contains(where: { $0.map { $0 <= monotonicNow() } ?? false }) {
+                } else if deadline <= monotonicNow() {
                     next = .timers
                 } else {
                     return nil
@@ -234,7 +234,7 @@ extension LogWriter {
         _ batch: [Submission],
         isDirty: Bool
     ) -> (left: Leftover, outcomes: [Result<Void, StorageError>]) {
-        var outcomes = [Result<Void, StorageError>](repeating: .success(()), count: batch.count)
+        var outcomes = batch.indices.map { _ in Result<Void, StorageError>.success(()) }
         var mustSync = false
         var isDirty = isDirty
         var staged: [Int] = []

@@ -1,0 +1,33 @@
+import Primitives
+import Rooms
+
+/// The messages of applied entries, grouped by room in order of first appearance.
+struct OutgoingRooms {
+    struct Row {
+        let name: RoomName
+        let epoch: UInt64
+        let nodes: [NodeID]
+        let receivers: Int
+        /// Empty if no node wants them.
+        var publications: [Publication] = []
+    }
+
+    /// Most entries concern a few rooms, and comparing their names is cheaper than building a dictionary.
+    private static let searchedRows = 8
+
+    private(set) var rows: [Row] = []
+    private var laterRows: [RoomName: Int] = [:]
+
+    /// Returns the number of the room's subscribers.
+    mutating func add(_ publication: Publication, in room: RoomName, epoch: UInt64, _ audience: Audience) -> Int {
+        let searched = 0..<min(rows.count, OutgoingRooms.searchedRows)
+        let row = searched.first { rows[$0].name == room } ?? laterRows[room] ?? rows.count
+        if row == rows.count {
+            let (nodes, receivers) = audience.listeners(to: room)
+            rows.append(Row(name: room, epoch: epoch, nodes: nodes, receivers: receivers))
+            if row >= OutgoingRooms.searchedRows { laterRows[room] = row }
+        }
+        if !rows[row].nodes.isEmpty { rows[row].publications.append(publication) }
+        return rows[row].receivers
+    }
+}
