@@ -23,8 +23,7 @@ package struct RESPWriter: Sendable {
 
     // MARK: Scalars
 
-    package mutating func ok() { bytes += RESPWriter.okLine }
-    private static let okLine = Array("+OK\r\n".utf8)
+    package mutating func ok() { raw("+OK\r\n") }
 
     package mutating func simple(_ text: StaticString) {
         bytes.append(UInt8(ascii: "+"))

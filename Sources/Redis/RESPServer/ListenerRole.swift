@@ -17,11 +17,13 @@ struct ListenerRole {
     static let readOnly = "READONLY You can't write against a read only replica."
 
     let listener: RESPListenerSettings
+    let keyPartitions: Int
     private let shard: RESPEdge
 
     init(_ listener: RESPListenerSettings, of shard: RESPEdge) {
         self.listener = listener
         self.shard = shard
+        keyPartitions = shard.broker.keyPartitions
     }
 
     var kind: RESPListenerKind { listener.kind }
@@ -55,8 +57,6 @@ struct ListenerRole {
     }
 
     // MARK: Routing
-
-    var keyPartitions: Int { shard.broker.keyPartitions }
 
     /// False if all key commands go to the first partition, so that their keys need not be hashed.
     @inline(__always) var routesByKey: Bool { kind == .cluster || keyPartitions > 1 }

@@ -45,27 +45,11 @@ enum CommandEffort {
         names.utf8.split(separator: 32).map { (Array($0), effort) }
     }
 
-    /// Rows by `bucket`. Most commands hit an empty one, so a GET pays a few instructions.
-    private static let buckets = rows.reduce(
-        into: [[(name: [UInt8], effort: CommandEffort)]](repeating: [], count: 512)
-    ) {
-        buckets,
-        row in buckets[row.name.withUnsafeBytes(bucket)].append(row)
-    }
-
-    private static func bucket(of name: UnsafeRawBufferPointer) -> Int {
-        guard name.count >= 3 else { return 0 }
-        return (Int(name[0] & 31) * 131 + Int(name[2] & 31) * 37 + Int(name[name.count - 1] & 31) * 11 + name.count)
-            & 511
-    }
+    private static let names = rows.indices.reduce(into: NameTable()) { $0.add(rows[$1].name, as: $1) }
 
     init?(of name: UnsafeRawBufferPointer) {
-        for row in CommandEffort.buckets[CommandEffort.bucket(of: name)]
-        where row.name.count == name.count && zip(row.name, name).allSatisfy({ $0 == KeyCommands.lower($1) }) {
-            self = row.effort
-            return
-        }
-        return nil
+        guard let row = CommandEffort.names.find(name) else { return nil }
+        self = CommandEffort.rows[row].effort
     }
 }
 

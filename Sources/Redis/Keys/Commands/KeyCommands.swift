@@ -15,8 +15,7 @@ extension Command {
     }
 }
 
-/// The commands on keys that this version knows, with their code, by name. This is a separate hash table with open
-/// addressing, because a lookup in a dictionary costs as much as a small command.
+/// The commands on keys that this version knows, with their code, by name.
 ///
 /// Members of a cluster may run versions that know different commands. Every command, option or encoding that is newer
 /// than version 0.1.0 has a feature level. It works as soon as the log says that all replicas have reached this level
@@ -51,9 +50,7 @@ package final class KeyCommands: Sendable {
     let rows: ContiguousArray<Row>
     /// The records of the first rows. Hidden commands, which have none, come last.
     let records: [Command]
-    /// Indices in `rows`; -1: free.
-    private let places: [Int16]
-    private static let size = 1024
+    private let names: NameTable
 
     package init(_ commands: [Command], newestLevel: UInt16) {
         var rows: ContiguousArray<Row> = []
@@ -62,7 +59,7 @@ package final class KeyCommands: Sendable {
             rows.append(
                 Row(
                     name: Array(command.name.utf8),
-                    run: command.run ?? KeyCommands.container(command),
+                    run: KeyCommands.handler(of: command),
                     level: command.level,
                     takesMemory: command.flags.contains(.denyoom),
                     arity: command.arity,
@@ -84,28 +81,19 @@ package final class KeyCommands: Sendable {
                 )
             )
         }
-        precondition(rows.count < KeyCommands.size / 2, "the table is too small")
-        var places = [Int16](repeating: -1, count: KeyCommands.size)
-        for (row, command) in rows.enumerated() {
-            var place = KeyCommands.hash(command.name)
-            while places[place] >= 0 {
-                precondition(
-                    rows[Int(places[place])].name != command.name,
-                    "\(String(decoding: command.name, as: UTF8.self)) is there twice"
-                )
-                place = (place + 1) & (KeyCommands.size - 1)
-            }
-            places[place] = Int16(row)
-        }
+        var names = NameTable()
+        for (row, command) in rows.enumerated() { names.add(command.name, as: row) }
         self.newestLevel = newestLevel
         self.rows = rows
         records = commands
-        self.places = places
+        self.names = names
     }
 
-    /// Runs the subcommand that argument 1 names.
-    private static func container(_ command: Command) -> Handler {
-        { (keys, call, reply) throws(CommandError) in
+    /// The command's own code, or code that runs the subcommand that argument 1 names.
+    private static func handler(of command: Command) -> Handler {
+        // `??` is generic, and would wrap the handler in two thunks that every call goes through.
+        if let run = command.run { return run }
+        return { (keys, call, reply) throws(CommandError) in
             guard let subcommand = command.subcommand(call[1]), subcommand.level <= keys.level,
                 let run = subcommand.run
             else {
@@ -120,15 +108,7 @@ package final class KeyCommands: Sendable {
     }
 
     /// Finds a command by its name, in any case.
-    func find(_ name: [UInt8]) -> Int? {
-        var place = KeyCommands.hash(name)
-        while places[place] >= 0 {
-            let row = Int(places[place])
-            if KeyCommands.isEqual(name, rows[row].name) { return row }
-            place = (place + 1) & (KeyCommands.size - 1)
-        }
-        return nil
-    }
+    func find(_ name: [UInt8]) -> Int? { name.withUnsafeBytes { names.find($0) } }
 
     /// The feature level that a call needs.
     func level(of arguments: [[UInt8]]) -> UInt16 {
@@ -139,17 +119,4 @@ package final class KeyCommands: Sendable {
     }
 
     static func lower(_ byte: UInt8) -> UInt8 { byte >= 65 && byte <= 90 ? byte | 32 : byte }
-
-    private static func isEqual(_ name: [UInt8], _ lowered: [UInt8]) -> Bool {
-        guard name.count == lowered.count else { return false }
-        for index in name.indices where lower(name[index]) != lowered[index] { return false }
-        return true
-    }
-
-    /// FNV-1a.
-    private static func hash(_ name: [UInt8]) -> Int {
-        var hash: UInt32 = 2_166_136_261
-        for byte in name.prefix(32) { hash = (hash ^ UInt32(lower(byte))) &* 16_777_619 }
-        return Int(truncatingIfNeeded: hash ^ hash >> 16) & (size - 1)
-    }
 }

@@ -21,15 +21,11 @@ extension BorrowedBytes {
         guard count == other.count else { return false }
         // Names that share a prefix, such as `user:17` and `user:18`, usually differ at the end.
         var end = count
-        while end >= 8 {
+        while end > 8 {
             end -= 8
             guard load(UInt64.self, at: end) == other.load(UInt64.self, at: end) else { return false }
         }
-        while end > 0 {
-            end -= 1
-            guard self[end] == other[end] else { return false }
-        }
-        return true
+        return UnsafeRawBufferPointer(self).firstWord == UnsafeRawBufferPointer(other).firstWord
     }
 
     /// Compares bytes as unsigned numbers. A prefix precedes the longer string.
@@ -47,6 +43,21 @@ extension BorrowedBytes {
             position += 1
         }
         return count < other.count
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// Up to eight leading bytes as a little-endian number. Overlapping loads take the place of a loop.
+    @inline(__always)
+    var firstWord: UInt64 {
+        if count >= 8 { return UInt64(littleEndian: loadUnaligned(as: UInt64.self)) }
+        if count >= 4 {
+            let low = UInt32(littleEndian: loadUnaligned(as: UInt32.self))
+            let high = UInt32(littleEndian: loadUnaligned(fromByteOffset: count - 4, as: UInt32.self))
+            return UInt64(low) | UInt64(high) &<< UInt64(8 * (count - 4))
+        }
+        @inline(__always) func byte(_ index: Int) -> UInt64 { UInt64(self[index]) &<< UInt64(8 * index) }
+        return count > 0 ? byte(0) | byte(count / 2) | byte(count - 1) : 0
     }
 }
 

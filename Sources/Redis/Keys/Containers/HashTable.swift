@@ -66,20 +66,16 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
             state = SplitMix64.mix(state ^ word)
             position += 8
         }
-        var rest: UInt64 = 0
-        var shift: UInt64 = 0
-        while position < key.count {
-            rest |= UInt64(key[position]) << shift
-            shift += 8
-            position += 1
-        }
-        return SplitMix64.mix(state ^ rest)
+        return SplitMix64.mix(state ^ UnsafeRawBufferPointer(rebasing: key[position...]).firstWord)
     }
 
+    @inline(__always)
     func bucket(_ hash: UInt64) -> Int {
-        let low = Int(truncatingIfNeeded: hash & ((1 << UInt64(level)) - 1))
-        if low >= split { return low }
-        return Int(truncatingIfNeeded: hash & ((1 << UInt64(level + 1)) - 1))
+        let (hash, bit) = (Int(truncatingIfNeeded: hash), 1 &<< level)
+        let low = hash & (bit &- 1)
+        // A mask instead of a branch, which the processor could not predict.
+        let ifSplit = (low &- split) >> (Int.bitWidth - 1)
+        return low | hash & bit & ifSplit
     }
 
     /// Returns the entry's slot, which is valid until the next insertion or removal.
@@ -128,6 +124,7 @@ package struct HashTable<Chunk: TableChunk>: Sendable {
     private static func index(_ slot: Int32) -> Int { Int(slot) & (chunkSize - 1) }
 
     /// Returns the same slot if its entry has this hash, and otherwise the next slot in the chain.
+    @inline(__always)
     func next(_ slot: Int32, unless hash: UInt64) -> Int32 {
         self.hash(at: slot) == UInt32(truncatingIfNeeded: hash) ? slot : next(of: slot)
     }

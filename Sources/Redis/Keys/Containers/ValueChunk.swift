@@ -51,7 +51,7 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
         var fixed: Metadata.Fixed
 
         var form: Form {
-            get { Form(rawValue: flags & 7) ?? .none }
+            @inline(__always) get { Form(rawValue: flags & 7) ?? .none }
             set { flags = flags & ~7 | newValue.rawValue }
         }
         var hasDeadline: Bool {
@@ -140,6 +140,7 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
     // MARK: Values
 
     private func end(of index: Int) -> Int { index + 1 < rows.count ? Int(rows[index + 1].begin) : bytes.count }
+    @inline(__always)
     private func valueRange(_ index: Int) -> Range<Int> { rows[index].valueBegin..<end(of: index) }
 
     private func packedRange(_ index: Int) -> Range<Int> {
@@ -166,6 +167,36 @@ package struct ValueChunk<Metadata: EntryMetadata>: TableChunk {
         if rows[index].form == .string { return bytes.withUnsafeBufferPointer { body($0.part(range)) } }
         guard case .string(let string)? = boxedValue(index) else { return nil }
         return string.withUnsafeBufferPointer(body)
+    }
+
+    /// A string that is stored next to its key. It is valid until the chunk is changed or freed.
+    @inline(__always)
+    func shortString(at index: Int) -> BorrowedBytes? {
+        guard rows[index].form == .string else { return nil }
+        let range = valueRange(index)
+        return bytes.withUnsafeBufferPointer { $0.part(range) }
+    }
+
+    /// Adds to a value that is an `.integer`, and returns the sum. Returns nil for other values, and on overflow.
+    mutating func add(_ amount: Int64, at index: Int) -> Int64? {
+        guard rows[index].form == .integer else { return nil }
+        let offset = rows[index].valueBegin
+        let old = bytes.withUnsafeBufferPointer { $0.load(Int64.self, at: offset) }
+        guard case (let sum, false) = old.addingReportingOverflow(amount) else { return nil }
+        bytes.withUnsafeMutableBytes { $0.storeBytes(of: sum, toByteOffset: offset, as: Int64.self) }
+        return sum
+    }
+
+    /// Changes a list of several nodes in place. It must not shrink. Returns nil for other values.
+    @inline(__always)
+    mutating func growList<R>(at index: Int, _ body: (inout ListValue) -> R) -> R? {
+        guard rows[index].form == .boxed else { return nil }
+        let place = Int(bytes[rows[index].valueBegin])
+        guard var list = ListValue.box(in: box(at: rows[index].valueBegin)) else { return nil }
+        // A second reference would make `body` copy the list.
+        boxes[place] = nil
+        defer { boxes[place] = .list(list) }
+        return body(&list.content)
     }
 
     mutating func setValue(_ value: Value, at index: Int) {

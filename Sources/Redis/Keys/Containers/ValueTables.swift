@@ -29,6 +29,7 @@ extension Keyspace.Object: EntryMetadata {
         loggedUse = fixed.loggedUse.value
     }
 
+    @inline(__always)
     package var fixed: Fixed {
         Fixed(
             version: (Halves(UInt32(truncatingIfNeeded: version)), UInt16(truncatingIfNeeded: version >> 32)),
@@ -44,11 +45,6 @@ extension HashTable where Chunk == ObjectChunk {
 
     /// The same without a copy of the table (see `find(_:in:)`).
     static func value(at slot: Int32, in table: borrowing HashTable) -> Value { table.value(at: slot) }
-
-    @inline(__always)
-    func withString<R>(at slot: Int32, _ body: (BorrowedBytes) -> R) -> R? {
-        read(slot) { chunk, index in chunk.withString(at: index, body) }
-    }
 
     mutating func setValue(_ value: Value, at slot: Int32) {
         change(slot) { chunk, index in chunk.setValue(value, at: index) }

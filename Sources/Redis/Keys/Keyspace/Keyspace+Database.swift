@@ -1,5 +1,3 @@
-import RESP
-
 extension Keyspace {
     /// One of the numbered databases.
     struct Database: Sendable {
@@ -46,11 +44,9 @@ extension Keyspace.Database {
     @inline(never)
     mutating func value(at slot: Int32) -> Value { objects.value(at: slot) }
 
-    /// Writes a value that is a `.string` without a copy, which would need an array. Returns false for other values.
+    /// See `ValueChunk.shortString`. Passing it to a closure would retain all arrays of the chunk.
     @inline(never)
-    mutating func writeStoredString(at slot: Int32, _ reply: inout RESPWriter) -> Bool {
-        objects.withString(at: slot) { reply.bulk($0) } != nil
-    }
+    mutating func shortString(at slot: Int32) -> BorrowedBytes? { objects.read(slot) { $0.shortString(at: $1) } }
 
     /// Returns the estimated memory of a value, and the earliest deadline of its fields.
     @inline(never)

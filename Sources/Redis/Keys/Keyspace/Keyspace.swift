@@ -236,6 +236,7 @@ package struct Keyspace: Sendable {
     ///
     /// When the last element is removed, the key is removed too and `del` is notified, as in Redis. `body` notifies its
     /// own events, and must not access the same key. Returns nil if the key is missing and was not created.
+    @inline(__always)
     mutating func modify<V: ContainerValue, R>(
         _: V.Type,
         _ call: Call,
@@ -243,8 +244,19 @@ package struct Keyspace: Sendable {
         creating: Bool,
         _ body: (inout V, inout Keyspace) throws(CommandError) -> R
     ) throws(CommandError) -> R? {
-        let database = call.database
-        let known = expireIfDue(database, key)
+        let slot = expireIfDue(call.database, key)
+        return try modify(V.self, call.database, key, at: slot, creating: creating, body)
+    }
+
+    /// The same with the result of `expireIfDue`.
+    mutating func modify<V: ContainerValue, R>(
+        _: V.Type,
+        _ database: Int,
+        _ key: [UInt8],
+        at known: Int32?,
+        creating: Bool,
+        _ body: (inout V, inout Keyspace) throws(CommandError) -> R
+    ) throws(CommandError) -> R? {
         guard known != nil || creating else { return nil }
         let slot = known ?? databases[database].objects.insert(key, Object(version: version, usedAt: usedNow.field))
         // The value is taken out of the table. It then has no other reference, and changes in place.
@@ -318,7 +330,7 @@ package struct Keyspace: Sendable {
             }
             keyBytes += costs.key(key) + change.bytes
             if !categories.isEmpty { setDeadline(database, key, slot, 0) }
-            signalNew(database, key)
+            signalNew(database, key, slot)
         } else {
             keyBytes += change.bytes - change.bytesBefore
             guard change.isDone, change.isGone else { return }
@@ -359,7 +371,7 @@ package struct Keyspace: Sendable {
                 Object(version: version, usedAt: usedNow.field)
             )
             if expiresAt != 0 || !categories.isEmpty { setDeadline(database, key, slot, expiresAt) }
-            signalNew(database, key)
+            signalNew(database, key, slot)
         }
     }
 
@@ -393,9 +405,15 @@ package struct Keyspace: Sendable {
 
     /// Notes that a command has changed the value of `key`: WATCH sees a new version, and waiters are checked.
     mutating func touch(_ database: Int, _ key: [UInt8]) {
-        version &+= 1
         let isLast = databases[database].holds(key, at: lastChanged)
-        if let slot = isLast ? lastChanged : find(database, key) {
+        let slot = isLast ? lastChanged : databases[database].find(key, at: now)?.slot
+        touch(database, key, at: slot)
+    }
+
+    /// The same if the key's slot is known, or nil because the key is gone.
+    mutating func touch(_ database: Int, _ key: [UInt8], at slot: Int32?) {
+        version &+= 1
+        if let slot {
             let (version, use) = (version, usedNow)
             databases[database].objects.change(slot) { chunk, index in
                 chunk.changeFixed(at: index) { $0.note(version: version, use) }
@@ -550,10 +568,10 @@ package struct Keyspace: Sendable {
 
     // MARK: Signals
 
-    private mutating func signalNew(_ database: Int, _ key: [UInt8]) {
+    private mutating func signalNew(_ database: Int, _ key: [UInt8], _ slot: Int32) {
         if categories.hasRules { keyBytes += databases[database].categoryIndex.update(key, exists: true, categories) }
         notify(.new, "new", database, key)
-        touch(database, key)
+        touch(database, key, at: slot)
     }
 
     /// Notes a change of the key that a waiter may be waiting for.

@@ -274,7 +274,7 @@ package struct KeyBatch: Equatable, Sendable {
         let count = try reader.readCount(limit: argumentsMax, "arguments")
         guard count > 0 else { throw .unknown(field: "arguments", value: 0) }
         if arguments.count > count { arguments.removeLast(arguments.count - count) }
-        arguments.reserveCapacity(min(count, 64))
+        if arguments.count < count { arguments.reserveCapacity(min(count, 64)) }
         for index in 0..<count {
             let raw = try reader.readRaw(count: try reader.readCount(limit: Int(Int32.max), "argument"))
             if index == arguments.count {
@@ -312,6 +312,29 @@ package struct KeyBatchWriter {
         writer.write(KeyBatch.ItemTag.command.rawValue)
         writer.writeVarint(UInt64(database))
         writer.writeVarint(UInt64(arguments))
+    }
+
+    /// Adds a whole command, whose arguments are ascending ranges of `input`.
+    package mutating func command(database: Int, _ ranges: [Range<Int>], of input: UnsafeRawBufferPointer) {
+        guard let end = ranges.last?.upperBound, end + ranges.count < 128, database < 128 else {
+            command(database: database, arguments: ranges.count)
+            for range in ranges { argument(UnsafeRawBufferPointer(rebasing: input[range])) }
+            return
+        }
+        // All varints of a short command are single bytes. It is appended in one piece, because every mutation of the
+        // array has a fixed cost.
+        count += 1
+        withUnsafeTemporaryAllocation(byteCount: 3 + 128, alignment: 1) { item in
+            (item[0], item[1], item[2]) = (KeyBatch.ItemTag.command.rawValue, UInt8(database), UInt8(ranges.count))
+            var size = 3
+            for range in ranges {
+                precondition(size + range.count < item.count, "arguments do not overlap")
+                item[size] = UInt8(range.count)
+                item.put(input.assumingMemoryBound(to: UInt8.self).part(range), at: size + 1)
+                size += 1 + range.count
+            }
+            writer.writeRaw(UnsafeRawBufferPointer(rebasing: item[..<size]))
+        }
     }
 
     package mutating func argument(_ bytes: UnsafeRawBufferPointer) {

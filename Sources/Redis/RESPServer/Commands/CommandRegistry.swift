@@ -66,14 +66,11 @@ final class CommandRegistry: Sendable {
     let catalog: CommandCatalog
     /// The number of each row in the catalog.
     private let numbers: [Int]
-    private let names: [[UInt8]]
+    private let names: NameTable
     /// Nil if a key partition executes the command.
     let handlers: [ServerCommand.Handler?]
     /// For each command's row, the rows of those subcommands that have one.
     private let subrows: [Int: Range<Int>]
-    /// An open-addressing hash table from lowercase name to row, with -1 for an empty bucket. Its size is a power of
-    /// two.
-    private let buckets: [Int32]
 
     static let all = CommandRegistry()
 
@@ -92,11 +89,9 @@ final class CommandRegistry: Sendable {
         var rows: ContiguousArray<Row> = []
         var handlers: [ServerCommand.Handler?] = []
         var subrows: [Int: Range<Int>] = [:]
-        var buckets = [Int32](repeating: -1, count: 1024)
+        var names = NameTable()
         for (command, own) in records {
-            var bucket = Array(command.name.utf8).withUnsafeBytes { CommandRegistry.hash($0) } & 1023
-            while buckets[bucket] >= 0 { bucket = (bucket + 1) & 1023 }
-            buckets[bucket] = Int32(commands.count)
+            names.add(Array(command.name.utf8), as: commands.count)
             let container = commands.count
             commands.append(command)
             rows.append(Row(command, own))
@@ -109,11 +104,10 @@ final class CommandRegistry: Sendable {
             if commands.count > container + 1 { subrows[container] = container + 1..<commands.count }
         }
         self.commands = commands
-        names = commands.map { Array($0.name.utf8) }
+        self.names = names
         self.rows = rows
         self.handlers = handlers
         self.subrows = subrows
-        self.buckets = buckets
         // Rules may name commands that only Redis has, such as `-debug`.
         let catalog = CommandCatalog(
             commands.filter { !$0.name.contains("|") },
@@ -146,32 +140,8 @@ final class CommandRegistry: Sendable {
     /// Returns true if the row is a command's and not a subcommand's.
     func isCommand(_ row: Int) -> Bool { !commands[row].name.contains("|") }
 
-    private static func hash(_ name: UnsafeRawBufferPointer) -> Int {
-        var hash: UInt32 = 2_166_136_261
-        for byte in name { hash = (hash ^ UInt32(byte | 0x20)) &* 16_777_619 }
-        return Int((hash >> 15) ^ hash)
-    }
-
     /// Returns the row of a command. The case of the name does not matter.
-    func find(_ name: UnsafeRawBufferPointer) -> Int? {
-        guard name.count <= 32 else { return nil }
-        var bucket = CommandRegistry.hash(name) & 1023
-        while buckets[bucket] >= 0 {
-            let row = Int(buckets[bucket])
-            if CommandRegistry.isName(name, names[row]) { return row }
-            bucket = (bucket + 1) & 1023
-        }
-        return nil
-    }
-
-    private static func isName(_ bytes: UnsafeRawBufferPointer, _ name: [UInt8]) -> Bool {
-        guard name.count == bytes.count else { return false }
-        for index in 0..<name.count {
-            let byte = bytes[index]
-            if (byte >= 65 && byte <= 90 ? byte | 32 : byte) != name[index] { return false }
-        }
-        return true
-    }
+    func find(_ name: UnsafeRawBufferPointer) -> Int? { names.find(name) }
 }
 
 extension CommandRegistry.Row {

@@ -75,12 +75,14 @@ struct BatchBuilder {
     @inline(__always)
     mutating func add(_ command: ParsedCommand, database: Int, writes: Bool, rules: ScriptRules?) {
         // `writer` is never bound to a name, because a second reference would copy the bytes.
-        writer!.command(database: database, arguments: (rules?.arguments.count ?? 0) + command.ranges.count)
         if let rules {
+            writer!.command(database: database, arguments: rules.arguments.count + command.ranges.count)
             for argument in rules.arguments { argument.withUnsafeBytes { writer!.argument($0) } }
+            for index in command.ranges.indices { writer!.argument(command[index]) }
             if rules.hasLimits { hasLimits = true }
+        } else {
+            writer!.command(database: database, command.ranges, of: command.input)
         }
-        for index in command.ranges.indices { writer!.argument(command[index]) }
         rows.append(UInt16(command.row))
         size = writer!.byteCount
         if writes { isReadOnly = false }

@@ -219,14 +219,38 @@ extension Keyspace {
         creating: Bool,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        let length = try modify(ListValue.self, call, call[1], creating: creating) { list, _ in
+        let (database, key) = (call.database, call[1])
+        func pushAll(_ list: inout ListValue) -> Int {
             for index in 2..<call.count { list.push(call[index], end) }
             return list.count
         }
-        guard let length else { return reply.integer(0) }
-        touch(call.database, call[1])
-        notify(.list, end.pushEvent, call.database, call[1])
-        reply.integer(length)
+        let slot = expireIfDue(database, key)
+        if let slot, let length = growList(database, at: slot, pushAll) {
+            touch(database, key, at: slot)
+            reply.integer(length)
+        } else {
+            let length = try modify(ListValue.self, database, key, at: slot, creating: creating) { list, _ in pushAll(&list) }
+            guard let length else { return reply.integer(0) }
+            touch(database, key)
+            reply.integer(length)
+        }
+        notify(.list, end.pushEvent, database, key)
+    }
+
+    /// A shortcut for `modify` that leaves a long list in its table. Returns nil for other values.
+    @inline(__always)
+    private mutating func growList(_ database: Int, at slot: Int32, _ body: (inout ListValue) -> Int) -> Int? {
+        let costs = costs
+        var growth = 0
+        defer { keyBytes += growth }
+        return databases[database].objects.change(slot) { chunk, index in
+            chunk.growList(at: index) { list in
+                let before = costs.container(list)
+                let result = body(&list)
+                growth = costs.container(list) - before
+                return result
+            }
+        }
     }
 
     mutating func pop(_ call: Call, _ end: ListValue.End, _ reply: inout RESPWriter) throws(CommandError) {

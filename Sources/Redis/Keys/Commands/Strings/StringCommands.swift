@@ -261,9 +261,15 @@ extension Keyspace {
 
     /// Writes the string at a slot. Returns false if the value has another type.
     private mutating func writeString(_ database: Int, _ slot: Int32, _ reply: inout RESPWriter) -> Bool {
-        if databases[database].writeStoredString(at: slot, &reply) { return true }
-        guard let bytes = databases[database].value(at: slot).stringBytes else { return false }
-        reply.bulk(bytes)
+        if let string = databases[database].shortString(at: slot) {
+            reply.bulk(string)
+            return true
+        }
+        switch databases[database].value(at: slot) {
+        case .string(let bytes): reply.bulk(bytes)
+        case .integer(let number): reply.bulk(number)
+        default: return false
+        }
         return true
     }
 
@@ -476,8 +482,14 @@ extension Keyspace {
         by amount: Int64,
         _ reply: inout RESPWriter
     ) throws(CommandError) {
-        let old: Int64
         let slot = databases[call.database].liveSlot(call[1], at: now)
+        if let slot, let sum = databases[call.database].objects.change(slot, { $0.add(amount, at: $1) }) {
+            if configuration.maxMemoryPolicy.isLFU { countUse(call.database, call[1], slot) }
+            touch(call.database, call[1], at: slot)
+            notify(.string, "incrby", call.database, call[1])
+            return reply.integer(sum)
+        }
+        let old: Int64
         switch slot.map({ databases[call.database].value(at: $0) }) {
         case nil: old = 0
         case .integer(let value)?: old = value
