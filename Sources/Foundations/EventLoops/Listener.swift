@@ -18,6 +18,8 @@ package struct ListenerSettings: Sendable {
     /// The most connections that can wait to be accepted.
     package var backlog = 4096
     package var mode = Mode.perShard
+    /// In `single` mode, the first shard keeps a new connection if this returns true. Called on that shard's loop.
+    package var prefersFirstShard: @Sendable () -> Bool = { false }
     package var stream = StreamSettings()
 
     package init(host: String, port: Int) {
@@ -68,7 +70,7 @@ package final class Listener: Sendable {
                 let descriptor = try bind(address, settings, isShared: settings.mode == .perShard)
                 if let bound = SocketAddress(localOf: descriptor) { address = bound }
                 let takers = settings.mode == .single ? shards : [shard]
-                let socket = ListeningSocket(takers, settings.stream, pauses, accepted, accept)
+                let socket = ListeningSocket(takers, settings, pauses, accepted, accept)
                 sockets.append(socket)
                 try await shard.loop.submit { try socket.listen(descriptor, settings.backlog, on: shard.loop) }.get()
             }
@@ -102,6 +104,7 @@ package final class Listener: Sendable {
 /// A listening socket. Confined to its loop, except for `end`.
 private final class ListeningSocket: PollHandle, @unchecked Sendable {
     private let takers: [StreamGroup]
+    private let prefersFirst: @Sendable () -> Bool
     private let pauses: SharedCounter
     private let accepted: SharedCounter
     private let accept: @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
@@ -110,12 +113,13 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
 
     init(
         _ takers: [Shard],
-        _ settings: StreamSettings,
+        _ settings: ListenerSettings,
         _ pauses: SharedCounter,
         _ accepted: SharedCounter,
         _ accept: @escaping @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
     ) {
-        self.takers = takers.map { StreamGroup(shard: $0, settings: settings) }
+        self.takers = takers.map { StreamGroup(shard: $0, settings: settings.stream) }
+        prefersFirst = settings.prefersFirstShard
         self.pauses = pauses
         self.accepted = accepted
         self.accept = accept
@@ -149,6 +153,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
                 }
             }
             accepted.increment()
+            if prefersFirst() { next = 0 }
             let taker = takers[next]
             next = (next + 1) % takers.count
             if taker.shard.loop === loop {

@@ -34,6 +34,23 @@ import Testing
         try await shards.shutDown()
     }
 
+    @Test("the first shard keeps connections while it is preferred, and shares the rest")
+    func preferring() async throws {
+        let shards = Shards(count: 2)
+        let counts = Lock<[Int]>([0, 0])
+        var settings = ListenerSettings(host: "127.0.0.1", port: 0)
+        settings.mode = .single
+        settings.prefersFirstShard = { counts.withLock { $0[0] < 6 } }
+        let listener = try await Listener.open(settings, on: shards.all) { shard, _ in
+            counts.withLock { $0[shard.index] += 1 }
+            return Silent()
+        }
+        for _ in 0..<10 { _ = try RawSocket(port: listener.port) }
+        #expect(eventually { counts.withLock { $0 } == [8, 2] })
+        await listener.close()
+        try await shards.shutDown()
+    }
+
     @Test("TCP keepalive has Redis's defaults and can be set per connection")
     func keepAlive() async throws {
         let shards = Shards(count: 1)

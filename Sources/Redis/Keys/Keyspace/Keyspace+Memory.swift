@@ -59,7 +59,8 @@ extension Keyspace {
         guard case .time(let now) = usedNow else { return countUse(database, key, slot) }
         if isReading {
             guard databases[database].object(at: slot).usedAt != now else { return }
-            databases[database].objects.change(slot) { chunk, index in chunk.changeFixed(at: index) { $0.usedAt = now } }
+            databases[database].objects.change(slot) { chunk, index in chunk.changeFixed(at: index) { $0.usedAt = now }
+            }
             if configuration.maxMemory != 0, configuration.maxMemoryPolicy.isLRU { uses.note(database, key) }
         } else if databases[database].object(at: slot).loggedUse != now {
             databases[database].objects[slot].note(now)

@@ -5,7 +5,9 @@ import Testing
 @Suite("Name tables") struct NameTableTests {
     @Test("a name is found in any case, but not with another byte or length")
     func findsExactly() {
-        let names = ["a", "az", "get", "@[`{", ".sizes", "zrangeby", "zrangebylex", "zrangebyscore"].map { Array($0.utf8) }
+        let names = ["a", "az", "get", "@[`{", ".sizes", "zrangeby", "zrangebylex", "zrangebyscore"].map {
+            Array($0.utf8)
+        }
         var table = NameTable()
         for (number, name) in names.enumerated() { table.add(name, as: number) }
         for name in names {
@@ -16,7 +18,9 @@ import Testing
                     variants[variants.count - 1][index] = byte
                 }
             }
-            let wrong = variants.filter { $0.withUnsafeBytes(table.find) != names.firstIndex(of: $0.map(KeyCommands.lower)) }
+            let wrong = variants.filter {
+                $0.withUnsafeBytes(table.find) != names.firstIndex(of: $0.map(KeyCommands.lower))
+            }
             #expect(wrong.isEmpty)
         }
     }

@@ -10,7 +10,9 @@ import Testing
             let arguments = [Array("set".utf8), [], [UInt8](repeating: 7, count: length)]
             var memory: [UInt8] = []
             var writer = KeyBatchWriter(isRESP3: false, ticket: 0, memory: &memory)
-            Array(arguments.joined()).withUnsafeBytes { writer.command(database: 9, [0..<3, 3..<3, 3..<$0.count], of: $0) }
+            Array(arguments.joined()).withUnsafeBytes {
+                writer.command(database: 9, [0..<3, 3..<3, 3..<$0.count], of: $0)
+            }
             var batch = KeyBatch(kind: .commands)
             batch.items = [.command(database: 9, arguments: arguments)]
             #expect(writer.bytes == batch.encoded())

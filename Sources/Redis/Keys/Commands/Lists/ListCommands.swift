@@ -229,7 +229,9 @@ extension Keyspace {
             touch(database, key, at: slot)
             reply.integer(length)
         } else {
-            let length = try modify(ListValue.self, database, key, at: slot, creating: creating) { list, _ in pushAll(&list) }
+            let length = try modify(ListValue.self, database, key, at: slot, creating: creating) { list, _ in
+                pushAll(&list)
+            }
             guard let length else { return reply.integer(0) }
             touch(database, key)
             reply.integer(length)
