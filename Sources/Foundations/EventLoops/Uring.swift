@@ -49,14 +49,23 @@ final class Uring {
 
     func prepareToReceive(at index: Int, from socket: Int32, atMost length: Int = bufferSize) {
         transfers[index].descriptor = socket
+        transfers[index].bytes = memory + index * Uring.stride
         transfers[index].length = length
     }
 
-    /// Copies the bytes, which must not be more than `bufferSize`.
+    /// Copies the bytes, which must not be more than `bufferSize`. In a fan-out they equal those of the
+    /// previous transfer, whose copy is still in the cache and serves both.
     func prepareToSend(at index: Int, _ bytes: UnsafeRawBufferPointer, to socket: Int32) {
         transfers[index].descriptor = socket
         transfers[index].length = bytes.count
-        self.bytes(at: index).copyMemory(from: bytes)
+        if index > 0, transfers[index - 1].length == bytes.count, let start = bytes.baseAddress,
+            memcmp(transfers[index - 1].bytes, start, bytes.count) == 0
+        {
+            transfers[index].bytes = transfers[index - 1].bytes
+        } else {
+            transfers[index].bytes = memory + index * Uring.stride
+            self.bytes(at: index).copyMemory(from: bytes)
+        }
     }
 
     func receive(_ count: Int) { vencejo_uring_receive(uring, transfers, UInt32(count)) }
