@@ -74,6 +74,7 @@ struct PeerRun {
     private mutating func fanOut() throws {
         let (own, sockets) = (try scene.vencejo(), try scene.uWebSockets())
         let cases = [(1, sockets, 0.6), (4, sockets, 0.8), (64, sockets, 0.15), (64, try scene.keyStores(), 0.9)]
+        var floors: [Int: [Double]] = [:]
         for (inFlight, peers, goal) in cases {
             let name = "CPU per delivery to \(scaled(1000)), \(inFlight) in flight"
             let figure = PeerFigure(name, "us", .ratio(.atMost(goal)))
@@ -81,8 +82,16 @@ struct PeerRun {
                 let result = try room(at: contender, subscribers: scaled(1000), inFlight: inFlight).run()
                 guard result.delivery.isClean else { throw BenchError("\(contender.name): \(result.delivery)") }
                 table.add(figure, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
+                guard contender.name == own.name, floors[inFlight, default: []].count < rounds else { continue }
+                let bytes = Int(result.bytesPerDelivery) * inFlight
+                rest()
+                let write = try BareFanOut.measure(sockets: scaled(1000), bytes: bytes, seconds: scale / 2)
+                floors[inFlight, default: []].append(write / Double(inFlight))
             }
         }
+        let rows = floors.sorted { $0.key < $1.key }.map { ["\($0.key)", format(median($0.value) ?? 0)] }
+        let columns = ["messages per write", "us per delivery"]
+        details.append(.init(title: "A bare send loop", columns: columns, rows: rows))
     }
 
     // MARK: Logs and keys
