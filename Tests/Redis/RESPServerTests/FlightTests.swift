@@ -47,6 +47,23 @@ struct FlightTests {
         await server.stop()
     }
 
+    @Test("A publish without an answer does not hold up the replies before it, and SLOWLOG shows them shortened")
+    func incompleteBurst() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        let shown = String(repeating: "x", count: 128)
+        #expect(client("CONFIG SET slowlog-log-slower-than 0") == "OK")
+        try await server.onLoop { broker, _ in broker.isHolding = true }
+        client.raw(String(repeating: "PUBLISH c \(shown)yz\r\n", count: 20))
+        while try await server.onLoop({ broker, _ in broker.heldCount }) < 20 {}
+        try await server.onLoop { broker, _ in broker.release(19) }
+        for _ in 0..<19 { try #require(client.reply() == ":0") }
+        try await server.onLoop { broker, _ in broker.release() }
+        #expect(client.reply() == ":0")
+        #expect(client("SLOWLOG GET 1").contains("[PUBLISH c \(shown)... (2 more bytes)]"))
+        await server.stop()
+    }
+
     @Test("Answers are consumed in request order, whatever order they arrive in, and none is retained")
     func table() {
         var flight = Flight<String, Int>()

@@ -116,6 +116,15 @@ private struct Driver {
 }
 
 @Suite struct PipelineTests {
+    @Test("Replies to a long run of publishes leave together, in bursts of at most a quarter of the window")
+    func bursts() {
+        var driver = Driver { $0.publishesInFlight = 80 }
+        for _ in 1...43 { _ = driver.publish() }
+        _ = driver.pipeline.updateBursts(at: .zero)
+        let replies = (1...43).map { driver.answerPublish($0) }.filter { !$0.isEmpty }
+        #expect(replies == [Array(1...20), Array(21...40), [41], [42], [43]])
+    }
+
     @Test("Commands from one packet form one batch, and replies follow the order of the batches")
     func order() {
         var driver = Driver()

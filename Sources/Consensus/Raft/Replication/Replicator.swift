@@ -24,6 +24,8 @@ struct Replicator: Sendable {
     private var sendsAll = false
     /// An entry was committed since the last `releaseDeferred`, so `Progress.isPrompt` is current.
     private var hasPromptQuorum = false
+    /// For how many calls of `releaseDeferred` in a row that was so.
+    private var busyPeriods = 0
 
     init(id: NodeID, settings: RaftSettings) {
         self.id = id
@@ -231,7 +233,10 @@ struct Replicator: Sendable {
     /// The next entry goes to all followers, and the first to answer are the prompt ones until the next call. A
     /// follower that stalls therefore delays one entry until then, and infrequent entries are not delayed at all.
     mutating func releaseDeferred() -> Bool {
+        busyPeriods = hasPromptQuorum ? busyPeriods + 1 : 0
         hasPromptQuorum = false
+        // A busy group's next entry will carry the commit index. If there is none, the next call releases it.
+        if settings.deferral == .commits, busyPeriods > 3 { return false }
         if hasDeferred { scheduleAll() }
         return hasDeferred
     }
