@@ -17,6 +17,22 @@ extension Disk {
         try bytes.withBytes { (raw) throws(DiskError) in try writeAll(file, raw, at: offset) }
     }
 
+    /// Writes part of a large file, and syncs at each multiple of `interval` bytes. The write-ahead log's syncs share
+    /// the disk, and would otherwise wait for the whole file.
+    func writePaced(_ file: DiskFile, _ bytes: [UInt8], at offset: Int, syncingEvery interval: Int = 8 << 20)
+        throws(DiskError)
+    {
+        try bytes.withBytes { (raw) throws(DiskError) in
+            var done = 0
+            while done < raw.count {
+                let piece = raw[done...].prefix(interval - (offset + done) % interval)
+                try writeAll(file, UnsafeRawBufferPointer(rebasing: piece), at: offset + done)
+                done += piece.count
+                if (offset + done).isMultiple(of: interval) { try synchronize(file) }
+            }
+        }
+    }
+
     func readUpTo(_ file: DiskFile, count: Int, at offset: Int) throws(DiskError) -> [UInt8] {
         var failure: DiskError?
         let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
@@ -71,7 +87,7 @@ extension Disk {
                 let made = try open(file.temporary, creating: true)
                 opened.append(made)
                 try truncate(made, to: 0)
-                try writeAll(made, file.bytes, at: 0)
+                try writePaced(made, file.bytes, at: 0)
                 if files.count > 1 { startWriting(made) }
             }
             for file in opened { try synchronize(file) }

@@ -51,20 +51,14 @@ package struct SnapshotFile: Sendable {
     private func write(_ encode: Encode, to file: DiskFile) throws(DiskError) {
         var encoder = SnapshotFormat.Encoder(group: group, incarnation: incarnation, descriptor: descriptor)
         var end = encoder.startSize
-        var synchronized = 0
         var failure: DiskError?
 
         func append(_ bytes: [UInt8]) {
             guard failure == nil else { return }
             do throws(DiskError) {
                 guard encoder.plainCount <= LogLimits.snapshotState else { throw DiskError(.write, file.path, EFBIG) }
-                try disk.writeAll(file, bytes, at: end)
+                try disk.writePaced(file, bytes, at: end)
                 end += bytes.count
-                // Sync a large file in pieces, so that the log's syncs never queue behind gigabytes of dirty pages. For
-                // a small file, extra syncs would only delay them.
-                guard end > 64 << 20, end - synchronized >= 8 << 20 else { return }
-                try disk.synchronize(file)
-                synchronized = end
             } catch {
                 failure = error
             }
