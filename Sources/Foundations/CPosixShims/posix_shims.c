@@ -157,8 +157,8 @@ int vencejo_raise_descriptor_limit(uint64_t *soft, uint64_t *hard) {
 // The linker's names for the first byte of the program and the first one after its code.
 extern const char __executable_start, etext;
 
-void vencejo_release_start(void) {
-    malloc_trim(0);
+void vencejo_release_start(_Bool trims_heap) {
+    if (trims_heap) malloc_trim(0);
     uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
     uintptr_t start = (uintptr_t)&__executable_start & ~(page - 1);
     uintptr_t end = (uintptr_t)&etext & ~(page - 1);
@@ -201,6 +201,8 @@ static void trim_heap(size_t unused) {
     }
     malloc_trim(0);
 }
+
+void vencejo_trim_heap(void) { trim_heap(SIZE_MAX); }
 
 void vencejo_release_heap(size_t least) {
 #if __GLIBC_PREREQ(2, 33)

@@ -79,13 +79,14 @@ package enum NodeService {
         try await setup.tokens?.fetchFirst(setup.live, backplane.edges.first?.shard, setup.logger)
         let listeners = try await ClientListeners.open(setup, backplane)
         parts.add(.listeners) { await listeners.stop() }
-        let admin = try await NodeAdmin.start(setup, backplane, listeners.drain)
+        let conditions = ConditionWatch()
+        let admin = try await NodeAdmin.start(setup, backplane, listeners.drain, conditions)
         parts.add(.admin) { await admin.stop() }
 
         setup.logger.notice("node is up", metadata: metadata(setup, backplane, listeners))
         Systemd.reportUp()
         let diagnostics = Task { await backplane.diagnostics.run() }
-        let memory = Task { try await SpareMemory.release(backplane.log) }
+        let memory = Task { try await SpareMemory.release(backplane.log) { conditions.memorySlack } }
         let keys = Task { try await setup.tokens?.follow(setup.live, backplane.edges.first?.shard, setup.logger) }
         let certificates = Task { try await setup.certificates?.follow(setup.live, setup.logger) }
         let meshCertificates = Task { try await setup.meshCertificates?.follow(setup.live, setup.logger) }

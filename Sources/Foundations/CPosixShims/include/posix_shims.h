@@ -41,14 +41,17 @@ int vencejo_raise_descriptor_limit(uint64_t *soft, uint64_t *hard);
 
 // Returns memory that only startup needed to the kernel: freed heap pages, and the program's code. Code that is still
 // used comes back from the page cache, 64 KiB at a time.
-void vencejo_release_start(void);
+void vencejo_release_start(_Bool trims_heap);
 
 // The soft limit of `ulimit -v` in bytes, or 0 if there is none.
 uint64_t vencejo_address_limit(void);
 
 // Returns freed heap pages to the kernel if the heap's free space has grown by `least` bytes since it last did so. This
-// blocks allocations for milliseconds, and longer in a larger heap.
+// blocks allocations while it visits every free block, so it only suits small heaps.
 void vencejo_release_heap(size_t least);
+
+// The same without measuring the free space. It only visits free blocks of a page or more.
+void vencejo_trim_heap(void);
 
 // Prefetches the cache line that contains this address.
 static inline void vencejo_prefetch(const void *address) { __builtin_prefetch(address); }

@@ -11,12 +11,16 @@ enum SpareMemory {
     static let interval = 10
     private static let busyRounds = 3
     private static let least = 16 << 20
+    /// Measuring the free space locks the allocator, for 80 ms in a fragmented heap of 350 MB.
+    private static let largestMeasuredHeap = 96 << 20
 
     /// Periodically returns spare memory to the kernel, until the task is cancelled.
     ///
-    /// - Parameter log: nil in Redis mode.
-    static func release(_ log: LogWriter?) async throws {
-        var (lull, before) = (Lull(), worked())
+    /// - Parameters:
+    ///   - log: nil in Redis mode.
+    ///   - slack: see `TrimGate`.
+    static func release(_ log: LogWriter?, slack: @Sendable () -> Int) async throws {
+        var (lull, gate, before) = (Lull(), TrimGate(), worked())
         for round in 0... {
             for _ in 0..<interval / Lull.seconds {
                 let begun = worked()
@@ -24,22 +28,26 @@ enum SpareMemory {
                 let steps = lull.look(worked: worked() - begun, logBytes: log?.statistics.plainBytes ?? 0)
                 // If the disk is full, the entries stay where they are.
                 if steps.sealsLog { log?.sealFile { _ in } }
-                if steps.releases { vencejo_release_heap(1 << 20) }
+                guard steps.releases else { continue }
+                if resident() <= largestMeasuredHeap { vencejo_release_heap(1 << 20) } else { vencejo_trim_heap() }
             }
-            let now = worked()
+            let (now, size) = (worked(), resident())
             defer { before = now }
+            let bytes = threshold(in: round, worked: now - before, residentBytes: size)
             if round == 0 {
                 // Startup is over by now: the node has found its peers and its partitions have owners.
-                vencejo_release_start()
-            } else if let bytes = threshold(
-                in: round,
-                worked: now - before,
-                residentBytes: Int(ProcessStatistics.read().residentBytes)
-            ) {
+                vencejo_release_start(size <= largestMeasuredHeap)
+            } else if let bytes, size <= largestMeasuredHeap, isQuiet(worked: now - before) {
                 vencejo_release_heap(bytes)
+            } else if gate.opens(slack: slack(), threshold: bytes) {
+                vencejo_trim_heap()
             }
         }
     }
+
+    private static func resident() -> Int { Int(ProcessStatistics.read().residentBytes) }
+
+    private static func isQuiet(worked: Double) -> Bool { worked < Double(interval) / 10 }
 
     /// The seconds of processor time since the start.
     private static func worked() -> Double {
@@ -50,13 +58,13 @@ enum SpareMemory {
 
     /// Returns how much must be spare for a release in this round, or nil if this round releases nothing.
     ///
-    /// A release blocks allocations, which goes unnoticed below 10 % of one CPU. A node that is never that idle
+    /// A release blocks allocations, which delays few requests below 10 % of one CPU. A node that is never that idle
     /// releases less often, and only large amounts, such as after FLUSHALL. Deleting streams takes too little CPU for
     /// `Lull` to notice, so a small node also has a small threshold.
     ///
     /// - Parameter worked: the seconds of processor time since the last round.
     static func threshold(in round: Int, worked: Double, residentBytes: Int) -> Int? {
-        if worked < Double(interval) / 10 { return min(least, max(1 << 20, residentBytes / 32)) }
+        if isQuiet(worked: worked) { return min(least, max(1 << 20, residentBytes / 32)) }
         return round % busyRounds == 0 ? max(4 * least, residentBytes / 8) : nil
     }
 }

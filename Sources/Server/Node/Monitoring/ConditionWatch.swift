@@ -10,7 +10,10 @@ final class ConditionWatch: Sendable {
     private static let interval = 10
 
     private let current = RankedLock(.registry, [ActiveCondition]())
+    private let unaccounted = Published(0)
 
+    /// The resident bytes that no holder accounted for in the latest sample.
+    var memorySlack: Int { unaccounted.load() }
     var active: [ActiveCondition] { current.withLock { $0 } }
 
     /// Runs until the task is cancelled.
@@ -21,6 +24,8 @@ final class ConditionWatch: Sendable {
         while !Task.isCancelled {
             let isReady = await monitor.readiness().isHealthy
             let snapshot = await monitor.snapshot(isReady: isReady)
+            let resident = snapshot.sum("process_resident_memory_bytes") ?? 0
+            unaccounted.store(Int(resident - (snapshot.sum("memory_held_bytes") ?? 0)))
             let changes = tracker.observe(snapshot, isReady: isReady, uptime: uptime, time: WallClock.now())
             for condition in changes.raised {
                 let text = "\(condition.name): \(condition.text)"

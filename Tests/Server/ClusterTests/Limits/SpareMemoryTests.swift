@@ -15,6 +15,15 @@ import Testing
         #expect((0..<5).map { look(0, 5001 + $0) } == ["seal", "release", "release", "release", "-"])
     }
 
+    @Test("a large heap is trimmed when its slack has grown since the last trim, and otherwise only rarely")
+    func gate() {
+        var gate = TrimGate()
+        func trims(_ slacks: [Int]) -> [Int] { slacks.filter { gate.opens(slack: $0, threshold: 64) } }
+        #expect(trims([63, 200, 201, 100, 163, 164]) == [200, 164])
+        #expect(trims(Array(repeating: 164, count: 2 * TrimGate.mostRoundsWithoutTrim)).count == 2)
+        #expect(trims(Array(repeating: 63, count: 2 * TrimGate.mostRoundsWithoutTrim)).isEmpty)
+    }
+
     @Test("a small node releases a few megabytes that were freed without noticeable work")
     func smallNode() { #expect(SpareMemory.threshold(in: 1, worked: 0, residentBytes: 64 << 20) == 2 << 20) }
 
