@@ -161,15 +161,22 @@ import Testing
         #expect(behind == LaneTests.chunks)
     }
 
-    @Test("a group's appends stay in order across lanes, while another group's overtake them")
-    func appendOrder() async throws {
+    @Test(
+        "a group's appends stay in order across lanes, while another group's overtake them",
+        arguments: [false, true]
+    )
+    func appendOrder(areEncoded: Bool) async throws {
         try await withUnreadLink { a, b, release in
             let to = b.identity.node
             let large = (0..<40).map { append(1, from: LogIndex(1 + $0), size: 512 << 10, commit: 1000) }
             let live = append(1, from: 41, size: 10, commit: 40)
             let other = append(2, from: 7001, size: 10, commit: 7000)
             try await a.onLoop { mesh in
-                for message in large + [live, other] { mesh.send(to: to, message) }
+                var encoded = EncodedMessages(capacity: 1)
+                for message in large + [live, other] {
+                    if areEncoded { encoded.add(message, for: to) } else { mesh.send(to: to, message) }
+                }
+                mesh.send(encoded)
             }
             release()
             #expect(await eventually { b.seen { $0.appends.count } == 42 })

@@ -92,6 +92,20 @@ import Testing
         #expect(!inbox.post(Note(producer: 0, number: 101)))
     }
 
+    @Test("a sender's array is emptied whether or not other messages are waiting")
+    func emptying() throws {
+        let shards = Shards(count: 1)
+        defer { try? shards.shutDownBlocking() }
+        let inbox = Inbox<Int>(shard: shards[0], capacity: 4)
+        var batch: [Int] = []
+        for number in [1, 3, 5] {
+            batch += [number, number + 1]
+            _ = inbox.post(emptying: &batch)
+        }
+        #expect(batch == [5, 6] && inbox.depth == 4)
+        try shards[0].loop.submit { inbox.open { #expect($0 == [1, 2, 3, 4]) } }.wait()
+    }
+
     @Test("messages that wait are delivered as one batch, by one wake-up")
     func batches() throws {
         let shards = Shards(count: 1)

@@ -204,6 +204,19 @@ import WebSocket
         #expect(node.edge.metrics.activeSessions == 1)
     }
 
+    @Test("a census takes several steps, and sessions may close between them")
+    func census() {
+        let node = Node()
+        let streams = node.crowd(300)
+        var census = SessionCensus(of: node.edge)
+        let hasMore = census.step(node.edge)
+        #expect(hasMore && census.queues.count < 200)
+        streams[299].close()
+        node.settle()
+        while census.step(node.edge) {}
+        withExtendedLifetime(streams) { #expect(census.byTransport == ["websocket": 299]) }
+    }
+
     @Test("handshakes, pings and churn are measured, and a reset alone is not a send error", arguments: [false, true])
     func measurements(writeFails: Bool) {
         let node = Node { ($0.broadcastRoom, $0.pingInterval, $0.pingTimeout) = ("", .seconds(5), .seconds(5)) }

@@ -16,7 +16,9 @@ struct NodeAdmin: Sendable {
     /// Evaluates the conditions. Nil while the node waits for others.
     private let watch: Task<Void, Never>?
 
-    static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain, _ conditions: ConditionWatch) async throws -> NodeAdmin {
+    static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain, _ conditions: ConditionWatch)
+        async throws -> NodeAdmin
+    {
         let monitor = NodeMonitor(setup, backplane, drain)
         let routes = routes(setup, backplane, drain, monitor, conditions)
         let service = try await open(setup, routes, revocations: backplane.revocations)

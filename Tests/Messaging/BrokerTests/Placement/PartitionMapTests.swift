@@ -26,6 +26,13 @@ import Testing
         #expect(PartitionMap(partitions: 64, shards: 8, hasMesh: true).shard(of: PartitionID(64)) == 0, "keys stay")
     }
 
+    @Test("from eight shards on, the mesh's shard accepts no web clients")
+    func webShards() {
+        #expect(PartitionMap(partitions: 64, shards: 7, hasMesh: true).webShards == 0..<7)
+        #expect(PartitionMap(partitions: 64, shards: 8, hasMesh: true).webShards == 1..<8)
+        #expect(PartitionMap(partitions: 64, shards: 8, hasMesh: false).webShards == 0..<8)
+    }
+
     @Test("events of keys share a partition, so that they keep their order over all channels")
     func events() {
         let map = PartitionMap(partitions: 64)
