@@ -8,7 +8,7 @@ import Testing
     func paced(piece: Int) throws {
         let disk = SimulatedDisk()
         try disk.makeDirectory("/data")
-        try disk.synchronizeDirectory("/")
+        try disk.synchronizeDirectory("")
         let file = try disk.open("/data/large", creating: true)
         try disk.synchronizeDirectory("/data")
         let bytes = [UInt8](0..<250)
