@@ -21,7 +21,7 @@ import Testing
 
         /// Returns the admitted messages per tick, and the longest wait in milliseconds.
         @discardableResult
-        func run(ticks: Int, _ offered: [RoomPriority: Int], under pressure: Pressure = .calm)
+        func run(ticks: Int, _ offered: [RoomPriority: Int], under pressure: Pressure = .calm, inFlight: Int? = nil)
             -> (admitted: [RoomPriority: Int], delay: Int)
         {
             var (admitted, longest) = (offered.mapValues { _ in 0 }, 0)
@@ -41,7 +41,7 @@ import Testing
                 now = now + .milliseconds(10)
                 if gauge.add(.init(log: Double(queue) / 150), at: now) { shedder.note(gauge.pressure(at: .log)) }
                 shedder.note(pressure)
-                shedder.tick(at: now)
+                shedder.tick(at: now, inFlight: inFlight ?? queue)
             }
             return (admitted.mapValues { $0 / ticks }, longest)
         }
@@ -71,6 +71,30 @@ import Testing
         model.run(ticks: 100, load, under: .severe)
         #expect(model.run(ticks: 100, load, under: .severe).admitted == [.critical: 2, .high: 20, .normal: 20])
         #expect(model.shedder.rejected == 0)
+    }
+
+    @Test(
+        "brief pressure cuts the rate only if the window does not bound the queue",
+        arguments: [(15, 64, false), (20, 64, true), (5, 200, true)]
+    )
+    func spells(ticks: Int, inFlight: Int, cuts: Bool) {
+        let model = Model()
+        for _ in 1...2 {
+            model.run(ticks: 30, [.low: 50])
+            model.run(ticks: ticks, [.low: 50], under: .mild, inFlight: inFlight)
+        }
+        #expect((model.shedder.rejected > 0) == cuts && model.shedder.limited == [.low])
+    }
+
+    @Test("the window grows while it is full without pressure, and shrinks otherwise")
+    func window() {
+        let model = Model()
+        for (pressure, inFlight) in [(Pressure.mild, 256), (.calm, 0)] {
+            model.run(ticks: 300, [:], inFlight: 256)
+            #expect(model.shedder.lowPriorityWindow == 256 && model.shedder.limited.isEmpty)
+            model.run(ticks: 30, [:], under: pressure, inFlight: inFlight)
+            #expect(model.shedder.lowPriorityWindow == 64)
+        }
     }
 
     @Test("light traffic and the highest priority in use are not limited, whatever the pressure")

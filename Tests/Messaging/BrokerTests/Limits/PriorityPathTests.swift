@@ -18,7 +18,7 @@ import Testing
         let owner: Int
         var other: Int { owner % 3 + 1 }
 
-        init(level: UInt16 = 4, delay: Interval = .milliseconds(25)) throws {
+        init(level: UInt16 = 4, delay: Interval = .milliseconds(25), backlog: Int = 40) throws {
             let policies = RoomPriority.allCases.flatMap {
                 [
                     NamespacePolicy(prefix: Array("\($0)".utf8), priority: $0),
@@ -28,7 +28,7 @@ import Testing
             cluster = try MiniCluster(partitions: 1) {
                 $0.hub.namespaces = NamespaceTable(policies)
                 $0.hub.overloadDelay = delay
-                $0.pendingPublishes = 40
+                $0.pendingPublishes = backlog
             }
             cluster.announceLevels([1: level, 2: level, 3: level])
             cluster.run(milliseconds: 5000)
@@ -104,6 +104,18 @@ import Testing
         scene.cluster.isLost = { _, _, _ in false }
         scene.run(4000, publisher)
         #expect(publisher.published.values.count { (try? $0.get()) != nil } == 50)
+    }
+
+    @Test("beyond its window, only low priority has to wait for replies")
+    func window() throws {
+        let scene = try Scene(backlog: 100_000)
+        let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
+        scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
+        for waiting in [[], [RoomPriority.low]] {
+            for _ in 0..<40 { publisher.publish("low", "x") }
+            scene.run(10, publisher)
+            #expect(RoomPriority.allCases.filter(hub.isBackedUp(for:)) == waiting)
+        }
     }
 
     @Test("urgent best-effort messages overtake those that wait for a link, and keep their own order")

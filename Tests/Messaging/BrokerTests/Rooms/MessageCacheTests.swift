@@ -17,7 +17,11 @@ struct MessageCacheTests {
     private func cachingReplicas(of room: String, _ cluster: MiniCluster, _ client: MiniClient) -> Int {
         for _ in 0..<20 { client.publish(room, String(repeating: "x", count: 5000)) }
         cluster.run(milliseconds: 50)
-        return cluster.brokers.values.compactMap { $0.partitionState(PartitionID(0)) }.count { state in
+        return replicasWithNewest(of: room, cluster)
+    }
+
+    private func replicasWithNewest(of room: String, _ cluster: MiniCluster) -> Int {
+        cluster.brokers.values.compactMap { $0.partitionState(PartitionID(0)) }.count { state in
             #expect(state.tailBytes <= 256 << 10)
             let offsets = (1..<state.head(of: RoomName(room)).next).suffix(20)
             let read = state.read(RoomName(room), from: offsets.lowerBound, limit: 100, maxBytes: .max)
@@ -35,6 +39,7 @@ struct MessageCacheTests {
         cluster.run(milliseconds: 10)
         MiniClient.deliver(cluster, [client])
         #expect(try client.histories[command]?.get().publications.map(\.offset) == Array(1...20))
+        #expect(replicasWithNewest(of: "a", cluster) == 1)
         #expect(cachingReplicas(of: "a", cluster, client) == 1)
         #expect(cachingReplicas(of: "b", cluster, client) == 0)
     }
