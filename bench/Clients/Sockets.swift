@@ -1,4 +1,5 @@
 import Glibc
+import Synchronization
 
 /// The address on which the servers under test listen, unless they have their own network.
 let loopbackHost = "127.0.0.1"
@@ -28,25 +29,27 @@ private func withSocketAddress<R>(_ address: sockaddr_in, _ body: (UnsafePointer
     }
 }
 
-/// Returns different ports that are currently free.
+/// Below Linux's default ephemeral range, so that no outgoing connection takes a port before its server starts or while
+/// it restarts.
+private let serverPorts = 10_000..<15_000
+private let portCursor = Atomic(Int.random(in: 0..<serverPorts.count))
+
+/// Returns ports that are free for TCP and UDP. They are handed out in turn, because a probe cannot see the servers in
+/// other network namespaces.
 func freePorts(count: Int) throws -> [UInt16] {
-    var descriptors: [Int32] = []
-    defer { for descriptor in descriptors { close(descriptor) } }
     var ports: [UInt16] = []
-    for _ in 0..<count {
-        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        guard descriptor >= 0 else { throw BenchError("no socket: \(lastError())") }
-        descriptors.append(descriptor)
-        guard withSocketAddress(loopback(port: 0), { bind(descriptor, $0, $1) }) == 0 else {
-            throw BenchError("no free port: \(lastError())")
+    for _ in serverPorts where ports.count < count {
+        let turn = portCursor.wrappingAdd(1, ordering: .relaxed).newValue
+        let port = UInt16(serverPorts.lowerBound + turn % serverPorts.count)
+        let isFree = try [SOCK_STREAM, SOCK_DGRAM].allSatisfy { kind in
+            let probe = socket(AF_INET, Int32(kind.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
+            guard probe >= 0 else { throw BenchError("no socket: \(lastError())") }
+            defer { close(probe) }
+            return withSocketAddress(loopback(port: port)) { bind(probe, $0, $1) } == 0
         }
-        var address = sockaddr_in()
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { _ = getsockname(descriptor, $0, &length) }
-        }
-        ports.append(UInt16(bigEndian: address.sin_port))
+        if isFree { ports.append(port) }
     }
+    guard ports.count == count else { throw BenchError("too few ports in \(serverPorts) are free") }
     return ports
 }
 
