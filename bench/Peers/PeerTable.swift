@@ -12,6 +12,9 @@ struct PeerFigure: Equatable {
 
     init(_ name: String, _ unit: String, _ goal: Goal?) { (self.name, self.unit, self.goal) = (name, unit, goal) }
 
+    /// Only such a figure divides into the kernel's part and the server's own.
+    var isProcessorTime: Bool { name.hasPrefix("CPU ") }
+
     var prefersMore: Bool {
         switch goal {
         case .ratio(.atLeast), .absolute(.atLeast): true
@@ -52,9 +55,13 @@ struct PeerTable {
             let ratio = medianRatio(own.values, best?.value.values ?? [])
             var line = [figure.name, figure.unit, cell(own.middle), best?.key ?? "", cell(best?.value.middle)]
             line.append(cell(ratio))
+            func verdict(_ value: Double?, _ bound: Bound, unit: String) -> [String] {
+                let share = figure.isProcessorTime ? median(own.kernelShares) : nil
+                return verdicts.cells(value, bound, unit: unit, inKernel: share.map { $0 * (value ?? 0) })
+            }
             switch figure.goal {
-            case .ratio(let bound): line += verdicts.cells(ratio, bound, unit: "x")
-            case .absolute(let bound): line += verdicts.cells(own.middle, bound, unit: figure.unit)
+            case .ratio(let bound): line += verdict(ratio, bound, unit: "x")
+            case .absolute(let bound): line += verdict(own.middle, bound, unit: figure.unit)
             case nil: line += ["", ""]
             }
             return line + [cell(own.kernelPercent), cell(best?.value.kernelPercent)]

@@ -24,11 +24,17 @@ struct Verdicts {
     private var missed = 0
 
     /// Returns the cells for the goal and the verdict. A goal for which nothing was measured is not missed.
-    mutating func cells(_ value: Double?, _ bound: Bound?, unit: String) -> [String] {
+    ///
+    /// - Parameter inKernel: the kernel's part of a CPU time. If that alone exceeds the goal, the verdict says so, and
+    ///   the benchmark does not fail.
+    mutating func cells(_ value: Double?, _ bound: Bound?, unit: String, inKernel: Double? = nil) -> [String] {
         guard let bound else { return ["", ""] }
         let goal = "\(bound.text) \(unit)"
         guard let value else { return [goal, "not measured"] }
         judged += 1
+        if let inKernel, !bound.admits(inKernel), !bound.admits(value) {
+            return [goal, "kernel-bound (\(format(inKernel)) \(unit))"]
+        }
         if !bound.admits(value) { missed += 1 }
         return [goal, bound.admits(value) ? "met" : "not met"]
     }

@@ -28,6 +28,19 @@ import Testing
         #expect(judged(.ratio(.atMost(1)), ["vencejo": [1]]).hasSuffix("not measured"))
     }
 
+    @Test(
+        "a CPU goal is kernel-bound only if the kernel's part alone exceeds it",
+        arguments: [("CPU time", 0.75, "kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met")]
+    )
+    func kernelBound(name: String, share: Double, verdict: String) {
+        let figure = PeerFigure(name, "us", .ratio(.atMost(1)))
+        var table = PeerTable()
+        table.add(figure, 8, kernel: share)
+        table.add(figure, 4, of: "peer", kernel: 0.9)
+        let (detail, breaches) = table.judge()
+        #expect(detail.rows[0][7] == verdict && breaches.isEmpty == (verdict != "not met"))
+    }
+
     @Test("the imbalance is that of the worst node, and counts only shards")
     func imbalance() {
         let use = Utilization(threads: [["shard 0": 5, "shard 1": 5], ["shard 0": 3, "shard 1": 1, "log": 9]])
