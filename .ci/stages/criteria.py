@@ -20,6 +20,10 @@ SOAK = Benchmark("soak", "capacity hold --profile 10k --seconds {soak}", SMALL)
 PROFILES = [
     Benchmark(size, f"capacity hold --profile {size} --no-kill", f"{SMALL} --nodes 3") for size in ("20k", "50k")
 ]
+SPREADS = [
+    Benchmark(f"20k-on-{nodes}", f"capacity hold --profile 20k --nodes {nodes} --seconds 10 --no-kill", SMALL)
+    for nodes in (2, 8)
+]
 BURST = Benchmark("burst", "idle --no-redis", "--connections 200 --settle 0.5")
 RESUBSCRIBE = Benchmark("resubscribe", "resubscribe", "--clients 30 --seconds 3")
 SCALE = Benchmark("scale", "scale", "--clients 60 --rooms 6 --missed 10 --publishers 3 --seconds 0.5 --rounds 1")
@@ -70,6 +74,7 @@ LOAD = [
         phase="phase3",
     ),
     Criterion("Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="phase2"),
+    Criterion("20,000 connections also meet the objectives on 2 and on 8 nodes", *map(Succeeds, SPREADS)),
     Criterion(
         "A controlled burst drops nothing",
         Test("DeliveryTests/burst"),
@@ -123,6 +128,7 @@ CHAOS = [
     Criterion(
         "Overload degrades service gracefully, and critical messages go first",
         *tests("DeliveryTests/priorities DeliveryTests/stalledStored DeliveryTests/backedUp UpgradeTests/ceiling"),
+        *tests("PriorityPathTests/backlog SheddingTests/publishes SheddingTests/fanOut SheddingTests/loweredSize"),
         AtMost(OVERLOAD, "alerts, flood at low priority", "errors", 0),
         Succeeds(OVERLOAD),
     ),
@@ -146,9 +152,9 @@ SECURITY = [
     Criterion("Protection from denial of service", *tests("UpgradeTests/slowHead FloodTests/floods")),
     Criterion("No Swift package has a known vulnerability", Scan()),
     Criterion(
-        "Refusing a forged token costs at most half as much as admitting a client, and no more in a surge",
+        "Refusing a forged token costs at most half as much as admitting a client, also in a surge",
         Column(ADMISSION, "CPU for refusing", "median", 0.5),
-        Column(ADMISSION_SURGE, "CPU for refusing", "median", 1),
+        Column(ADMISSION_SURGE, "CPU for refusing", "median", 0.5),
         *map(Succeeds, (ADMISSION, ADMISSION_SURGE)),
     ),
     Criterion(
