@@ -5,6 +5,8 @@ Sections that already have a result are skipped, so an interrupted run can be re
 
 import argparse
 import json
+import os
+import shutil
 import subprocess
 import sys
 import time
@@ -24,7 +26,7 @@ def parse_options() -> argparse.Namespace:
     add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
     add("--vencejo", type=Path, help="by default the one next to bench")
     add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
-    add("--python", help="as for `bench regions`")
+    add("--python", help="as for `bench regions`; by default that of .ci/test or this one, if it has the SDK")
     add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
     add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")
@@ -38,6 +40,16 @@ def parse_options() -> argparse.Namespace:
     if options.tiny:
         options.results /= "tiny"
     return options
+
+
+def find_sdk() -> str | None:
+    """A Python that has centrifuge-python."""
+    for python in os.environ.get("VENCEJO_PYTHON", ""), str(ROOT / ".build/venv/bin/python"), sys.executable:
+        probe = [python, "-c", "import centrifuge"]
+        if shutil.which(python) and subprocess.call(probe, stderr=subprocess.DEVNULL) == 0:
+            return python
+    print("regions: the SDK is not measured; run `pip install centrifuge-python`, or pass --python", flush=True)
+    return None
 
 
 def measure(section: Section, options: argparse.Namespace, seconds: float) -> str:
@@ -73,11 +85,15 @@ def main() -> int:
     files = {section.name: options.results / f"{section.name}.json" for section in SECTIONS}
     wanted = options.sections or [name for name, file in files.items() if not file.exists()]
     deadline = time.monotonic() + options.minutes * 60
-    for section in SECTIONS:
+    if "regions" in wanted and options.minutes > 0:
+        options.python = options.python or find_sdk()
+    for section in (section for section in SECTIONS if section.name in wanted):
         start = time.monotonic()
-        if section.name in wanted and start + section.seconds <= deadline:
-            outcome = measure(section, options, min(deadline - start, 2 * section.seconds + 30))
-            print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
+        if start + section.seconds > deadline:
+            print(f"{section.name}: SKIPPED, its {section.seconds} s do not fit into --minutes", flush=True)
+            continue
+        outcome = measure(section, options, min(deadline - start, 2 * section.seconds + 30))
+        print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
         sys.exit(f"there are no results in {options.results}, so the page is unchanged")

@@ -1,11 +1,13 @@
 """The generated blocks of the page. Each turns the reports of some sections into tables and at most one plot."""
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
 from plots import Bar
-from tables import Report, detail, measurements, table
+from tables import Report, Row, detail, measurements, table
 
+PEERS = {"redis": "Redis", "valkey": "Valkey", "nats": "nats-server"}
 MET = "objectives met"
 FAULTY = "faulty=lost, duplicated or reordered"
 P50, P95, P99 = (f"{name}={name}, ms" for name in ("p50", "p95", "p99"))
@@ -20,16 +22,23 @@ class Plot(NamedTuple):
 Parts = list[str | Plot]
 
 
+def verdict(is_met: bool) -> str:
+    return "met" if is_met else "not met"
+
+
+def peer_bar(row: Row) -> Bar:
+    ratio = float(row["ratio"])
+    outcome = row["verdict"].split(" (")[0] or "no goal"
+    return Bar(f"{row['work']} ({row['peer']})", ratio if row["unit"] == "1/s" else 1 / ratio, outcome)
+
+
 def peers(*reports: Report) -> Parts:
     rows = [row for report in reports for row in detail(report, "Peers")]
-    bars = [
-        Bar(f"{row['work']} ({row['peer']})", ratio if row["unit"] == "1/s" else 1 / ratio, row["verdict"] == "not met")
-        for row in rows
-        if (ratio := float(row["ratio"] or 0)) > 0
-    ]
+    rows = [row | {"peer": PEERS.get(row["peer"], row["peer"])} for row in rows]
+    bars = [peer_bar(row) for row in rows if float(row["ratio"] or 0) > 0]
     threads = [row for report in reports for row in detail(report, "CPU per thread")]
     return [
-        Plot("Times better than the peer, logarithmic. Orange: short of the goal.", bars, are_ratios=True),
+        Plot("Vencejo compared with the best peer (logarithmic scale)", bars, are_ratios=True),
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
@@ -60,11 +69,11 @@ def profiles(*reports: Report) -> Parts:
 
 def ramp(report: Report) -> Parts:
     bars = [
-        Bar(f"{row['connections']:,} connections, {row['target']}", row["p95"], row["remarks"] != MET)
+        Bar(f"{row['connections']:,} connections, {row['target']}", row["p95"], verdict(row["remarks"] == MET))
         for row in measurements(report, "messages")
     ]
     return [
-        Plot("Delivery p95 in ms, by publish rate. Orange: an objective is missed.", bars),
+        Plot("Delivery p95 as connections and publishes per second rise", bars),
         table(detail(report, "Operating limit"), "finding", "remarks=result"),
     ]
 
@@ -87,8 +96,15 @@ def goals(report: Report) -> str:
 
 def overload(report: Report) -> Parts:
     rates = detail(report, "Other publishes")
+    plain, before, during, after = (row["p99"] for row in measurements(report))
+    bars = [
+        Bar("before the flood", before, "no goal"),
+        Bar("during the flood", during, verdict(during <= report["goals"][0]["limit"])),
+        Bar("after the flood", after, "no goal"),
+        Bar("same flood without priorities", plain, "no goal"),
+    ]
     return [
-        Plot("p99 of alerts in ms", [Bar(row["scenario"], row["p99"]) for row in measurements(report)]),
+        Plot("p99 latency of critical alerts", bars),
         goals(report),
         table(rates, "phase=other publishes/s", "offered", "accepted", "rejected", "held back by backpressure"),
     ]
@@ -98,10 +114,27 @@ def regions(report: Report) -> Parts:
     return [table(measurements(report), "scenario", "target=case", "rate=per second", P50, P99, FAULTY), goals(report)]
 
 
+def highest(rows: list[Row], key: str) -> str:
+    """A word such as "never" is worse than any number."""
+    cells = [row[key] for row in rows if row[key] not in ("", "-")]
+    return max(cells, key=lambda cell: float(cell) if cell[0].isdigit() else math.inf, default="")
+
+
 def faults(report: Report) -> Parts:
-    rows = [a | b for a, b in zip(detail(report, "Longest silence"), detail(report, "What the checker found"))]
-    pauses = ["publishers p50 ms=pause p50, ms", "p99 ms=p99, ms", "its clients served s=own clients served after, s"]
-    return [table(rows, "fault", *pauses, "acknowledged", "lost", "duplicated", "reordered")]
+    """One row per fault, with the worst times and the total counts of its victims."""
+    times = ["publishers p50 ms=pause p50, ms", "p99 ms=p99, ms", "its clients served s=own clients served after, s"]
+    counts = ["acknowledged", "lost", "duplicated", "reordered"]
+    rows = []
+    for fault in dict.fromkeys(line["scenario"] for line in measurements(report)):
+        pauses, checks = (
+            [row for row in detail(report, title) if row["fault"] == fault]
+            for title in ("Longest silence", "What the checker found")
+        )
+        worst = {key: highest(pauses, key) for key in (column.split("=")[0] for column in times)}
+        rows.append({"fault": fault} | worst | {key: sum(int(row[key]) for row in checks) for key in counts})
+    skipped = {line["scenario"]: line["notRun"] for line in report["measurements"] if "notRun" in line}
+    notes = [f"- Not run: {fault} ({reason.splitlines()[0]})" for fault, reason in skipped.items()]
+    return [table(rows, "fault", *times, *counts), "\n".join(notes)]
 
 
 def memory(report: Report) -> Parts:

@@ -3,12 +3,10 @@
 import re
 from pathlib import Path
 
-from blocks import BLOCKS, SOURCES
+from blocks import BLOCKS, PEERS, SOURCES
 from plots import chart
 from sections import SECTIONS
 from tables import Report, table
-
-PEERS = {"redis": "Redis", "valkey": "Valkey", "nats": "nats-server"}
 
 
 def conditions(reports: dict[str, Report]) -> str:

@@ -26,10 +26,8 @@ SECTIONS = [
     Section("cluster", 60, "peers --workloads idle,shards,crowd", TINY_PEERS),
     hold("100k", 85, "--publish-rate 100 --seconds 15"),
     Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
-    Section("regions", 45, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),
-    Section(
-        "faults", 60, "faults --cells kill,stop,blackhole,drain --victims owner --rounds 1", "--cells kill --nodes 3"
-    ),
+    Section("regions", 80, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),
+    Section("faults", 540, "faults --rounds 1", "--cells kill --victims owner --nodes 3"),
     hold("10k", 10, "--seconds 5"),
     hold("20k", 25, "--seconds 5"),
     hold("50k", 45, "--seconds 5"),
@@ -53,5 +51,5 @@ SECTIONS = [
     Section("presence", 10, "presence", "--members 200"),
     Section("schedule", 20, "schedule --seconds 10 --kills 1", "--messages 200 --seconds 5"),
     Section("neighbours", 25, "redis neighbours --rounds 1", "--members 1000 --linger 0.1"),
-    Section("backup", 25, "backup --fill 64 --seconds 3 --rounds 1", "--fill 1 --seconds 0.5"),
+    Section("backup", 45, "backup --fill 64 --seconds 3 --rounds 1", "--fill 1 --seconds 0.5"),
 ]
