@@ -30,7 +30,9 @@ import Testing
 
     @Test(
         "a CPU goal is kernel-bound only if the kernel's part alone exceeds it",
-        arguments: [("CPU time", 0.75, "kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met")]
+        arguments: [
+            ("CPU time", 0.75, "kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met"),
+        ]
     )
     func kernelBound(name: String, share: Double, verdict: String) {
         let figure = PeerFigure(name, "us", .ratio(.atMost(1)))
