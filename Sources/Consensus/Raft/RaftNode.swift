@@ -113,8 +113,8 @@ package struct RaftNode: Sendable {
     /// The replica is faulty, but at most its newest entries and votes are missing.
     package var mayLackEnd: Bool { integrity.mayLackEnd }
     private var isSnapshotApplied: Bool { applyQueue.snapshotIndex <= log.applied }
-    private var softState: SoftState { SoftState(role: role, leader: leader, term: term) }
-    private var hardState: HardState { HardState(term: term, vote: voter.vote, commit: log.commit) }
+    private var softState: SoftState { mutating get { SoftState(role: role, leader: leader, term: term) } }
+    private var hardState: HardState { mutating get { HardState(term: term, vote: voter.vote, commit: log.commit) } }
 
     /// Whether this leader is the only voter. No other node can have replaced it, so reads need no confirmation.
     package var leadsAlone: Bool {
@@ -489,15 +489,15 @@ package struct RaftNode: Sendable {
     // MARK: - Ready
 
     /// Whether `takeReady` would return anything.
-    package var hasReady: Bool {
+    package mutating func hasReady() -> Bool {
         !outbox.isEmpty || storage.hasUnwritten(in: log) || reads.hasReady || applyQueue.hasSnapshot || replicator.isDue
             || softState != emittedSoftState || storage.mustEmit(hardState) || canApply
     }
 
-    private var canApply: Bool { applyQueue.hasEntries(in: log, role: role) }
+    private var canApply: Bool { mutating get { applyQueue.hasEntries(in: log, role: role) } }
 
     package mutating func takeReadyIfAny(into ready: inout Ready) -> Bool {
-        guard hasReady else { return false }
+        guard hasReady() else { return false }
         takeReady(into: &ready)
         return true
     }

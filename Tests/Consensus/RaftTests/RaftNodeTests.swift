@@ -107,7 +107,8 @@ struct RaftNodeTests {
             let entry = try #require(next([number]))
             #expect(entry == Entry(term: 1, index: single.lastIndex + 1, kind: .command, data: [number]))
             single.appendedAlone(entry)
-            #expect(single.appliedIndex == entry.index && single.stableIndex == entry.index && !single.hasReady)
+            #expect(single.appliedIndex == entry.index && single.stableIndex == entry.index)
+            #expect(single.hasReady() == false)
         }
         let proposal = single.propose([4])
         #expect(proposal == .accepted(term: 1, index: 5))
@@ -312,7 +313,7 @@ struct RaftNodeTests {
         #expect(ready.hardState?.commit == 2)
         #expect(!ready.mustSync)
         #expect(ready.committed.map(\.index) == [1, 2])
-        #expect(!follower.hasReady)
+        #expect(follower.hasReady() == false)
     }
 
     @Test("nothing is handed out twice")
@@ -395,10 +396,10 @@ struct RaftNodeTests {
         #expect(read?.peer == two)
         #expect(read?.from == 1)
         #expect(ready.committed.isEmpty)
-        #expect(!follower.hasReady)
+        #expect(follower.hasReady() == false)
         // An empty read is retried at the next tick.
         follower.onEntriesRead(read!, entries: [])
-        #expect(!follower.hasReady)
+        #expect(follower.hasReady() == false)
         follower.tick()
         follower.takeReady(into: &ready)
         #expect(ready.logReads == [read!])

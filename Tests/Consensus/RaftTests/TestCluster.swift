@@ -221,7 +221,7 @@ final class TestCluster {
     /// Takes one Ready and does what it says, up to the sync. False when there was nothing.
     @discardableResult
     func processReady(_ position: Int) -> Bool {
-        guard replicas[position].node?.hasReady == true else { return false }
+        guard replicas[position].node?.hasReady() == true else { return false }
         let id = replicas[position].id
         replicas[position].node!.takeReady(into: &ready)
         let term = replicas[position].node!.term

@@ -18,7 +18,7 @@ extension PartitionState {
         var isMoved = false
     }
 
-    /// One room of a partition.
+    /// One room of a partition. The queries that every message needs are inlined, because a call would copy the room.
     struct Room: Sendable {
         var name: RoomName
         var epoch: UInt64
@@ -50,7 +50,9 @@ extension PartitionState {
         static let free = Room(name: RoomName([UInt8]()), epoch: 0, policy: NamespacePolicy())
 
         /// Whether only subscribers would notice if the room were deleted.
-        var isEmpty: Bool { first == next && producers.isEmpty && !hasTable && stream?.keepsRoom != true }
+        @inline(__always) var isEmpty: Bool {
+            first == next && producers.isEmpty && !hasTable && stream?.keepsRoom != true
+        }
 
         var streamExpiry: Timestamp { stream?.nextExpiry(next: next, hasMessages: first < next) ?? .max }
 
@@ -85,8 +87,9 @@ extension PartitionState {
         }
 
         /// Approximate size of the retained messages in the log.
-        var retainedBytes: Int { anchors.first.map(size(from:)) ?? 0 }
+        @inline(__always) var retainedBytes: Int { anchors.first.map(size(from:)) ?? 0 }
 
+        @inline(__always)
         private func size(from anchor: Anchor) -> Int {
             Int(bytes - anchor.bytesBefore) + Int(next - anchor.offset) * (name.count + 48)
         }
@@ -169,6 +172,7 @@ extension PartitionState {
             return rows
         }
 
+        @inline(__always)
         private func beginsRun(_ offset: UInt64, _ time: Timestamp, after anchor: Anchor?, isTimed: Bool) -> Bool {
             guard let anchor else { return true }
             if offset >= anchor.offset + PartitionState.anchorInterval { return true }
@@ -187,6 +191,7 @@ extension PartitionState {
 
         /// The first offset that the policy retains. This is exact for a limit by count, while limits by time and size
         /// remove whole runs.
+        @inline(__always)
         func firstRetained(at now: Timestamp) -> UInt64 {
             let (count, size, time) = (policy.retentionCount, policy.retentionBytes, policy.retentionMilliseconds)
             if time > 0, lastTime + time < now { return next }
@@ -198,6 +203,7 @@ extension PartitionState {
         }
 
         /// Returns the last of the consecutive runs after the first one for which `isPassed` is true.
+        @inline(__always)
         private func lastLaterRun(where isPassed: (Anchor) -> Bool) -> Anchor? {
             guard anchors.count > 1, isPassed(anchors[1]) else { return nil }
             var (low, high) = (1, anchors.count)
@@ -210,7 +216,7 @@ extension PartitionState {
         }
 
         /// Whether a cursor may keep messages beyond retention. Only its own consumer reads those.
-        var isHeld: Bool { cursors.hasHolders }
+        @inline(__always) var isHeld: Bool { cursors.hasHolders }
 
         /// The first offset that a cursor holds within its backlog limit, or `next`.
         private var firstHeld: UInt64 {

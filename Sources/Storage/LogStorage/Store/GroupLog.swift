@@ -58,6 +58,7 @@ struct GroupLog: Sendable {
     }
 
     /// Whether entries from `index` on may be appended to a log that ends at `last`.
+    @inline(__always)
     func accepts(_ index: LogIndex, after last: LogIndex) -> Bool {
         if index == last + 1 { return true }
         if index <= last { return index >= first && index > 0 }

@@ -1,5 +1,6 @@
 import Broker
 import OwnThread
+import PeerProtocol
 import Primitives
 import Raft
 import Testing
@@ -18,6 +19,27 @@ struct DeferralTests {
         #expect(scene.takeMessages().count == 2 * 9)
         scene.cluster.run(milliseconds: 20)
         #expect(Set((1...3).map { scene.cluster.broker($0).raftNode(scene.group)?.appliedIndex }).count == 1)
+    }
+
+    @Test("followers of a busy partition of rooms learn of a commit with the next entry, or two ticks later")
+    func busyRooms() throws {
+        let cluster = try MiniCluster(nodes: 3, partitions: 1)
+        cluster.run(milliseconds: 1000)
+        let (client, group) = (MiniClient(cluster, on: 1), GroupID(partition: PartitionID(0)))
+        var emptyAppends = 0
+        cluster.change = { _, message in
+            guard case .raft(group, let raft) = message, case .append(let request) = raft.body else { return }
+            if request.entries.isEmpty { emptyAppends += 1 }
+        }
+        for _ in 0..<20 {
+            client.publish("a", "x")
+            cluster.settle()
+            cluster.run(milliseconds: 10)
+        }
+        let whileBusy = emptyAppends
+        cluster.run(milliseconds: 10)
+        #expect(whileBusy < 20 && emptyAppends == whileBusy + 2)
+        #expect(Set((1...3).map { cluster.broker($0).raftNode(group)?.appliedIndex }).count == 1)
     }
 
     @Test("a follower applies small entries sixteen at a time, and a large one as soon as it is committed")
