@@ -573,7 +573,7 @@ targets += folder(
 // build time, so it is only for those that other modules call on hot paths.
 let inlinedTargets = [
     "Primitives", "Locks", "EventLoops", "Raft", "PeerProtocol", "LogFormat", "Rooms", "Hubs", "FanOut", "Tracing",
-    "RESP", "WebSocket",
+    "RESP", "WebSocket", "Access",
 ]
 for target in targets where inlinedTargets.contains(target.name) {
     target.swiftSettings? += unsafe(["-enable-testing"], .release)

@@ -45,7 +45,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     private var readDoublings: UInt8 = 0
     private var needed: UInt32 = 1
 
-    private var group: StreamGroup
+    private var group: SocketGroup
     /// Gets the input. It is set before the stream reads, and cleared after `closed`.
     package var handler: (any ByteStreamHandler)?
     /// The first write since the last flush, if nothing was waiting before it.
@@ -56,7 +56,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     /// If a full read was handled in less than this time, the next one may be twice as large.
     private static let quickRead = Interval.milliseconds(1)
 
-    init(_ group: StreamGroup) {
+    init(_ group: SocketGroup) {
         self.group = group
         super.init(takesInput: true)
     }
@@ -491,7 +491,7 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         sendGathered()
         isFinishing = true
         if !hasQueue { shutdown(descriptor, Int32(SHUT_WR)) }
-        shard.loop.scheduleTask(in: .nanoseconds(Int64(clamping: linger.nanoseconds))) { self.close(.local) }
+        group.close(self, after: linger)
     }
 
     private func notifyClosed(_ reason: StreamCloseReason) {

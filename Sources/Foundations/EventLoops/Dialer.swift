@@ -116,7 +116,7 @@ private final class Attempt: PollHandle, @unchecked Sendable {
     }
 
     private func succeed(_ socket: Int32) {
-        ByteStream(StreamGroup(shard: shard, settings: settings)).begin(socket, makeHandler)
+        ByteStream(SocketGroup(shard: shard, settings: settings)).begin(socket, makeHandler)
     }
 
     private func end(with reason: String) {

@@ -103,7 +103,7 @@ package final class Listener: Sendable {
 
 /// A listening socket. Confined to its loop, except for `end`.
 private final class ListeningSocket: PollHandle, @unchecked Sendable {
-    private let takers: [StreamGroup]
+    private let takers: [SocketGroup]
     private let prefersFirst: @Sendable () -> Bool
     private let pauses: SharedCounter
     private let accepted: SharedCounter
@@ -118,7 +118,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
         _ accepted: SharedCounter,
         _ accept: @escaping @Sendable (Shard, ByteStream) -> (any ByteStreamHandler)?
     ) {
-        self.takers = takers.map { StreamGroup(shard: $0, settings: settings.stream) }
+        self.takers = takers.map { SocketGroup(shard: $0, settings: settings.stream) }
         prefersFirst = settings.prefersFirstShard
         self.pauses = pauses
         self.accepted = accepted
@@ -164,7 +164,7 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
         }
     }
 
-    private func begin(_ socket: Int32, on taker: StreamGroup) {
+    private func begin(_ socket: Int32, on taker: SocketGroup) {
         taker.shard.wake()
         ByteStream(taker).begin(socket) { accept(taker.shard, $0) }
     }

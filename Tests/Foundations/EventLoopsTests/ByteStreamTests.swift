@@ -237,6 +237,30 @@ private final class Quitter: ByteStreamHandler {
         }
     }
 
+    @Test("finished streams are closed after their own linger times, although their peers stay")
+    func lingering() async throws {
+        let shards = Shards(count: 1)
+        let log = FrameEcho.Log()
+        let peers = Lock<[String]>([])
+        let listener = try await Listener.open(ListenerSettings(host: "127.0.0.1", port: 0), on: shards.all) {
+            _,
+            stream in
+            let isPatient = peers.withLock {
+                $0.append(stream.peerAddress)
+                return $0.count % 4 == 1
+            }
+            stream.finish(linger: isPatient ? .seconds(3600) : .milliseconds(10))
+            return FrameEcho(stream, log)
+        }
+        let clients = try (0..<8).map { _ in try RawSocket(port: listener.port) }
+        #expect(eventually { log.closed.count >= 6 })
+        await listener.close()
+        #expect(log.closed.count == 6)
+        let seen = peers.withLock { $0 }
+        #expect(seen == clients.map { _ in "127.0.0.1" })
+        try await shards.shutDown()
+    }
+
     @Test("a connection that is idle after a burst of 64 KiB holds less than 1 KiB")
     func idleMemory() async throws {
         _ = DescriptorLimit.raise()

@@ -1,8 +1,9 @@
 import Primitives
 import Rooms
-import Sessions
 import Testing
 import WebSocket
+
+@testable import Sessions
 
 /// Sessions without sockets: the test is the event loop and the kernel.
 @Suite struct SessionTests {
@@ -124,9 +125,15 @@ import WebSocket
         return request
     }()
 
-    private static func frame(_ kind: Opcode, _ text: String) -> [UInt8] {
+    private static func frame(_ kind: Opcode, _ text: String, isFinal: Bool = true) -> [UInt8] {
         var frame: [UInt8] = []
-        FrameWriter.append(kind, Array(text.utf8), mask: MaskingKey(rawValue: 0x0102_0304), to: &frame)
+        FrameWriter.append(
+            kind,
+            Array(text.utf8),
+            isFinal: isFinal,
+            mask: MaskingKey(rawValue: 0x0102_0304),
+            to: &frame
+        )
         return frame
     }
 
@@ -156,6 +163,40 @@ import WebSocket
         let replies = String(decoding: node.stream.last, as: UTF8.self)
         #expect(replies.contains(#""id":1,"connect""#) && replies.contains(#""id":2,"subscribe""#))
         #expect(replies.contains(#""subs":"#) == (channel == "other"))
+    }
+
+    @Test("fragments that arrive in separate reads are joined for each connection")
+    func fragments() {
+        let node = Node()
+        let streams = node.crowd(2)
+        for stream in streams { stream.receive(SessionTests.frame(.text, "", isFinal: false)) }
+        for (id, stream) in zip(5..., streams) {
+            stream.receive(SessionTests.frame(.continuation, #"{"id":\#(id),"#, isFinal: false))
+        }
+        for (id, stream) in zip(5..., streams) {
+            stream.receive(SessionTests.frame(.continuation, #""subscribe":{"channel":"news"}}"#))
+            node.settle()
+            #expect(String(decoding: stream.last, as: UTF8.self).contains(#"{"id":\#(id),"subscribe""#))
+        }
+    }
+
+    @Test("a closed connection's timer does not close its successor")
+    func reusedSlot() {
+        let node = Node { $0.handshakeTimeout = .seconds(10) }
+        node.stream.close()
+        let next = Stream(highWater: 1 << 20)
+        for second in 1...16 {
+            node.loop.now = node.loop.now + .seconds(1)
+            if second == 5 { next.handler = node.edge.accept(next, isShort: false, isLast: false) }
+            node.edge.tick(now: node.loop.now, wall: node.loop.wall)
+            if second >= 5 { #expect(next.isClosed == (second == 16)) }
+        }
+    }
+
+    @Test("a client id is a version 4 UUID with all its other bits")
+    func clientID() {
+        let id = ClientIDs.uuid(0x0123_4567_89AB_CDEF, 0xFEDC_BA98_7654_3210)
+        #expect(String(decoding: id, as: UTF8.self) == "01234567-89ab-4def-bedc-ba9876543210")
     }
 
     @Test("long turns do not starve a fan-out")

@@ -60,7 +60,7 @@ package final class EdgeDiagnostics {
 
     /// - Parameter client: an address, or an `Identity.logName`.
     func refused(client: String, _ reason: String) {
-        let separator = client.firstRange(of: ", user ")
+        let separator = client.utf8.contains(UInt8(ascii: ",")) ? client.firstRange(of: ", user ") : nil
         var identity = Identity(user: separator.map { Array(client[$0.upperBound...].utf8) } ?? [])
         identity.address = String(client[..<(separator?.lowerBound ?? client.endIndex)])
         refused(identity, in: nil, reason)
