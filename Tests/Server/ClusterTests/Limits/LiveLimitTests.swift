@@ -66,8 +66,9 @@ extension RealProcesses {
 
         @Test("a flooded cluster sheds low priority, loses nothing, and recovers", .thorough, .timeLimit(.minutes(5)))
         func flood() async throws {
+            // A few publishers would only be slowed down by the window.
             let result = try await BenchProgram.run(
-                ["overload", "--seconds", "6", "--fan-out", "6", "--publishers", "6", "--alert-rate", "10"] + [
+                ["overload", "--seconds", "6", "--fan-out", "6", "--publishers", "600", "--alert-rate", "10"] + [
                     "--critical-p99", "10000", "--patience", "60",
                 ],
                 within: 280
