@@ -181,7 +181,12 @@ void playRound(Client client, String scenario) {
 
 Client client = vars.getObject('client')
 try {
-    if (!client) {
+    if (Label == 'warm-up') {
+        // Compiling this script and loading its classes takes seconds, which must not count as handshake time.
+        client = arrive()
+        client.open(setting('TOKEN', ''))
+        client.close()
+    } else if (!client) {
         SampleResult.sampleLabel = 'handshake'
         SampleResult.samplePause()
         vars.putObject('client', client = arrive())
