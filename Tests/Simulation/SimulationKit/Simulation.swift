@@ -142,6 +142,7 @@ package final class Simulation {
         }
         for node in nodes where !node.isOutside { start(node) }
         run(until: now + .milliseconds(400))
+        if seed % 4 == 1, !options.rollsBack { injectWhileAsleep() }
         makeClients()
         if options.rollsBack { for node in nodes { takeImage(of: node) } }
         scheduleUpgrade()

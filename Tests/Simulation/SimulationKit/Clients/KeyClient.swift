@@ -148,6 +148,8 @@ final class KeyClient: Client {
             if waits {
                 batch.ticket = broker.nextTicket()
                 if pending?.command == command { pending?.ticket = batch.ticket }
+            } else if !isReadOnly, let outcome = broker.write(keyPartition: 0, batch: batch.encoded()) {
+                return keys(command, .success(outcome))
             }
             broker.execute(
                 RequestToken(session: session, command: command),

@@ -15,6 +15,15 @@ extension Simulation {
         }
     }
 
+    /// Lets a cluster without clients fall asleep, and wakes it with a fault. Clients would keep it awake.
+    func injectWhileAsleep() {
+        guard firstLevel >= FeatureLevel.quiescence, !swarm.faults.isEmpty else { return }
+        run(until: now + swarm.broker.quiesceAfter * 10 + faultRandom.milliseconds(0...500))
+        if nodes.flatMap(\.brokers).allSatisfy(\.isAsleep) { sometimes.note(.faultWhileAsleep) }
+        inject(faultRandom.pick(swarm.faults))
+        run(until: now + faultRandom.milliseconds(0...400))
+    }
+
     /// Registers how to heal a fault, and heals it after `interval` at the latest.
     private func until(_ interval: Interval, _ heal: @escaping () -> Void) {
         let id = nextHealer

@@ -266,7 +266,7 @@ struct Swarm {
         if settings.batchBytes == 300 { settings.hub.workLimit = 16 }
         settings.hub.historyLimit = random.pick([1, 3, 20, 1000])
         settings.fetchBytes = random.pick([100, 2000, 256 << 10])
-        settings.tailBytesPerPartition = random.pick([0, 500, 4000, 4 << 20])
+        settings.tailBytesPerPartition = random.pick([0, 500, 4000, 40 << 10, 4 << 20])
         settings.snapshotEntries = random.pick([3, 10, 50, 1000])
         settings.snapshotBytes = random.pick([1000, 64 << 20])
         settings.keySnapshotBytes = 0

@@ -271,7 +271,12 @@ extension Simulation {
                 levels: Dictionary(uniqueKeysWithValues: told)
             )
             for broker in node.brokers where broker.isTickDue {
-                if broker.needsFullTick { broker.tick() } else { broker.tickLightly() }
+                if broker.needsFullTick {
+                    broker.tick()
+                } else {
+                    broker.tickLightly()
+                    sometimes.note(.lightTick)
+                }
             }
             exchangeWatermarks(node)
             for edge in node.edges {

@@ -4,6 +4,7 @@ import DiskSimulation
 import LogFormat
 import LogStorage
 import Primitives
+import Rooms
 
 /// The shell around the real log: a writer that commits in groups, and a queue for everything that may take long.
 extension Simulation {
@@ -177,7 +178,10 @@ extension Simulation {
                 let entries = try store.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes)
                 sometimes.note(.readFromDisk)
                 oracle.check(entries, of: group, at: node, simulation: self)
+                func cachedBytes() -> Int { group.partition.flatMap(broker.partitionState)?.tailBytes ?? 0 }
+                let before = cachedBytes()
                 broker.onEntriesRead(token: token, asChanged(entries, of: group, at: node))
+                if cachedBytes() > before { sometimes.note(.cacheRefilled) }
             } catch {
                 if case .corrupt = error {
                     sometimes.note(.readFailed)
