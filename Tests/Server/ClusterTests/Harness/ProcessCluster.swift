@@ -338,6 +338,7 @@ final class ProcessCluster: Sendable {
     /// Waits until these nodes (default: all) are ready and know an owner for every partition. Fails immediately if a
     /// node exits.
     func awaitReady(_ indices: [Int]? = nil, within seconds: Double = 60) async throws {
+        let seconds = seconds * Executable.slowdown
         var reasons = ""
         let isReady = try await eventually(within: seconds) {
             var missing: [String] = []
@@ -445,6 +446,9 @@ func eventually(within seconds: Double, _ condition: () async throws -> Bool) as
 
 /// The program under test.
 enum Executable {
+    /// Stretches the time that programs get to become ready or to exit.
+    static let slowdown: Double = ProcessInfo.processInfo.environment["VENCEJO_SANITIZED"] == nil ? 1 : 3
+
     /// `VENCEJO_BIN`, else the one that was built with these tests.
     static func vencejo() throws -> String {
         if let named = ProcessInfo.processInfo.environment["VENCEJO_BIN"] { return named }
@@ -476,7 +480,7 @@ enum Executable {
     ) async throws -> (exit: ChildProcess.Exit, lines: [String]) {
         let lines = Lines()
         let child = try ChildProcess.start(executable, arguments, environment: environment) { lines.append($0) }
-        guard try await eventually(within: seconds, { child.exit != nil }) else {
+        guard try await eventually(within: seconds * slowdown, { child.exit != nil }) else {
             child.signal(SIGKILL)
             _ = await child.wait()
             throw ClusterFailure("\(executable) \(arguments) did not exit: \(lines.all.suffix(5))")
