@@ -4,7 +4,7 @@ struct Capacity: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Finds how much load a cluster carries within its [slo], and sizes larger ones.",
         discussion: "Nodes inherit the environment, so VENCEJO_SLO_MESSAGE_P95=50ms changes an objective.",
-        subcommands: [Ramp.self, Hold.self, Heartbeats.self, Size.self, Generator.self],
+        subcommands: [Ramp.self, Surge.self, Hold.self, Heartbeats.self, Size.self, Generator.self],
         defaultSubcommand: Ramp.self
     )
 }
@@ -100,18 +100,37 @@ struct Ramp: ParsableCommand {
             best = step
         }
         let highest = best.map { "\($0.connections) connections, \(format($0.rate)) publishes/s" }
-        var rows = [["highest load within objectives", highest ?? "none"]]
-        if !run.isHealthy, let broken = run.phases.last {
-            rows.append(["first missed", run.objectives.missed(by: broken).joined(separator: ", ")])
-            rows.append(["bottleneck", broken.bottleneck])
+        let report = try run.reportLimit("ramp", load, highest: highest, ceiling: "--max-publish-rate") {
             try run.publish(rate: steps[0].rate, seconds: seconds, label: "afterwards")
-            rows.append(["back at the first rate", run.isHealthy ? "recovered" : "still misses objectives"])
-        } else {
-            rows.append(["first missed", "nothing up to --max-publish-rate"])
         }
-        var report = run.report("ramp", load)
-        report.details.insert(.init(title: "Operating limit", columns: ["finding", "remarks"], rows: rows), at: 0)
-        if best == nil { report.breaches.append("target missed: even the first step misses an objective") }
+        try output.finish(report, Thresholds())
+    }
+}
+
+struct Surge: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        abstract: "Doubles the rate of new subscribers until an objective breaks, and names the bottleneck."
+    )
+
+    @OptionGroup var load: CapacityOptions
+    @OptionGroup var servers: ServerOptions
+    @OptionGroup var output: OutputOptions
+
+    func validate() throws { try requireOption("connect-rate", load.connectRate, in: 1...Double(load.clients)) }
+
+    func run() throws {
+        let run = try CapacityRun(load, servers)
+        var (count, left) = (Int(load.connectRate), load.clients)
+        var highest: String?
+        while count <= left {
+            try run.surge(of: count, publishRate: load.publishRate)
+            guard run.isHealthy else { break }
+            highest = "\(count) new subscribers in a second"
+            (count, left) = (2 * count, left - count)
+        }
+        let report = try run.reportLimit("surge", load, highest: highest, ceiling: "--connections") {
+            try run.publish(rate: load.publishRate, seconds: 3, label: "afterwards")
+        }
         try output.finish(report, Thresholds())
     }
 }
@@ -142,12 +161,14 @@ struct Hold: ParsableCommand {
         for window in 1...windows {
             try run.publish(rate: load.publishRate, seconds: length, label: "to \(format(length * Double(window))) s")
         }
+        let stability = Stability(run.phases.filter { $0.kind == .messages }, metrics: run.scrapeNodes())
         if !noKill, load.nodeCount >= 3 {
             try run.killNode(rate: load.publishRate)
             let label = "\(load.nodeCount - 1) nodes"
             try run.publish(rate: load.publishRate, seconds: min(length, 5), label: label, as: .recovery)
         }
         var report = run.report("hold", load)
+        report.details.insert(stability.table, at: 0)
         var missed = run.phases.flatMap { phase in
             run.objectives.missed(by: phase).map { "\(phase.kind.rawValue), \(phase.label): \($0)" }
         }

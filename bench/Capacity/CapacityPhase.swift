@@ -2,6 +2,7 @@
 struct CapacityPhase {
     enum Kind: String {
         case handshakes
+        case surge
         case messages
         case storm = "reconnect storm"
         case recovery = "after the storm"
@@ -25,6 +26,9 @@ struct CapacityPhase {
         if !tally.delivery.isClean { found.append("messages were lost or duplicated") }
         return found
     }
+
+    /// The share of connections that close per minute.
+    var churn: Double { Double(tally.closed) / Double(connections) * 60 / seconds }
 
     var bottleneck: String {
         let (commit, delivery) = (tally.acknowledgements.summary.p95, tally.messages.summary.p95)

@@ -29,8 +29,7 @@ final class CapacityRun {
             workspace: workspace,
             threads: load.threads
         ) { ($0.maxConnections, $0.retentionSeconds) = (load.clients + 1000, 120) }
-        let metrics = AdminPort.get("/metrics", cluster.file.nodes[0], milliseconds: 20_000)?.body ?? Data()
-        objectives = try Objectives(metrics: String(decoding: metrics, as: UTF8.self))
+        objectives = try Objectives(metrics: Self.scrape(cluster.file.nodes[0]))
         plan = CrowdPlan(ports: cluster.file.nodes.map(\.gatewayPort), roomSize: load.roomSize, messageSize: load.size)
         plan.connectRate = load.connectRate
         generators = try Generators(count: count, idle: plan, in: try workspace.subdirectory("generators"))
@@ -42,13 +41,28 @@ final class CapacityRun {
     /// The last phase has met all objectives.
     var isHealthy: Bool { phases.last.map(objectives.missed)?.isEmpty ?? true }
 
+    /// Each node's metrics. They are empty if it does not answer.
+    func scrapeNodes() -> [String] { cluster.file.nodes.map(Self.scrape) }
+
+    private static func scrape(_ node: ClusterFile.Node) -> String {
+        String(decoding: AdminPort.get("/metrics", node, milliseconds: 20_000)?.body ?? Data(), as: UTF8.self)
+    }
+
     // MARK: Phases
 
-    func grow(to connections: Int) throws {
+    func grow(to connections: Int) throws { try finish(.handshakes, "\(connections)", connect(upTo: connections)) }
+
+    /// Adds clients within one second, while the others publish.
+    func surge(of count: Int, publishRate: Double) throws {
+        (plan.connectRate, plan.publishRate) = (Double(count), publishRate)
+        try finish(.surge, "\(count)/s", connect(upTo: plan.connections + count))
+    }
+
+    private func connect(upTo connections: Int) throws -> UtilizationMeter {
         let (meter, expected) = (startMeter(), Double(connections - plan.connections) / plan.connectRate)
         plan.connections = connections
         try wait("connecting \(connections)", seconds: expected + Self.grace) { status.subscribed == connections }
-        try finish(.handshakes, "\(connections)", meter)
+        return meter
     }
 
     func publish(rate: Double, seconds: Double, label: String, as kind: CapacityPhase.Kind = .messages) throws {
@@ -105,6 +119,31 @@ final class CapacityRun {
     }
 
     // MARK: Report
+
+    /// Ends a search for a limit. If the last phase has missed an objective, `recover` runs a lighter one.
+    ///
+    /// - Parameter ceiling: the option that ends the search otherwise.
+    func reportLimit(
+        _ name: String,
+        _ load: CapacityOptions,
+        highest: String?,
+        ceiling: String,
+        recover: () throws -> Void
+    ) throws -> BenchmarkReport {
+        var rows = [["highest load within objectives", highest ?? "none"]]
+        if !isHealthy, let broken = phases.last {
+            rows.append(["first missed", objectives.missed(by: broken).joined(separator: ", ")])
+            rows.append(["bottleneck", broken.bottleneck])
+            try recover()
+            rows.append(["back at the first rate", isHealthy ? "recovered" : "still misses objectives"])
+        } else {
+            rows.append(["first missed", "nothing up to \(ceiling)"])
+        }
+        var report = report(name, load)
+        report.details.insert(.init(title: "Operating limit", columns: ["finding", "remarks"], rows: rows), at: 0)
+        if highest == nil { report.breaches.append("target missed: even the first step misses an objective") }
+        return report
+    }
 
     func report(_ name: String, _ load: CapacityOptions) -> BenchmarkReport {
         let lines: [Measurement] = phases.map { phase in

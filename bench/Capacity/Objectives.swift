@@ -2,12 +2,14 @@
 struct Objectives {
     /// More than 99.95 % of handshakes must succeed. `[slo]` has no setting for this.
     private static let handshakeFailures = 0.0005
+    /// Clients that arrive within a second must all be subscribed after this many.
+    private static let surgeSeconds = 1.5
     private static let names = [
         "handshake_p95", "message_p95", "ping_p95", "client_recovery", "errors", "churn",
     ]
 
     /// Seconds or ratios.
-    private var limits = ["handshake failure ratio": handshakeFailures]
+    private var limits = ["handshake failure ratio": handshakeFailures, "seconds to subscribe": surgeSeconds]
 
     /// Reads them from a node's `/metrics`, so that defaults and overrides are the node's own.
     init(metrics: String) throws {
@@ -32,15 +34,19 @@ struct Objectives {
     func missed(by phase: CapacityPhase) -> [String] {
         func p95(_ counts: LatencyCounts) -> Double? { counts.count > 0 ? counts.summary.p95 / 1000 : nil }
         let (tally, failures) = (phase.tally, phase.measurement.successRate.map { 1 - $0 })
-        let churn = Double(tally.closed) / Double(phase.connections) * 60 / phase.seconds
         let figures: KeyValuePairs<String, Double?> =
             switch phase.kind {
             case .handshakes: ["handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures]
+            case .surge:
+                [
+                    "handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures,
+                    "seconds to subscribe": phase.seconds, "message_p95": p95(tally.messages), "churn": phase.churn,
+                ]
             case .storm: ["client_recovery": phase.seconds]
             case .messages, .recovery:
                 [
                     "message_p95": p95(tally.messages), "ping_p95": p95(tally.pings), "errors": failures,
-                    "churn": churn,
+                    "churn": phase.churn,
                 ]
             }
         let missed: [String] = figures.compactMap { name, value in

@@ -26,6 +26,21 @@ import Testing
         let causes = phases.map { objectives.missed(by: $0).map { $0.prefix { $0 != " " } }.joined(separator: ",") }
         #expect(causes == ["", "message_p95", "errors", "churn", "ping_p95", "7"])
         #expect(throws: BenchError.self) { try Objectives(metrics: "") }
+
+        var surge = CapacityPhase(kind: .surge, label: "step", connections: 1, seconds: 1.2, tally: phase().tally)
+        (surge.tally.dialled, surge.tally.joined, surge.tally.handshakes) = (1, 1, surge.tally.pings)
+        #expect(objectives.missed(by: surge) == [])
+        surge.seconds = 2
+        #expect(objectives.missed(by: surge) == ["seconds to subscribe 2.00 > 1.5"])
+    }
+
+    @Test("send errors and imbalance cover all nodes and windows, and churn is that of the worst window")
+    func stability() {
+        var windows = [phase(), phase()]
+        (windows[1].use.nodes, windows[1].tally.closed) = ([0.25, 0.75], 5)
+        let pages = [1, 3].map { "messages_sent_total{node=\"n\"} 100\nsend_errors_total{node=\"n\"} \($0)\n" }
+        #expect(Stability(windows, metrics: pages).table.rows.map { $0[1] } == ["0.02", "0.03", "0.25"])
+        #expect(Stability(windows, metrics: [pages[0], ""]).sendErrors == nil)
     }
 
     @Test("the bottleneck is the saturated resource, even if that is the benchmark's own")
