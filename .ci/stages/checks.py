@@ -175,6 +175,21 @@ class Column(BenchCheck):
             return math.inf if cell == "never" else None
 
 
+class FindsLimit(BenchCheck):
+    """A rising load has broken an objective, and the cluster has recovered afterwards."""
+
+    @property
+    def title(self) -> str:
+        return f"{self.benchmark.name}: the operating limit"
+
+    def judge(self, run: Run, objectives: dict[str, str]) -> tuple[bool, str]:
+        tables = [table for table in run.report()["details"] if table["title"] == "Operating limit"]
+        findings = dict(row for table in tables for row in table["rows"])
+        if (afterwards := findings.get("back at the first rate")) is None:
+            raise Missing("the load reached no limit")
+        return afterwards == "recovered", "\n".join(f"{name}: {text}" for name, text in findings.items())
+
+
 def summarize(run: Run) -> dict:
     """What a later run is compared with: the median of each figure in each scenario."""
     report, values = run.report(), {}

@@ -25,6 +25,7 @@ class Benchmark:
     arguments: str
     small: str = ""  # further arguments for --small, which override earlier ones
     script: str = ""  # a script in this folder that reports in the format of bench
+    is_comparable: bool = True  # false if its load varies between runs, so that it has no baseline
 
 
 @dataclass

@@ -75,7 +75,8 @@ def benchmarks(criteria: list[Criterion]) -> list[Benchmark]:
 def run_stage(name: str, evidence: Evidence, options: argparse.Namespace) -> dict:
     criteria, results = list(GATES[name]), []
     if options.baseline is not None:
-        checks = [NoRegression(each, options.baseline.get(each.name), options.margin) for each in benchmarks(criteria)]
+        compared = [each for each in benchmarks(criteria) if each.is_comparable]
+        checks = [NoRegression(each, options.baseline.get(each.name), options.margin) for each in compared]
         criteria.append(Criterion(f"No figure is more than {options.margin:g} % worse than the baseline", *checks))
     for criterion in criteria:
         checks = [check.result(evidence) for check in criterion.checks]

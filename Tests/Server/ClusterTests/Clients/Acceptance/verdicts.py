@@ -57,6 +57,15 @@ class Checks(unittest.TestCase):
         self.expect(check, FAILED, report(line(), breaches=["1 lost"]))
         self.expect(check, UNCHECKED, "", report(), report(line(), line(notRun="no nft")))
 
+    def test_a_limit_must_be_reached_and_recovered_from(self) -> None:
+        for verdict, row in (
+            (PASSED, ["back at the first rate", "recovered"]),
+            (FAILED, ["back at the first rate", "still misses objectives"]),
+            (UNCHECKED, ["first missed", "nothing up to --connections"]),
+        ):
+            table = {"title": "Operating limit", "rows": [row]}
+            self.expect(checks.FindsLimit(STEADY), verdict, report(details=[table]))
+
     def test_a_skipped_or_missing_test_does_not_pass(self) -> None:
         check = checks.Test("Suite/name")
         self.expect(check, UNCHECKED, "", "<a/>", "<a><testcase/><testcase><skipped/></testcase></a>")
