@@ -47,6 +47,7 @@ package struct LoopLag: Equatable, Sendable {
 /// A loop's heartbeat, which any thread can read. A health check that had to ask the loop itself would block together
 /// with it.
 package final class LoopPulse: Sendable {
+    /// When the loop last ticked, or when it is due to tick again. Zero while it is not ticking.
     private let lastBeat = Atomic<UInt64>(0)
     private let busy = Atomic<UInt64>(0)
     /// Taken before the loop starts, so that its idle time never exceeds the time since.
@@ -62,10 +63,15 @@ package final class LoopPulse: Sendable {
         lag.update { $0.record(lateness) }
     }
 
+    /// An idle loop may sleep for longer than a health check waits, so its silence only counts from `due`.
+    func expectBeat(at due: Instant) {
+        if lastBeat.load(ordering: .relaxed) != 0 { lastBeat.store(due.nanoseconds, ordering: .relaxed) }
+    }
+
     /// The loop stops ticking on purpose.
     func stop() { lastBeat.store(0, ordering: .relaxed) }
 
-    /// The time since the last tick. Zero before the first tick and after `stop`.
+    /// How long a tick has been running or overdue. Zero before the first tick and after `stop`.
     package func silence(at now: Instant) -> Interval {
         let beat = lastBeat.load(ordering: .relaxed)
         return beat == 0 ? .zero : now - Instant(nanoseconds: beat)

@@ -203,6 +203,7 @@ final class Ticker: @unchecked Sendable {
 
     private func schedule() {
         generation += 1
+        shard.pulse.expectBeat(at: due)
         shard.loop.schedule(at: due) { [generation] in
             if generation == self.generation { self.beat() }
         }

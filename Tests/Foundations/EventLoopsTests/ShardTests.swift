@@ -130,6 +130,21 @@ import Testing
         #expect(lag.counts.suffix(3).reduce(0, +) >= 1)
     }
 
+    @Test("a sleeping loop only counts as stalled once its tick is overdue")
+    func sleeps() throws {
+        let shards = Shards(count: 1)
+        defer { try? shards.shutDownBlocking() }
+        let shard = shards[0]
+        try shard.loop.submit {
+            shard.atEveryTick { _, _ in shard.postponeTick(for: .seconds(1000)) }
+            shard.startTicking()
+        }.wait()
+        #expect(eventually { shard.pulse.lateness.ticks > 0 })
+        let now = try shard.loop.submit { MonotonicClock.now() }.wait()
+        #expect(shards.stalled(longerThan: .seconds(1), at: now + .seconds(500)).isEmpty)
+        #expect(shards.stalled(longerThan: .seconds(1), at: now + .seconds(1002)) == [0])
+    }
+
     @Test("the time that a loop works is told apart from the time that it waits")
     func busyTime() throws {
         let shards = Shards(count: 1)
