@@ -30,6 +30,7 @@ final class RoomInvalidator {
 
     private var graph: DependencyGraph { context.shared.keyCategories.graph }
     var pendingCount: Int { backlog.count }
+    var needsTicks: Bool { search.isRunning || pendingCount > 0 }
 
     func noteBestEffortMessage(in room: RoomName) {
         guard graph.watches(room: room.bytes) else { return }

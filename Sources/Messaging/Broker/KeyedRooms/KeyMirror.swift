@@ -58,6 +58,7 @@ final class KeyMirror {
     }
 
     var room: RoomName { settings.room }
+    var isComparing: Bool { isInDoubt || scan != nil || review != nil || asked != nil || !isChanged.isEmpty }
 
     func note(_ changes: KeyChanges) {
         if changes.isEverything { isInDoubt = true }

@@ -44,6 +44,11 @@ final class TableKeeper {
     /// True if there may be changes although no key has expired.
     var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
 
+    /// True while a timer runs, or work that takes one step per tick is unfinished.
+    var needsTicks: Bool {
+        sweep?.isRunning == true || vacancies?.isRunning == true || mirrors.contains { $0.isComparing }
+    }
+
     func next(_ state: inout PartitionState, at time: Timestamp, units: Int) -> [PublishCommand] {
         guard inFlight == 0 else { return [] }
         var commands: [PublishCommand] = []

@@ -28,6 +28,8 @@ struct LifecycleSweep {
         kinds = writesVacated ? [.member, .room, .client] : [.member, .client]
     }
 
+    var isRunning: Bool { run != nil }
+
     /// Returns the next changes. Those that it has returned before must have been applied to `table`.
     mutating func next(in table: KeyedTable, at now: Instant, isGone: (NodeID) -> Bool) -> [PublishCommand] {
         if let current = run.take() { return proceed(current, table) }

@@ -26,6 +26,8 @@ struct VacancyTimers {
         self.delay = delay == .zero ? VacancyTimers.fallback : delay
     }
 
+    var isRunning: Bool { searched != nil || !timers.isEmpty }
+
     /// Restarts the timer of each room that a member has left.
     mutating func note(_ effects: [PartitionState.Effect], at now: Instant) {
         for effect in effects {

@@ -65,7 +65,7 @@ final class TickPacer {
         }
         if maySleep, context.now - lastInput >= context.settings.quiesceAfter * 5,
             context.settings.shard == 0 || context.peers.areVouchedFor,
-            !quiescence.expires(by: context.now + sleepTick), !hasDeadline(within: sleepTick * 2)
+            !quiescence.expires(by: context.now + sleepTick), !hasDeadline(within: sleepTick * 2), !hasPacedWork
         {
             sleepsUntil = context.now + untilMultiple(of: sleepTick)
             sleepOn(needsLightTicks: needsLightTicks)
@@ -96,6 +96,12 @@ final class TickPacer {
         var heard = Instant.distantFuture
         if !context.peers.areVouchedFor { for peer in context.peers { heard = min(heard, peer.lastHeard) } }
         return heard + Interval(nanoseconds: context.settings.suspectAfter.nanoseconds / 20 * 19) - context.now
+    }
+
+    /// Work that writes nothing for a while leaves the groups quiet, but would crawl at one step per second.
+    private var hasPacedWork: Bool {
+        context.roomInvalidator?.needsTicks == true
+            || quiescence.awakeOrLeading.contains { $0.roomOwner?.needsTicks == true }
     }
 
     private func hasDeadline(within interval: Interval) -> Bool {

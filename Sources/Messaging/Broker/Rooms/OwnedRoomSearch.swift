@@ -8,6 +8,8 @@ struct OwnedRoomSearch {
     private var searched: [PartitionID: Owner.Tenure] = [:]
     private var unsearched: [RoomName] = []
 
+    var isRunning: Bool { !unsearched.isEmpty }
+
     /// Call it at every tick. The shard may no longer own the rooms that it returns.
     mutating func next(in context: ShardContext) -> [RoomName] {
         for replica in context.replicas.all where unsearched.count < OwnedRoomSearch.step {

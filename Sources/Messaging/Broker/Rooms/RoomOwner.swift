@@ -500,6 +500,8 @@ final class RoomOwner: Owner {
         withState { $0.isReleaseDue(at: time) || $0.nextKeyExpiry ?? .max <= time }
     }
 
+    var needsTicks: Bool { acceptsWrites && tables?.needsTicks == true }
+
     override func housekeep() {
         presence?.tick()
         guard acceptsWrites, context.settings.publishesByItself else { return }

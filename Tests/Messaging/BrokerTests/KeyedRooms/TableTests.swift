@@ -128,6 +128,25 @@ import Testing
         #expect(try events(cluster, at: one) == visits + ["vacated chat"])
     }
 
+    @Test("an idle owner reports a vacated room on time, and only then falls asleep")
+    func vacatedWhileIdle() throws {
+        let (cluster, owner, one, _) = try start {
+            ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(12))
+        }
+        cluster.skipsIdleTicks = true
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
+        report("+ann chat", "-ann chat", to: cluster, at: one)
+        cluster.run(milliseconds: 11_900)
+        #expect(!cluster.broker(owner).isAsleep)
+        cluster.run(milliseconds: 500)
+        #expect(try events(cluster, at: owner).last == "vacated chat")
+        let fallsAsleep = (0..<30).contains { _ in
+            cluster.run(milliseconds: 1000)
+            return cluster.broker(owner).isAsleep
+        }
+        #expect(fallsAsleep)
+    }
+
     @Test("a node that restarts at once has the clients of its former process reported as gone")
     func restart() throws {
         let (cluster, owner, one, _) = try start { $0.lifecycleRoom = TableTests.room }
