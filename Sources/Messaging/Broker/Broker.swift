@@ -292,7 +292,7 @@ package final class Broker {
 
     /// Takes a message from another shard of this node.
     package func onShardMessage(_ message: ShardMessage) {
-        pacer.noteInput()
+        pacer.note(message)
         context.agenda.post(message)
     }
 

@@ -6,7 +6,8 @@ import Primitives
 ///
 /// A shard is idle if it has no sessions and all its groups are quiet. It then ticks once per keepalive. After several
 /// seconds without input, all retries have run out too, and it falls asleep: it ticks about once a second. Shard 0
-/// watches the peers for the others, so it runs light ticks in between.
+/// watches the peers for the others, so it runs light ticks in between. It also reports quotas and the disk's watermark
+/// for them, so it does not pause at all while any of them is busy.
 ///
 /// Sleeping shards tick at multiples of the cluster's time. They all wake together, and a keepalive carries the TCP
 /// acknowledgement of the one that has just arrived.
@@ -24,6 +25,11 @@ final class TickPacer {
     private var planned = Interval.zero
     /// When the next full tick is due. Nil unless the shard is asleep.
     private var sleepsUntil: Instant?
+    private var nextBusyReport = Instant.zero
+    /// On shard 0: when the other shards' last report expires.
+    private var othersBusyUntil = Instant.zero
+
+    private static let busyInterval = Interval.seconds(1)
 
     init(_ context: ShardContext, quiescence: Quiescence) {
         self.context = context
@@ -50,6 +56,11 @@ final class TickPacer {
         }
     }
 
+    func note(_ message: ShardMessage) {
+        noteInput()
+        if case .busy = message { (othersBusyUntil, planned) = (context.now + TickPacer.busyInterval * 2, .zero) }
+    }
+
     /// Zero unless the shard is idle.
     var pause: Interval { planned > .zero && isIdle ? planned : .zero }
     var isTickDue: Bool { context.now - lastTick >= pause }
@@ -61,9 +72,11 @@ final class TickPacer {
         (lastTick, sleepsUntil) = (context.now, nil)
         guard isIdle else {
             (lastInput, planned) = (context.now, .zero)
-            return
+            return reportBusy()
         }
-        if maySleep, context.now - lastInput >= context.settings.quiesceAfter * 5,
+        if context.now < othersBusyUntil {
+            planned = .zero
+        } else if maySleep, context.now - lastInput >= context.settings.quiesceAfter * 5,
             context.settings.shard == 0 || context.peers.areVouchedFor,
             !quiescence.expires(by: context.now + sleepTick), !hasDeadline(within: sleepTick * 2), !hasPacedWork
         {
@@ -79,6 +92,12 @@ final class TickPacer {
         lastTick = context.now
         let period = needsLightTicks || context.settings.shard == 0 ? lightTick : sleepTick
         planned = min(untilMultiple(of: period), untilSuspicion, (sleepsUntil ?? .zero) - context.now)
+    }
+
+    private func reportBusy() {
+        guard context.settings.shard > 0, context.now >= nextBusyReport else { return }
+        nextBusyReport = context.now + TickPacer.busyInterval
+        context.post(.busy, to: 0)
     }
 
     private var isIdle: Bool { context.hub.sessionCount == 0 && quiescence.awake.isEmpty && quiescence.arePeersSteady }

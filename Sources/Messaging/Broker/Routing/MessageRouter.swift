@@ -202,6 +202,8 @@ final class MessageRouter {
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)
         case .liveness(let liveness): peerMonitor.receive(liveness)
+        // The pacer has already seen it.
+        case .busy: break
         case .overloaded(let isSevere): overload.receiveReport(isSevere: isSevere)
         case .emptied(let shard): controlAgent.noteEmpty(shard: shard)
         case .presence(let partition, let message): receive(message, about: partition, from: context.settings.node)

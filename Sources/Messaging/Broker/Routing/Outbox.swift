@@ -245,6 +245,8 @@ package enum ShardMessage: Sendable {
     /// From the control group's shard to the others.
     case control([UInt8])
     case liveness(PeerLiveness)
+    /// To shard 0, once a second: the sender has clients or work. See `TickPacer`.
+    case busy
     /// See `OverloadMonitor`.
     case overloaded(isSevere: Bool)
     /// To the control group's shard, once a second: the loads of the sender.

@@ -99,6 +99,18 @@ struct QuiescenceTests {
         #expect(broker.needsFullTick && broker.idlePause <= broker.settings.idleTick)
     }
 
+    @Test("shard 0 does not pause while another shard is busy, and falls asleep afterwards")
+    func staysUpForOthers() throws {
+        let cluster = try sleepingCluster()
+        let broker = cluster.broker(1)
+        broker.onShardMessage(.busy)
+        #expect(broker.idlePause == .zero)
+        cluster.run(milliseconds: 1500)
+        #expect(broker.idlePause == .zero)
+        cluster.run(milliseconds: 5000)
+        #expect(broker.isAsleep)
+    }
+
     @Test("a hung shard is replaced although its node sends keepalives", arguments: [true, false])
     func hungShard(isClientWaiting: Bool) throws {
         let cluster = try sleepingCluster()

@@ -11,6 +11,7 @@ import Testing
         private(set) var milliseconds = 0
         var ticks = [0, 0]
         private(set) var suspectedAt: [Int?] = [nil, nil]
+        private(set) var busyReports = 0
         private var lastTick = [0, 0]
         private let peer = NodeID(2)
 
@@ -53,8 +54,21 @@ import Testing
             shard.outbox = Outbox()
             for case .peerSuspected in outbox.events { suspectedAt[index] = milliseconds }
             for case .peerRecovered in outbox.events { suspectedAt[index] = nil }
+            for case (0, .busy) in outbox.shards { busyReports += 1 }
             for (target, message) in outbox.shards { turn(target) { $0.onShardMessage(message) } }
         }
+    }
+
+    @Test("a shard with a client tells shard 0 at once, and then every second")
+    func reportsClients() throws {
+        let scene = try Scene()
+        scene.run(for: 8000, isPeerAlive: true)
+        let before = scene.busyReports
+        let session = try #require(scene.shards[1].hub.openSession())
+        scene.run(for: 2010, isPeerAlive: true)
+        scene.shards[1].hub.closeSession(session)
+        scene.run(for: 2000, isPeerAlive: true)
+        #expect(scene.busyReports - before == 3)
     }
 
     @Test("a sleeping shard ticks about once a second, and suspects a silent peer at the same time as shard 0")
