@@ -95,8 +95,9 @@ func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8
     return descriptor
 }
 
-/// Returns the two ends of a TCP connection on loopback. Both block, and send without delay.
-func connectedPair() throws -> (near: Int32, far: Int32) {
+/// Returns the two ends of TCP connections on loopback. All block, and send without delay.
+func connectedPairs(count: Int) throws -> [(near: Int32, far: Int32)] {
+    // One listener serves all of them, because a closed connection keeps its port in use for a minute.
     let port = try freePorts(count: 1)[0]
     let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard listener >= 0 else { throw BenchError("no socket: \(lastError())") }
@@ -104,14 +105,20 @@ func connectedPair() throws -> (near: Int32, far: Int32) {
     guard withSocketAddress(loopback(port: port), { bind(listener, $0, $1) }) == 0, listen(listener, 1) == 0 else {
         throw BenchError("cannot listen on loopback: \(lastError())")
     }
-    let near = try connectBlocking(port: port, timeoutMilliseconds: 10_000)
-    let far = accept(listener, nil, nil)
-    guard far >= 0 else {
-        defer { close(near) }
-        throw BenchError("cannot accept on loopback: \(lastError())")
+    var ends: [Int32] = []
+    do {
+        for _ in 0..<count {
+            ends.append(try connectBlocking(port: port, timeoutMilliseconds: 10_000))
+            let far = accept(listener, nil, nil)
+            guard far >= 0 else { throw BenchError("cannot accept on loopback: \(lastError())") }
+            ends.append(far)
+        }
+    } catch {
+        for end in ends { close(end) }
+        throw error
     }
-    for descriptor in [near, far] { sendWithoutDelay(descriptor) }
-    return (near, far)
+    for end in ends { sendWithoutDelay(end) }
+    return (0..<count).map { (near: ends[2 * $0], far: ends[2 * $0 + 1]) }
 }
 
 /// Switches Nagle's algorithm off.

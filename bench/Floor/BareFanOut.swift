@@ -6,14 +6,10 @@ enum BareFanOut {
     /// and a round begins when the last one has arrived everywhere.
     static func measure(sockets: Int, bytes: Int, seconds: Double) throws -> Double {
         let epoll = try Epoll()
-        var links: [(near: Int32, far: Int32)] = []
-        defer {
-            for link in links { _ = (close(link.near), close(link.far)) }
-            epoll.close()
-        }
-        for _ in 0..<sockets {
-            let link = try connectedPair()
-            links.append(link)
+        defer { epoll.close() }
+        let links = try connectedPairs(count: sockets)
+        defer { for link in links { _ = (close(link.near), close(link.far)) } }
+        for link in links {
             guard epoll.add(link.near, token: Int(link.near), .read) else { throw BenchError("epoll: \(lastError())") }
         }
         let sender = BackgroundTask { [targets = links.map(\.far)] in try serve(targets, bytes: bytes) }

@@ -44,7 +44,7 @@ enum BarePath: CaseIterable {
 
     /// Each thread passes a message on to the next one and waits for the answer. The last one answers.
     private static func chain(of length: Int, seconds: Double, writing file: BareFile?) throws -> Timings {
-        let links = try (0..<length).map { _ in try connectedPair() }
+        let links = try connectedPairs(count: length)
         defer { for link in links { _ = (close(link.near), close(link.far)) } }
         let threads = links.indices.map { index in
             let (previous, next) = (links[index].far, index + 1 < length ? links[index + 1].near : nil)

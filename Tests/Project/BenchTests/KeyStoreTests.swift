@@ -105,7 +105,7 @@ struct KeyStoreTests {
     @Test("a pipe waits for all lines of its replies, and an error among them is thrown")
     func pipe() throws {
         func exchange(replies: String, lines: Int) throws {
-            let (near, far) = try connectedPair()
+            let (near, far) = try connectedPairs(count: 1)[0]
             defer { close(far) }
             let pipe = RedisPipe(descriptor: near)
             #expect(send(far, replies, replies.utf8.count, 0) == replies.utf8.count)

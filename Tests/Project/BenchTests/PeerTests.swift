@@ -43,6 +43,11 @@ import Testing
         #expect(detail.rows[0][7] == verdict && breaches.isEmpty == (verdict != "not met"))
     }
 
+    @Test("a bare fan-out can be repeated with more connections in all than there are ports for servers")
+    func bareFanOut() throws {
+        for _ in 0..<26 { #expect(try BareFanOut.measure(sockets: 200, bytes: 100, seconds: 0) > 0) }
+    }
+
     @Test("the imbalance is that of the worst node, and counts only shards")
     func imbalance() {
         let use = Utilization(threads: [["shard 0": 5, "shard 1": 5], ["shard 0": 3, "shard 1": 1, "log": 9]])
