@@ -6,7 +6,7 @@ from html import escape
 from typing import NamedTuple
 
 WIDTH, ROW, TOP, RIGHT = 820, 24, 64, 110
-COLOURS = {"met": "#2f6fbf", "not met": "#d97a1e", "kernel-bound": "#8250df", "no goal": "#8c959f"}
+COLOURS = {"met": "#2f6fbf", "not met": "#d97a1e", "not met, kernel-bound": "#8250df", "no goal": "#8c959f"}
 
 
 class Bar(NamedTuple):
@@ -32,7 +32,7 @@ def legend(bars: list[Bar]) -> list[str]:
     parts, x = [], 12
     for verdict, colour in COLOURS.items():
         if any(bar.verdict == verdict for bar in bars):
-            label = f"goal {verdict}" if verdict.endswith("met") else verdict
+            label = f"goal {verdict}" if "met" in verdict else verdict
             parts += [f'<rect x="{x}" y="35" width="11" height="11" fill="{colour}"/>', text(label, x + 16, 45)]
             x += 40 + 7 * len(label)
     return parts

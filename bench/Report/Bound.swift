@@ -25,18 +25,17 @@ struct Verdicts {
 
     /// Returns the cells for the goal and the verdict. A goal for which nothing was measured is not missed.
     ///
-    /// - Parameter inKernel: the kernel's part of a CPU time. If that alone exceeds the goal, the verdict says so, and
-    ///   the benchmark does not fail.
+    /// - Parameter inKernel: the kernel's part of a CPU time. If that alone exceeds the goal, the verdict says so. The
+    ///   goal is still missed, since needless system calls would have the same effect.
     mutating func cells(_ value: Double?, _ bound: Bound?, unit: String, inKernel: Double? = nil) -> [String] {
         guard let bound else { return ["", ""] }
         let goal = "\(bound.text) \(unit)"
         guard let value else { return [goal, "not measured"] }
         judged += 1
-        if let inKernel, !bound.admits(inKernel), !bound.admits(value) {
-            return [goal, "kernel-bound (\(format(inKernel)) \(unit))"]
-        }
-        if !bound.admits(value) { missed += 1 }
-        return [goal, bound.admits(value) ? "met" : "not met"]
+        if bound.admits(value) { return [goal, "met"] }
+        missed += 1
+        guard let inKernel, !bound.admits(inKernel) else { return [goal, "not met"] }
+        return [goal, "not met, kernel-bound (\(format(inKernel)) \(unit))"]
     }
 
     var breaches: [String] { missed == 0 ? [] : ["target missed: \(missed) of \(judged) goals are not met"] }

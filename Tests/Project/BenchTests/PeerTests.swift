@@ -29,9 +29,9 @@ import Testing
     }
 
     @Test(
-        "a CPU goal is kernel-bound only if the kernel's part alone exceeds it",
+        "a CPU goal that the kernel's part alone exceeds is kernel-bound, and still missed",
         arguments: [
-            ("CPU time", 0.75, "kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met"),
+            ("CPU time", 0.75, "not met, kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met"),
         ]
     )
     func kernelBound(name: String, share: Double, verdict: String) {
@@ -40,7 +40,7 @@ import Testing
         table.add(figure, 8, kernel: share)
         table.add(figure, 4, of: "peer", kernel: 0.9)
         let (detail, breaches) = table.judge()
-        #expect(detail.rows[0][7] == verdict && breaches.isEmpty == (verdict != "not met"))
+        #expect(detail.rows[0][7] == verdict && !breaches.isEmpty)
     }
 
     @Test("a bare fan-out can be repeated with more connections in all than there are ports for servers")
