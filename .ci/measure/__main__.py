@@ -69,7 +69,7 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
     with log.open("w") as output:
         limit = ["timeout", "--foreground", "--kill-after=5", f"{seconds:.0f}"]
         status = subprocess.run(limit + command, stdout=output, stderr=output).returncode
-    if not partial.exists():
+    if not partial.exists() or status not in (0, 1):
         return f"{'TIMED OUT' if status == 124 else 'FAILED'}, see {log}"
     report = json.loads(partial.read_text())
     report["command"] = " ".join(["bench", *shown])
@@ -92,7 +92,7 @@ def main() -> int:
         if start + section.seconds > deadline:
             print(f"{section.name}: SKIPPED, its {section.seconds} s do not fit into --minutes", flush=True)
             continue
-        outcome = measure(section, options, min(deadline - start, 2 * section.seconds + 30))
+        outcome = measure(section, options, min(deadline - start, 3 * section.seconds + 60))
         print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
@@ -102,6 +102,8 @@ def main() -> int:
     write_page(source, target, reports)
     missing = [name for name in files if name not in reports]
     print(f"wrote {target}" + (f", without {', '.join(missing)}" if missing else ""))
+    if failed := [name for name, report in reports.items() if report["breaches"]]:
+        print(f"the page lists missed goals or errors of {', '.join(failed)}")
     return 1 if missing else 0
 
 

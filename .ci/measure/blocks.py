@@ -32,14 +32,25 @@ def peer_bar(row: Row) -> Bar:
     return Bar(f"{row['work']} ({row['peer']})", ratio if row["unit"] == "1/s" else 1 / ratio, outcome)
 
 
+def merge_pools(threads: list[Row]) -> list[Row]:
+    """Dispatch names its threads after their queues, and Linux truncates these names."""
+    pools = [row for row in threads if "qos" in row["thread"]]
+    if not pools:
+        return threads
+    total = {node: sum(float(row[node]) for row in pools) for node in pools[0] if node != "thread"}
+    return [row for row in threads if row not in pools] + [{"thread": "Dispatch's thread pool", **total}]
+
+
 def peers(*reports: Report) -> Parts:
     rows = [row for report in reports for row in detail(report, "Peers")]
     rows = [row | {"peer": PEERS.get(row["peer"], row["peer"])} for row in rows]
     bars = [peer_bar(row) for row in rows if float(row["ratio"] or 0) > 0]
-    threads = [row for report in reports for row in detail(report, "CPU per thread")]
+    floors = [row for report in reports for row in detail(report, "A bare send loop")]
+    threads = merge_pools([row for report in reports for row in detail(report, "CPU per thread")])
     return [
         Plot("Vencejo compared with the best peer (logarithmic scale)", bars, are_ratios=True),
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
+        table(floors, "messages per write", "us per delivery=CPU per delivery of a bare `send` loop, µs"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
 

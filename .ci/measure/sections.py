@@ -21,13 +21,13 @@ TINY_PEERS = "--scale 0.02 --rounds 1"
 BRIEFLY = "--seconds 0.2 --rounds 1"
 
 SECTIONS = [
-    Section("sockets", 45, "peers --workloads connections,fan-out", TINY_PEERS),
-    Section("storage", 60, "peers --workloads publish,commands", TINY_PEERS),
+    Section("sockets", 60, "peers --workloads connections,fan-out", TINY_PEERS),
+    Section("storage", 100, "peers --workloads publish,commands", TINY_PEERS),
     Section("cluster", 60, "peers --workloads idle,shards,crowd", TINY_PEERS),
     hold("100k", 85, "--publish-rate 100 --seconds 15"),
     Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
     Section("regions", 80, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),
-    Section("faults", 540, "faults --rounds 1", "--cells kill --victims owner --nodes 3"),
+    Section("faults", 660, "faults --rounds 1", "--cells kill --victims owner --nodes 3"),
     hold("10k", 10, "--seconds 5"),
     hold("20k", 25, "--seconds 5"),
     hold("50k", 45, "--seconds 5"),
@@ -43,13 +43,13 @@ SECTIONS = [
         "compare --quick --workloads guaranteed,failover --rounds 3 --seconds 1 --kills 3 --redis-kills 1",
         f"{BRIEFLY} --kills 1",
     ),
-    Section("memory", 35, "redis memory --no-delete", "--scale 0.001 --wait 0"),
+    Section("memory", 90, "redis memory --no-delete", "--scale 0.001 --wait 0"),
     Section("replicated", 30, "redis replicated --commands GET,SET --rounds 3 --seconds 0.2", BRIEFLY),
     Section("encodings", 12, "encodings --seconds 0.5", f"{BRIEFLY} --subscribers 10"),
-    Section("table", 20, "table --rounds 11", "--keys 1000 --rounds 1"),
+    Section("table", 35, "table --rounds 11", "--keys 1000 --rounds 1"),
     Section("scale", 20, "scale --rounds 3 --seconds 0.5", f"{BRIEFLY} --clients 30 --missed 5"),
     Section("presence", 10, "presence", "--members 200"),
     Section("schedule", 20, "schedule --seconds 10 --kills 1", "--messages 200 --seconds 5"),
-    Section("neighbours", 25, "redis neighbours --rounds 1", "--members 1000 --linger 0.1"),
+    Section("neighbours", 60, "redis neighbours --rounds 1", "--members 1000 --linger 0.1"),
     Section("backup", 45, "backup --fill 64 --seconds 3 --rounds 1", "--fill 1 --seconds 0.5"),
 ]
