@@ -55,13 +55,41 @@ import Testing
         #expect(try partition.read("a1", from: 1).map(\.1) == texts)
     }
 
-    @Test("a read that starts among expired messages is cached too")
+    @Test("a read that starts among expired messages is cached, and they stay hidden")
     func expired() throws {
         var partition = try evicted()
         let time = partition.now + 3_600_000 - 2500
         let found = try #require(try scan(partition, at: time))
         #expect(found.publications.map(\.offset) == [8, 9, 10])
         partition.state.cache(found)
-        #expect(try scan(partition, at: time) == nil)
+        guard case .publications(let cached) = partition.state.read(room, from: 1, limit: 9, maxBytes: .max, at: time)
+        else {
+            Issue.record("the read has missed the cache")
+            return
+        }
+        #expect(cached.map(\.offset) == [8, 9, 10])
+    }
+
+    @Test("messages that were cleared during a read do not come back")
+    func cleared() throws {
+        var partition = try evicted()
+        let found = try #require(try scan(partition))
+        _ = try partition.send(RoomOperation.clear(room).encoded())
+        try partition.publish("a1", ["new"])
+        partition.state.cache(found)
+        #expect(try partition.read("a1", from: 1).map(\.1) == ["new"])
+    }
+
+    @Test("a room that was deleted and recreated during a read does not get its former messages")
+    func recreated() throws {
+        var partition = try evicted()
+        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        let found = try #require(try scan(partition))
+        _ = try partition.send(RoomOperation.clear(room).encoded())
+        #expect(try partition.end(["a1"]) == 1)
+        try partition.publish("a1", ["new"])
+        try evict(&partition)
+        partition.state.cache(found)
+        #expect(try partition.read("a1", from: 1).map(\.1) == ["new"])
     }
 }

@@ -31,7 +31,8 @@ import Testing
     @Test(
         "a CPU goal that the kernel's part alone exceeds is kernel-bound, and still missed",
         arguments: [
-            ("CPU time", 0.75, "not met, kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"), ("p50", 0.75, "not met"),
+            ("CPU time", 0.75, "not met, kernel-bound (1.50 x)"), ("CPU time", 0.5, "not met"),
+            ("p50", 0.75, "not met"),
         ]
     )
     func kernelBound(name: String, share: Double, verdict: String) {
