@@ -55,6 +55,8 @@ package struct RESPSettings: Sendable {
     package var maxClients = 10_000
     /// The maximum number of distinct patterns across all shards.
     package var patternsPerNode = Int.max
+    /// The same for one connection, whichever shard serves it.
+    package var patternsPerConnection = Int.max
     /// Unfinished input of a connection (`client-query-buffer-limit`).
     package var queryBuffer = 64 << 20
     package var request = RESPLimits()

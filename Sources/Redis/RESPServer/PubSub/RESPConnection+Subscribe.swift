@@ -75,24 +75,29 @@ extension RESPConnection {
 
     private func ask(_ requests: [Acknowledgements.Request], of acknowledgements: Acknowledgements) {
         let kind = acknowledgements.kind
+        var patterns = subscriptions.count(of: .pattern)
         for request in requests {
             if kind != .shard { audit(request.name, isPattern: kind == .pattern) }
             if kind != .pattern {
                 join(room(kind, request.name), request: request.number)
-            } else if let error = subscribe(toPattern: request.name, request: request.number) {
+            } else if let error = subscribe(toPattern: request.name, request: request.number, held: patterns) {
                 acknowledgements.answer(request.number, error: error)
                 shard.metrics.patternsRefused &+= 1
+            } else {
+                patterns += 1
             }
         }
         shard.calledBroker()
     }
 
-    /// Returns an error if there are too many distinct patterns.
-    private func subscribe(toPattern name: [UInt8], request: UInt64) -> String? {
+    /// Returns an error if there are too many distinct patterns. The connection already has `held` of them.
+    private func subscribe(toPattern name: [UInt8], request: UInt64, held: Int) -> String? {
         guard shard.node.patterns.add(name, limit: settings.patternsPerNode) else {
             return "ERR too many different patterns on this node: raise resp.max_patterns_per_node"
         }
-        if shard.broker.subscribePattern(token(request), pattern: Glob(name)) { return nil }
+        if held < settings.patternsPerConnection, shard.broker.subscribePattern(token(request), pattern: Glob(name)) {
+            return nil
+        }
         shard.node.patterns.remove(name)
         return "ERR too many different patterns on this node: raise resp.max_patterns, which is 1000 by default"
     }

@@ -138,6 +138,7 @@ final class NodeRESPServer: Sendable {
         settings.locksDefaultUser = configuration.locksDefaultRedisUser(of: own)
         settings.restrictsDefaultUser = configuration.auth.deniesByDefault
         settings.maxClients = resp.maxClients
+        settings.patternsPerConnection = resp.maxPatterns
         if resp.maxPatternsPerNode > 0 { settings.patternsPerNode = resp.maxPatternsPerNode }
         settings.queryBuffer = resp.queryBuffer
         settings.request.bulk = resp.maxBulk

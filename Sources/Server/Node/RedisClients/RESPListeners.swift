@@ -2,10 +2,8 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import Glibc
-import Hubs
 import Logging
 import NIOCore
-import Primitives
 import RESPServer
 
 /// The ports on which a node listens for Redis clients: one each for the standalone server, the cluster, the Sentinel
@@ -32,10 +30,10 @@ struct RESPListeners: Sendable {
             var listener = ListenerSettings(host: setup.host, port: port)
             listener.backlog = configuration.gateway.listenBacklog
             var loops = shards.map(\.loop)
-            if let home = preferredShard(setup, among: shards.count) {
+            if let home = RESPAffinity(configuration, shards: shards.count)?.shard {
                 loops.swapAt(0, home)
                 listener.mode = .single
-                listener.prefersFirstShard = { shards[home].metrics.connections < preferredConnections }
+                listener.prefersFirstShard = { shards[home].metrics.connections < RESPAffinity.connections }
             }
             do {
                 all.listeners.append(
@@ -58,20 +56,6 @@ struct RESPListeners: Sendable {
             }
         }
         return all
-    }
-
-    /// Enough for a few connection pools. Larger crowds tend to be subscribers, which gain from using all shards.
-    private static let preferredConnections = 128
-
-    /// Returns the shard of the keys if it should serve their clients too. With only one other shard, passing commands
-    /// back and forth costs it about as much as it saves, unless there is TLS to offload.
-    private static func preferredShard(_ setup: NodeSetup, among shards: Int) -> Int? {
-        let configuration = setup.configuration
-        guard shards == 2, configuration.cluster.threads == .automatic, configuration.keys.partitions == 1,
-            setup.certificates == nil
-        else { return nil }
-        let map = PartitionMap(configuration, shards: shards)
-        return map.shard(of: PartitionID(UInt32(map.partitions)))
     }
 
     private static func listenerRole(of kind: NodeListener.Kind) -> (RESPListenerKind, clients: String)? {

@@ -130,6 +130,8 @@ extension BrokerSettings {
         rankDelay = configuration.liveness.rankDelay
         // Redis clients have sessions too.
         hub.maxSessions += configuration.resp.maxClients
+        // A shard that takes the others' clients needs room for their patterns.
+        if RESPAffinity(configuration, shards: shards)?.shard == shard { hub.maxPatterns *= shards }
         pendingPublishes = configuration.limits.pendingPublishes
         pendingBytes = memory.pendingBytes
         hub.overloadDelay = configuration.limits.overloadDelay

@@ -10,11 +10,12 @@ import Testing
 
 extension RealProcesses {
     @Suite struct NodeLimitTests {
-        private func run(_ sections: String, shards: Int = 16, _ body: (ProcessCluster) async throws -> Void)
+        private func run(_ sections: String, shards: Int? = 16, _ body: (ProcessCluster) async throws -> Void)
             async throws
         {
             var options = ProcessCluster.Options(nodes: 1, mode: "standalone", sections: sections)
-            options.clusterKeys = "threads = \(shards)\nbusy_polling = false"
+            let threads = shards?.description ?? "'auto'"
+            options.clusterKeys = "threads = \(threads)\nbusy_polling = false"
             options.hasRedisClients = true
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
@@ -75,6 +76,25 @@ extension RealProcesses {
                     }
                     #expect(isAtLimit)
                 }
+            }
+        }
+
+        @Test("with automatic threads, a client may have max_patterns patterns, and a pool those of several shards")
+        func patterns() async throws {
+            try await run("[resp]\nmax_patterns = 3", shards: nil) { cluster in
+                var clients: [RedisSocket] = []
+                var accepted: [Int] = []
+                for number in 0..<32 {
+                    let client = try await RedisSocket.connect(cluster.nodes[0].resp)
+                    clients.append(client)
+                    let replies = try await client.pipeline((0..<4).map { ["PSUBSCRIBE", "best:\(number):\($0)"] })
+                    accepted.append(replies.count { $0.elements != nil })
+                }
+                #expect(accepted.max() == 3)
+                let metrics = try await cluster.admin(0).get("/metrics").text
+                let shards = metrics.components(separatedBy: "event_loop_busy_seconds_total{").count - 1
+                #expect((3 * min(2, shards)...3 * shards).contains(accepted.reduce(0, +)))
+                for client in clients { client.close() }
             }
         }
 
