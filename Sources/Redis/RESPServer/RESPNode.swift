@@ -1,3 +1,4 @@
+import DequeModule
 import Locks
 import Primitives
 
@@ -16,7 +17,7 @@ package final class RESPNode: Sendable {
         var clients = 0
         var peakClients = 0
         var pause: Pause?
-        var slowlog: [SlowCommand] = []
+        var slowlog: Deque<SlowCommand> = []
         var slowlogID: UInt64 = 0
         var bigKeys = BigKeys()
         var users: UserRegistry
@@ -288,8 +289,8 @@ package final class RESPNode: Sendable {
         }
     }
 
-    var slowlog: [SlowCommand] { state.withLock { $0.slowlog } }
-    package var slowlogLength: Int { slowlog.count }
+    var slowlog: [SlowCommand] { Array(state.withLock { $0.slowlog }) }
+    package var slowlogLength: Int { state.withLock { $0.slowlog.count } }
 
     func resetSlowlog() { state.withLock { $0.slowlog = [] } }
 
