@@ -42,8 +42,27 @@ enum BarePath: CaseIterable {
         }
     }
 
-    /// Each thread passes a message on to the next one and waits for the answer. The last one answers.
+    /// The least that a stored publish needs: the client is at the owner, which syncs at the same time as one follower.
+    static func syncedQuorum(seconds: Double, directory: String) throws -> Timings {
+        let logs = try (0..<2).map { _ in try BareFile(directory: directory, bytes: bytes) }
+        return try chain(of: logs.count, seconds: seconds) { thread, record in
+            try logs[thread].write(record: record)
+            try logs[thread].sync()
+        }
+    }
+
     private static func chain(of length: Int, seconds: Double, writing file: BareFile?) throws -> Timings {
+        try chain(of: length, seconds: seconds) { thread, record in
+            if thread == length - 1 { try file?.write(record: record) }
+        }
+    }
+
+    /// Each thread passes a message on to the next one, does its work, and waits for the answer. The last one answers.
+    private static func chain(
+        of length: Int,
+        seconds: Double,
+        work: @escaping @Sendable (_ thread: Int, _ record: Int) throws -> Void
+    ) throws -> Timings {
         let links = try connectedPairs(count: length)
         defer { for link in links { _ = (close(link.near), close(link.far)) } }
         let threads = links.indices.map { index in
@@ -55,7 +74,7 @@ enum BarePath: CaseIterable {
                 var count = 0
                 while recv(previous, &message, bytes, Int32(MSG_WAITALL)) == bytes {
                     count += 1
-                    if let next { try ask(next, &message) } else { try file?.write(record: count) }
+                    if let next { try ask(next, &message) { try work(index, count) } } else { try work(index, count) }
                     _ = send(previous, message, bytes, Int32(MSG_NOSIGNAL))
                 }
             }
@@ -68,9 +87,10 @@ enum BarePath: CaseIterable {
         return try timings.get()
     }
 
-    private static func ask(_ socket: Int32, _ message: inout [UInt8]) throws {
-        guard send(socket, message, bytes, Int32(MSG_NOSIGNAL)) == bytes,
-            recv(socket, &message, bytes, Int32(MSG_WAITALL)) == bytes
+    private static func ask(_ socket: Int32, _ message: inout [UInt8], meanwhile: () throws -> Void = {}) throws {
+        let sent = send(socket, message, bytes, Int32(MSG_NOSIGNAL))
+        try meanwhile()
+        guard sent == bytes, recv(socket, &message, bytes, Int32(MSG_WAITALL)) == bytes
         else { throw BenchError("a round trip on loopback has failed") }
     }
 }

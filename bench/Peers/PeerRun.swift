@@ -122,6 +122,18 @@ struct PeerRun {
             let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
             table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
         }
+        details.append(try bareQuorum())
+    }
+
+    private func bareQuorum() throws -> BenchmarkReport.Detail {
+        rest()
+        let timings = try (0..<rounds).map { _ in try BarePath.syncedQuorum(seconds: scale, directory: scene.directory)
+        }
+        let rows = [("p50", 0.5), ("p99.9", 0.999)].map { name, share -> [String] in
+            let microseconds = median(timings.map { $0.microseconds(share) }) ?? 0
+            return [name, format(microseconds / 1000)]
+        }
+        return .init(title: "A bare quorum write", columns: ["latency", "ms"], rows: rows)
     }
 
     private mutating func commands() throws {

@@ -24,6 +24,9 @@ final class PeerScene {
         natsServer = SystemTool.find(options.natsServer ?? "nats-server")
     }
 
+    /// Where the servers keep their data.
+    var directory: String { workspace.path }
+
     var versions: [BenchmarkReport.Parameter] {
         let nats = natsServer.flatMap { try? SystemTool.run($0, "--version") }?.split(whereSeparator: \.isWhitespace)
         return stores.map(\.version) + (nats ?? []).suffix(1).map { .init(name: "nats", value: String($0)) }
