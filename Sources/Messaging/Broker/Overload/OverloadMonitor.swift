@@ -16,7 +16,7 @@ package struct OverloadStatus: Equatable, Sendable {
 final class OverloadMonitor {
     /// A tick is late by half a turn on average, and a publish needs about four turns to reach its subscribers.
     private static let delayPerLateness = 8.0
-    /// If fewer publishes wait, the disk or network is merely slow, and shedding would not help.
+    /// If fewer publishes wait on a node, the disk or network is merely slow, and shedding would not help.
     private static let shortestQueue = 32
     private static let memory = Interval.seconds(3)
 
@@ -70,8 +70,12 @@ final class OverloadMonitor {
             count += queue.count
             longest = max(longest, queue.age)
         }
-        return count >= OverloadMonitor.shortestQueue ? longest : .zero
+        let (shards, backlog) = (context.settings.shards, context.hub.backlog.total.commands)
+        return OverloadMonitor.isLong(queue: count, shards: shards, backlog: backlog) ? longest : .zero
     }
+
+    /// Low priority's window applies to the whole node, so each shard sees only its share of a flood.
+    static func isLong(queue: Int, shards: Int, backlog: Int) -> Bool { min(queue * shards, backlog) >= shortestQueue }
 
     private var longestLinkQueue: Int {
         context.peers.reduce(0) { $1.isSuspected ? $0 : max($0, context.links.bytesWaiting(for: $1.id)) }

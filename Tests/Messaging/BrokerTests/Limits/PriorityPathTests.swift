@@ -106,6 +106,13 @@ import Testing
         #expect(publisher.published.values.count { (try? $0.get()) != nil } == 50)
     }
 
+    @Test("a shard's queue is long if the node's backlog is, and the shard has its share of that")
+    func longQueues() {
+        #expect(OverloadMonitor.isLong(queue: 4, shards: 8, backlog: 32))
+        #expect(!OverloadMonitor.isLong(queue: 3, shards: 8, backlog: 1000))
+        #expect(!OverloadMonitor.isLong(queue: 31, shards: 8, backlog: 31))
+    }
+
     @Test("beyond its window, only low priority has to wait for replies")
     func window() throws {
         let scene = try Scene(backlog: 100_000)
