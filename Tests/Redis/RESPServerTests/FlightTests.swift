@@ -64,6 +64,31 @@ struct FlightTests {
         await server.stop()
     }
 
+    @Test("A burst holds its replies until its deadline or its first error", arguments: [false, true])
+    func endOfBurst(fails: Bool) {
+        var bursts = PublishBursts()
+        for request in 1...UInt64(16) { bursts.add(request, longest: 256, at: .zero) }
+        bursts.close(at: .zero)
+        bursts.noteAnswer(to: 1, isFailure: false)
+        bursts.expire(at: Instant.zero + .milliseconds(19))
+        #expect(bursts.holds(1))
+        bursts.noteAnswer(to: 9, isFailure: fails)
+        #expect(bursts.holds(1) != fails)
+        bursts.expire(at: Instant.zero + .milliseconds(20))
+        #expect(bursts.isEmpty)
+    }
+
+    @Test("A full SLOWLOG drops its oldest entries")
+    func fullSlowlog() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 2") == "OK")
+        for channel in ["a", "b", "c"] { #expect(client("PUBLISH \(channel) x") == ":0") }
+        let entries = client("SLOWLOG GET")
+        #expect(["a", "b", "c"].filter { entries.contains("[PUBLISH \($0) x]") } == ["b", "c"])
+        await server.stop()
+    }
+
     @Test("Answers are consumed in request order, whatever order they arrive in, and none is retained")
     func table() {
         var flight = Flight<String, Int>()
