@@ -30,35 +30,7 @@ package enum Digest {
 
     /// 32 bytes (RFC 2104). Any key length, empty included.
     package static func hmacSHA256(key: [UInt8], message: [UInt8]) throws(OpenSSLError) -> [UInt8] {
-        try hmac(.sha256, key: key, message: message[...])
-    }
-
-    /// As many bytes as the hash has (RFC 2104). Any key length, empty included.
-    package static func hmac(
-        _ hash: Hash,
-        key: [UInt8],
-        message: ArraySlice<UInt8>
-    ) throws(OpenSSLError) -> [UInt8] {
-        var code = [UInt8](repeating: 0, count: hash.byteCount)
-        var written: UInt32 = 0
-        let result = key.withUnsafeBytes { keyBytes in
-            message.withUnsafeBytes { messageBytes in
-                // A null key means "reuse the previous key" to HMAC, so an empty key needs an address.
-                withUnsafePointer(to: UInt8(0)) { anything in
-                    HMAC(
-                        hash.function,
-                        keyBytes.baseAddress ?? UnsafeRawPointer(anything),
-                        Int32(keyBytes.count),
-                        messageBytes.baseAddress?.assumingMemoryBound(to: UInt8.self) ?? anything,
-                        messageBytes.count,
-                        &code,
-                        &written
-                    )
-                }
-            }
-        }
-        guard result != nil, written == hash.byteCount else { throw OpenSSLError("HMAC") }
-        return code
+        try HMACKey(key, hash: .sha256).code(for: message[...])
     }
 
     /// Whether two byte strings are equal, in a time that depends on their lengths only.

@@ -34,7 +34,8 @@ enum TokenAlgorithm: String, CaseIterable, Sendable {
 /// key as the HS256 secret.
 struct TokenKey: Sendable {
     private enum Material: Sendable {
-        case secret([UInt8])
+        /// One for each hash function that OpenSSL offers.
+        case secret([HMACKey])
         case publicKey(PublicKey)
     }
 
@@ -46,7 +47,7 @@ struct TokenKey: Sendable {
     init(secret: [UInt8], id: String? = nil, only algorithm: TokenAlgorithm? = nil) {
         self.id = id
         algorithms = [.hs256, .hs384, .hs512].filter { algorithm == nil || $0 == algorithm }
-        material = .secret(secret)
+        material = .secret(algorithms.compactMap(\.hash).compactMap { try? HMACKey(secret, hash: $0) })
     }
 
     init(_ key: PublicKey, id: String? = nil, only algorithm: TokenAlgorithm? = nil) throws(TokenKeyError) {
@@ -70,8 +71,8 @@ struct TokenKey: Sendable {
     func hasSigned(_ message: ArraySlice<UInt8>, signature: [UInt8], _ algorithm: TokenAlgorithm) -> Bool {
         guard algorithms.contains(algorithm) else { return false }
         switch material {
-        case .secret(let secret):
-            guard let hash = algorithm.hash, let code = try? Digest.hmac(hash, key: secret, message: message) else {
+        case .secret(let keys):
+            guard let code = try? keys.first(where: { $0.hash == algorithm.hash })?.code(for: message) else {
                 return false
             }
             return Digest.constantTimeEqual(code, signature)

@@ -39,6 +39,16 @@ private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
         )
     }
 
+    @Test(
+        "a prepared key gives the codes of RFC 4231 again and again",
+        arguments: [(Hash.sha256, "58b964ec3843"), (.sha384, "39ecfab21649"), (.sha512, "070a38bce737")]
+    )
+    func preparedKey(hash: Hash, end: String) throws {
+        let key = try HMACKey(bytes("Jefe"), hash: hash)
+        let message = bytes("so what do ya want for nothing?").dropFirst(3)
+        for _ in 0..<2 { #expect(hex(try key.code(for: message)).hasSuffix(end)) }
+    }
+
     @Test("equality looks at every byte and at the length")
     func equality() {
         #expect(Digest.constantTimeEqual([], []))
