@@ -487,11 +487,19 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
     package func finish(linger: Interval = .seconds(1)) {
         guard descriptor >= 0, !isFinishing else { return }
         dropTail()
-        flush()
+        if let bytes = first.take() { sendLast(bytes) } else { flush() }
         sendGathered()
         isFinishing = true
         if !hasQueue { shutdown(descriptor, Int32(SHUT_WR)) }
         group.close(self, after: linger)
+    }
+
+    /// Has the kernel hold the bytes back for the FIN, so that one packet carries both.
+    private func sendLast(_ bytes: [UInt8]) {
+        let flags = Int32(MSG_MORE) | Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)
+        let count = Glibc.send(descriptor, bytes, bytes.count, flags)
+        let sent = count < 0 ? -Int(errno) : count
+        if sent < bytes.count { _ = keep(bytes[...], sent) }
     }
 
     private func notifyClosed(_ reason: StreamCloseReason) {

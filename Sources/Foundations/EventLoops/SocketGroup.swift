@@ -1,4 +1,3 @@
-import NIOCore
 import Primitives
 
 /// The shard and the limits that many streams share, so that each of them needs only one pointer. Confined to the
@@ -48,7 +47,7 @@ final class SocketGroup: @unchecked Sendable {
         let batch = Lingering(until: latest)
         batch.streams = [stream]
         lingering = batch
-        shard.loop.scheduleTask(deadline: .uptimeNanoseconds(latest.nanoseconds)) {
+        shard.loop.schedule(at: latest) {
             while let stream = batch.streams.popLast() { stream.close() }
         }
     }

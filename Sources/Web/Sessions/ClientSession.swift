@@ -634,7 +634,7 @@ class ClientSession {
         flush(edge.dispatcher.delivery.take(id.slot))
         guard !hasEnded else { return }
         if backlog == nil || isWritable, !frame.isEmpty { stream.write(frame) }
-        stream.flush()
+        if !waitsForPeer { stream.flush() }
         connection.end(code: code, waitsForPeer: waitsForPeer)
     }
 

@@ -57,12 +57,11 @@ final class EdgeContext {
     /// Counts and logs a refused client.
     ///
     /// - Parameter client: its address, and its user or page if that is known.
-    func recordRefusal(_ refusal: ClientRefusal, _ reason: @autoclosure () -> String, client: @autoclosure () -> String)
-    {
+    func recordRefusal(_ refusal: ClientRefusal, _ reason: String, client: String) {
         metrics.refuse(refusal)
-        if refusal != .slow { diagnostics.refused(client: client(), reason()) }
-        configuration.refusalLog?.note(refusal, at: now) { "\(client()): \(reason())" }
+        if refusal != .slow { diagnostics.refused(client: client, reason) }
+        configuration.refusalLog?.note(refusal, at: now) { "\(client): \(reason)" }
         guard refusal != .request, refusal != .rooms else { return }
-        configuration.denials?.note(refusal: "\(refusal)", "\(client()): \(reason())")
+        configuration.denials?.note(refusal: refusal.name, "\(client): \(reason)")
     }
 }

@@ -237,6 +237,23 @@ private final class Quitter: ByteStreamHandler {
         }
     }
 
+    @Test("finishing sends the last write in full, even if the kernel cannot take it at once", arguments: [9, 300_000])
+    func lastWrite(size: Int) async throws {
+        let shards = Shards(count: 1)
+        let bytes = [UInt8](repeating: 7, count: size) + [1]
+        var settings = ListenerSettings(host: "127.0.0.1", port: 0)
+        settings.stream.sendBuffer = 32 << 10
+        let listener = try await Listener.open(settings, on: shards.all) { _, stream in
+            stream.write(bytes)
+            stream.finish(linger: .seconds(60))
+            return FrameEcho(stream, FrameEcho.Log())
+        }
+        let isComplete = try RawSocket(port: listener.port).receiveAll() == bytes
+        #expect(isComplete)
+        await listener.close()
+        try await shards.shutDown()
+    }
+
     @Test("finished streams are closed after their own linger times, although their peers stay")
     func lingering() async throws {
         let shards = Shards(count: 1)

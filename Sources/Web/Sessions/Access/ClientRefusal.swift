@@ -19,6 +19,10 @@ package enum ClientRefusal: Int, CaseIterable, Sendable {
     /// Its rooms have no owners.
     case rooms
 
+    /// Reflection is too slow for a flood of refusals.
+    private static let names = allCases.map { "\($0)" }
+    var name: String { ClientRefusal.names[rawValue] }
+
     /// Returns nil for the codes of a normal close.
     init?(closing code: UInt16) {
         switch code {

@@ -203,6 +203,7 @@ final class HTTPExchange {
             return respond(.ok, headers: [("Cache-Control", "no-store")], type: type, body: body, closes: true)
         }
         var body: [UInt8] = []
+        body.reserveCapacity(reason.utf8.count + 64)
         ServerAPI.appendError(ClientError(code: UInt32(status.rawValue), message: reason), to: &body)
         respond(status, headers: headers, type: "application/json", body: body, closes: true)
     }
@@ -227,8 +228,13 @@ final class HTTPExchange {
         )
         forgetRequest()
         connection.releasePermits()
-        send(out)
         // The connection must not be closed immediately: a client that is still sending would not get the response.
+        if closes, connection.stream.queuedBytes == 0 {
+            // Without a flush, a refusal and the end of the stream share a packet.
+            write(out)
+            return connection.end(waitsForPeer: true)
+        }
+        send(out)
         guard keepAlive else { return connection.endAfterResponse() }
         // The pause between two requests may be longer than a request.
         phase = .head(isFirst: false, isResting: true)

@@ -12,6 +12,7 @@ package enum HTTPResponse {
         omitsBody: Bool = false,
         to out: inout [UInt8]
     ) {
+        out.reserveCapacity(out.count + 256 + (omitsBody ? 0 : body.count))
         appendHead(status, headers: headers, to: &out)
         if status.rawValue >= 200 && status != .noContent && status != .notModified {
             appendHeader("Content-Length", String(body.count), to: &out)
@@ -50,7 +51,9 @@ package enum HTTPResponse {
     package static func appendHeader(_ name: String, _ value: String, to out: inout [UInt8]) {
         out.append(contentsOf: name.utf8)
         out.append(contentsOf: ": ".utf8)
-        for byte in value.utf8 { out.append(byte < 0x20 || byte == 0x7F ? 0x20 : byte) }
+        let start = out.count
+        out.append(contentsOf: value.utf8)
+        for index in start..<out.count where out[index] < 0x20 || out[index] == 0x7F { out[index] = 0x20 }
         out.append(contentsOf: "\r\n".utf8)
     }
 }
