@@ -46,11 +46,13 @@ def peers(*reports: Report) -> Parts:
     rows = [row | {"peer": PEERS.get(row["peer"], row["peer"])} for row in rows]
     bars = [peer_bar(row) for row in rows if float(row["ratio"] or 0) > 0]
     floors = [row for report in reports for row in detail(report, "A bare send loop")]
+    quorum = [row for report in reports for row in detail(report, "A bare quorum write")]
     threads = merge_pools([row for report in reports for row in detail(report, "CPU per thread")])
     return [
         Plot("Vencejo compared with the best peer (logarithmic scale)", bars, are_ratios=True),
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
         table(floors, "messages per write", "us per delivery=CPU per delivery of a bare `send` loop, µs"),
+        table(quorum, "latency=a bare quorum write: two round trips and two parallel syncs", "ms"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
 
