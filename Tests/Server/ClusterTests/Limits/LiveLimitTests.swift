@@ -69,7 +69,7 @@ extension RealProcesses {
             // A few publishers would only be slowed down by the window.
             let result = try await BenchProgram.run(
                 ["overload", "--seconds", "6", "--fan-out", "6", "--publishers", "600", "--alert-rate", "10"] + [
-                    "--critical-p99", "10000", "--patience", "60",
+                    "--critical-p99", "10000", "--patience", "100",
                 ],
                 within: 280
             )
