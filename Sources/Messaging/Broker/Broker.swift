@@ -199,7 +199,8 @@ package final class Broker {
         for relay in context.relays.all { relay.tick() }
         overload.tick(lateness: lateness)
         hub.tick()
-        pacer.plan(maySleep: !comparison.hasBacklog && !driver.isEvicting, needsLightTicks: digests.hasJobs)
+        let hasBacklog = comparison.hasBacklog || digests.isReadingLongLog || driver.isEvicting
+        pacer.plan(maySleep: !hasBacklog, needsLightTicks: digests.hasJobs)
         beginPause()
     }
 

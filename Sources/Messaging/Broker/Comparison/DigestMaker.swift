@@ -15,6 +15,7 @@ final class DigestMaker {
         var next: LogIndex
         var digest: ReplicaDigest
         var hasState = false
+        var needsMoreReads = false
     }
 
     private static let readBytes = 256 << 10
@@ -28,6 +29,8 @@ final class DigestMaker {
     init(_ context: ShardContext) { self.context = context }
 
     var hasJobs: Bool { !jobs.isEmpty }
+    /// Each tick allows one read, so a sleeping shard would miss the deadline of a leader that is awake.
+    var isReadingLongLog: Bool { jobs.contains { $0.needsMoreReads } }
 
     /// Starts a digest at a barrier entry, which the leader has appended in order to compare the replicas.
     func reachBarrier(_ entry: Entry, in replica: Replica) {
@@ -113,6 +116,7 @@ final class DigestMaker {
             bytes += entry.data.count
         }
         jobs[row].next += LogIndex(entries.count)
+        jobs[row].needsMoreReads = jobs[row].next <= jobs[row].digest.index
         let time = UInt64(bytes * max(1, comparers.ofNode)) * 1_000_000_000 / UInt64(context.settings.comparisonRate)
         nextRead = context.now + Interval(nanoseconds: time)
         finish(row)
