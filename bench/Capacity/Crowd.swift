@@ -57,10 +57,12 @@ final class Crowd {
         (tally.bytes, reportedBytes) = (loop.bytesReceived - reportedBytes, loop.bytesReceived)
         var status = CrowdStatus(tally: tally)
         tally = CrowdTally()
-        for (index, client) in clients.enumerated() {
-            if client.isSubscribed { status.subscribed += 1 }
-            status.publishesInFlight += client.publishes.count
-            if let offset = client.position?.offset { status.undelivered += heads[index / plan.roomSize] - offset }
+        // Copying each client would hold up the messages that are being timed.
+        for index in clients.indices {
+            if clients[index].isSubscribed { status.subscribed += 1 }
+            status.publishesInFlight += clients[index].publishes.count
+            guard let offset = clients[index].position?.offset else { continue }
+            status.undelivered += heads[index / plan.roomSize] - offset
         }
         return status
     }
