@@ -123,7 +123,7 @@ final class ShardRuntime: @unchecked Sendable {
 
     private func tick(_ now: Instant) {
         broker.advance(now: now, wall: WallClock.ofMachine())
-        if broker.needsFullTick || gateway.edge.hasConnections || isTakingOver {
+        if broker.needsFullTick || gateway.edge.hasConnections || isTakingOver || lateness.isSaturated {
             tickFully(now)
         } else {
             broker.tickLightly()
@@ -135,7 +135,7 @@ final class ShardRuntime: @unchecked Sendable {
     }
 
     private func tickFully(_ now: Instant) {
-        broker.tick(lateness: broker.hub.shedder.isEnabled ? lateness.measure(shard.pulse, at: now) : .zero)
+        broker.tick(lateness: measureLateness(at: now))
         if shard.index == 0 {
             if let lead = broker.timeLead { WallClock.follow(lead: lead) }
             node.mesh?.measureLinks()
@@ -151,11 +151,20 @@ final class ShardRuntime: @unchecked Sendable {
         if now - keysObservedAt >= (idlePause == .zero ? .milliseconds(50) : .seconds(1)) { observeKeys(now) }
     }
 
+    private func measureLateness(at now: Instant) -> Interval {
+        guard broker.hub.shedder.isEnabled else {
+            lateness = LoopLateness()
+            return .zero
+        }
+        return lateness.measure(busy: shard.pulse.busyTime, late: shard.pulse.lateness.total, at: now)
+    }
+
     private var isTakingOver: Bool { shard.index == 0 && node.takeover.isActive }
 
     private var idlePause: Interval {
         let pause = broker.idlePause
-        guard pause > .zero, !isTakingOver else { return .zero }
+        // The mesh can saturate a shard whose broker is idle. Reports of overload would expire between slow ticks.
+        guard pause > .zero, !isTakingOver, !lateness.isSaturated else { return .zero }
         // HTTP connections have timers, but no sessions.
         return gateway.edge.hasConnections ? min(pause, broker.settings.idleTick) : pause
     }
