@@ -6,6 +6,8 @@ import Primitives
 struct SignedToken {
     /// Tokens travel in HTTP headers, which servers limit to 8 or 16 KiB.
     static let byteLimit = 16 << 10
+    /// What most libraries write for a shared secret. Parsing it would take longer than checking the signature.
+    static let usualHeader = Base64.url.encode(Array(#"{"alg":"HS256","typ":"JWT"}"#.utf8))
 
     let algorithm: TokenAlgorithm
     let keyID: String?
@@ -22,7 +24,15 @@ struct SignedToken {
         guard parts.count == 3, let signature = Base64.url.decode(parts[2]) else {
             throw TokenRefusal(.malformed, "not a JSON Web Token: header.claims.signature in base64url")
         }
-        let header = try SignedToken.members(parts[0], "header")
+        (algorithm, keyID) = try SignedToken.readHeader(parts[0])
+        self.signature = signature
+        signed = token[..<parts[1].endIndex]
+        claimText = parts[1]
+    }
+
+    private static func readHeader(_ part: ArraySlice<UInt8>) throws(TokenRefusal) -> (TokenAlgorithm, keyID: String?) {
+        if part == usualHeader[...] { return (.hs256, nil) }
+        let header = try members(part, "header")
         guard !header.has("crit") else {
             throw TokenRefusal(.malformed, "the token's header lists unsupported extensions in crit")
         }
@@ -30,11 +40,7 @@ struct SignedToken {
             let known = TokenAlgorithm.allCases.map(\.rawValue).joined(separator: ", ")
             throw TokenRefusal(.signature, "the token's alg must be one of \(known)")
         }
-        self.algorithm = algorithm
-        self.signature = signature
-        keyID = header.string("kid")
-        signed = token[..<parts[1].endIndex]
-        claimText = parts[1]
+        return (algorithm, header.string("kid"))
     }
 
     /// Call it only after the signature was checked.

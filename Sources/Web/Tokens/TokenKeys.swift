@@ -152,8 +152,7 @@ package final class TokenKeys: TokenVerifier {
 
     /// Returns a token with these claims, which are a JSON object, signed by HS256.
     package static func sign(_ claims: [UInt8], secret: String) throws(OpenSSLError) -> String {
-        let header = Array(#"{"alg":"HS256","typ":"JWT"}"#.utf8)
-        let signed = Base64.url.encode(header) + [UInt8(ascii: ".")] + Base64.url.encode(claims)
+        let signed = SignedToken.usualHeader + [UInt8(ascii: ".")] + Base64.url.encode(claims)
         let code = try Digest.hmacSHA256(key: Array(secret.utf8), message: signed)
         return String(decoding: signed + [UInt8(ascii: ".")] + Base64.url.encode(code), as: UTF8.self)
     }
