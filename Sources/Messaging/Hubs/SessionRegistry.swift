@@ -9,6 +9,8 @@ import Rooms
 final class SessionRegistry {
     private var sessions: [Session] = []
     private var freeSlots: [UInt32] = []
+    /// By slot and room, the rows of sessions with too many subscriptions to search. Redis clients may have thousands.
+    private var indexes: [UInt32: [HubRoomID: Int]] = [:]
     private var rooms: [Room] = []
     private var freeRooms: [HubRoomID] = []
     private var ids: [RoomName: HubRoomID] = [:]
@@ -20,6 +22,8 @@ final class SessionRegistry {
     private(set) var openSessions = 0
     private var subscriptions: ShardCount
 
+    private static let searchMax = 32
+
     init(nodeSubscriptions: (any BoundedCount)?) { subscriptions = ShardCount(partOf: nodeSubscriptions) }
 
     private struct Session {
@@ -28,40 +32,20 @@ final class SessionRegistry {
         /// The connection is closed, but the session has not left all its rooms yet.
         var isClosing = false
         private(set) var subscriptions = ShortList<Subscription>()
-        /// The indices of the subscriptions by room, if there are too many to search. Redis clients may have thousands.
-        private var index: [HubRoomID: Int] = [:]
 
-        private static let searchMax = 32
-
-        @inline(__always) func row(_ room: HubRoomID) -> Int? {
-            subscriptions.count > Session.searchMax
-                ? index[room] : subscriptions.firstIndex { $0.room == room }
-        }
+        @inline(__always) func search(_ room: HubRoomID) -> Int? { subscriptions.firstIndex { $0.room == room } }
 
         subscript(_ row: Int) -> Subscription {
             @inline(__always) get { subscriptions[row] }
             @inline(__always) _modify { yield &subscriptions[row] }
         }
 
-        mutating func add(_ subscription: Subscription) {
-            subscriptions.append(subscription)
-            if subscriptions.count == Session.searchMax + 1 {
-                for (row, known) in subscriptions.enumerated() { index[known.room] = row }
-            } else if subscriptions.count > Session.searchMax {
-                index[subscription.room] = subscriptions.count - 1
-            }
-        }
+        mutating func add(_ subscription: Subscription) { subscriptions.append(subscription) }
 
         /// The last subscription takes the place of the removed one.
         mutating func remove(at row: Int) -> Subscription {
             var removed = subscriptions.remove(at: subscriptions.count - 1)
             if row < subscriptions.count { swap(&removed, &subscriptions[row]) }
-            if subscriptions.count > Session.searchMax {
-                index[removed.room] = nil
-                if row < subscriptions.count { index[subscriptions[row].room] = row }
-            } else if !index.isEmpty {
-                index = [:]
-            }
             return removed
         }
     }
@@ -220,7 +204,9 @@ final class SessionRegistry {
     func subscriptionCount(of slot: UInt32) -> Int { sessions[Int(slot)].subscriptions.count }
 
     /// Returns the index of the session's subscription to the room.
-    func row(_ slot: UInt32, _ room: HubRoomID) -> Int? { sessions[Int(slot)].row(room) }
+    func row(_ slot: UInt32, _ room: HubRoomID) -> Int? {
+        subscriptionCount(of: slot) > Self.searchMax ? indexes[slot]?[room] : sessions[Int(slot)].search(room)
+    }
 
     /// Returns nil if the session is closed or has left the room.
     func row(of session: SessionID, in room: HubRoomID) -> Int? { isOpen(session) ? row(session.slot, room) : nil }
@@ -324,6 +310,26 @@ final class SessionRegistry {
         precondition(row(slot, subscription.room) == nil, "the session is already subscribed")
         sessions[Int(slot)].add(subscription)
         rooms[Int(subscription.room)].subscribers += 1
+        let last = subscriptionCount(of: slot) - 1
+        guard last >= Self.searchMax else { return }
+        for row in (last == Self.searchMax ? 0 : last)...last { addToIndex(slot, row) }
+    }
+
+    private func addToIndex(_ slot: UInt32, _ row: Int) {
+        let room = self[slot, row].room
+        indexes[slot, default: [:]][room] = row
+    }
+
+    private func removeSubscription(_ slot: UInt32, _ row: Int) -> HubRoomID {
+        let room = sessions[Int(slot)].remove(at: row).room
+        let count = subscriptionCount(of: slot)
+        if count > Self.searchMax {
+            indexes[slot]?[room] = nil
+            if row < count { addToIndex(slot, row) }
+        } else if count == Self.searchMax {
+            indexes[slot] = nil
+        }
+        return room
     }
 
     /// Replaces a subscription with another one to the same room.
@@ -337,7 +343,7 @@ final class SessionRegistry {
     /// Returns true if this was the room's last subscription. The room's slot is then free.
     func unsubscribe(_ slot: UInt32, _ row: Int) -> Bool {
         detach(slot, row)
-        let room = sessions[Int(slot)].remove(at: row).room
+        let room = removeSubscription(slot, row)
         dropPending(slot, in: room)
         rooms[Int(room)].subscribers -= 1
         precondition(rooms[Int(room)].startedCount <= rooms[Int(room)].subscribers, "a room lists a former subscriber")

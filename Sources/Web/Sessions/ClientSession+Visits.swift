@@ -35,8 +35,8 @@ extension ClientSession {
     final func arrive(in row: Int) {
         guard memberships[row].stay == .none else { return }
         memberships[row].stay = .arrived
-        let membership = memberships[row]
-        if isReported, edge.namespaces[membership.namespace].reportsMembers { report(membership, isEnd: false) }
+        guard isReported, edge.namespaces[memberships[row].namespace].reportsMembers else { return }
+        report(memberships[row], isEnd: false)
     }
 
     final func departed(from membership: Membership) {

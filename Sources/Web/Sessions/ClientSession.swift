@@ -12,7 +12,6 @@ import WebSocket
 class ClientSession {
     /// Refers back to the session until the connection ends.
     final let connection: ClientConnection
-    final let edge: ClientEdge
     final let id: SessionID
     /// The encoding of the publications for this client.
     final let form: PublicationForm
@@ -47,11 +46,10 @@ class ClientSession {
 
     init(_ link: SessionLink, _ client: AdmittedClient, _ encoding: some PushEncoding) {
         connection = link.connection
-        edge = connection.edge
         isWritable = connection.isWritable
         id = link.id
         identity = client.identity
-        form = edge.dispatcher.forms.form(encoding, link.framing)
+        form = connection.edge.dispatcher.forms.form(encoding, link.framing)
         handshake = Stopwatch(startedAt: link.request.receivedAt)
         extras.assign(id: client.id)
         if edge.backends.needHeaders { extras.gate = .init(headers: edge.gate.headers(of: link.request.head)) }
@@ -61,6 +59,7 @@ class ClientSession {
     /// The session as its protocol. Each subclass returns itself.
     var dialect: any SessionProtocol { preconditionFailure("a session needs a protocol") }
 
+    final var edge: ClientEdge { connection.edge }
     private final var stream: any ByteStreamOutput { connection.stream }
     final var format: ClientFormat { form.format }
 

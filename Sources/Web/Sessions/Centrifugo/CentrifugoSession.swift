@@ -8,7 +8,7 @@ import WebSocket
 /// A session of the Centrifugo client protocol, JSON or Protobuf. It handles `connect` and server-side subscriptions,
 /// and passes the other commands to its `CommandHandler`s.
 final class CentrifugoSession: ClientSession, SessionProtocol {
-    private indirect enum State {
+    private enum State {
         /// Only a connect command is accepted, until the deadline.
         case new(deadline: Instant)
         /// The connect command was refused. The client may send another one until the deadline. Other commands were
@@ -72,7 +72,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     /// What an idle WebSocket does not need.
-    private struct Occasional: SparseValue {
+    private final class Occasional {
+        var state = State.connected
         @Sparse var upgrade: Upgrade
         /// The rest of a frame whose commands wait until replies have been sent.
         var pausedFrame: PausedFrame?
@@ -82,9 +83,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var queries: RoomQueries?
         var maps: MapSubscriptions?
 
-        static var blank: Occasional { Occasional() }
         var isBlank: Bool {
-            pausedFrame == nil && $upgrade == nil && emulationKey == nil && consumers == nil && queries == nil
+            guard case .connected = state else { return false }
+            return pausedFrame == nil && $upgrade == nil && emulationKey == nil && consumers == nil && queries == nil
                 && maps == nil
         }
     }
@@ -102,29 +103,40 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     /// The connection's id, which others see in its publications.
     var clientID: [UInt8] { extras.assignedID ?? ClientIDs.uuid(randomID.high, randomID.low) }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
-    var emulationKey: [UInt8]? { $occasional?.emulationKey }
-    @Sparse private var occasional: Occasional
-    private var state: State
+    var emulationKey: [UInt8]? { occasional?.emulationKey }
+    /// Nil while it is blank.
+    private var occasional: Occasional?
+    private var state: State {
+        get { occasional?.state ?? .connected }
+        set { changeOccasional { $0.state = newValue } }
+    }
 
     init(_ link: SessionLink, _ client: AdmittedClient, format: ClientFormat, emulationKey: [UInt8]? = nil) {
         let edge = link.connection.edge
         let deadline = edge.now + edge.configuration.handshakeTimeout
-        state = .new(deadline: deadline)
         randomID = (edge.context.loop.randomNumber(), edge.context.loop.randomNumber())
         super.init(link, client, CentrifugoEncoding(format: format))
-        if let emulationKey { occasional.emulationKey = emulationKey }
         let upgrade = Upgrade(
             request: client.claims == nil && edge.authorizer != nil ? link.request.head : nil,
             outdated: client.outdated,
             greeting: client.claims?.data ?? []
         )
-        if !upgrade.isBlank { occasional.upgrade = upgrade }
+        changeOccasional { ($0.state, $0.emulationKey, $0.upgrade) = (.new(deadline: deadline), emulationKey, upgrade) }
         edge.timers.arm(connection, at: min(deadline, connection.idleDeadline))
     }
 
+    @inline(__always)
+    private func changeOccasional<Value>(_ change: (Occasional) -> Value) -> Value {
+        let opened = occasional ?? Occasional()
+        occasional = opened
+        defer { if opened.isBlank { occasional = nil } }
+        return change(opened)
+    }
+
     func ended() {
-        if hasPausedInput { occasional.pausedFrame = nil }
-        $occasional?.consumers?.endAll()
+        guard let occasional else { return }
+        occasional.pausedFrame = nil
+        occasional.consumers?.endAll()
         state = .connected
     }
 
@@ -146,9 +158,9 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     var subscribes: SubscribeCommands { SubscribeCommands(session: self) }
     var publishes: PublishCommands { PublishCommands(session: self) }
-    var consumers: ConsumerCommands { handler(&occasional.consumers, ConsumerCommands.init) }
-    var queries: RoomQueries { handler(&occasional.queries, RoomQueries.init) }
-    var maps: MapSubscriptions { handler(&occasional.maps, MapSubscriptions.init) }
+    var consumers: ConsumerCommands { changeOccasional { handler(&$0.consumers, ConsumerCommands.init) } }
+    var queries: RoomQueries { changeOccasional { handler(&$0.queries, RoomQueries.init) } }
+    var maps: MapSubscriptions { changeOccasional { handler(&$0.maps, MapSubscriptions.init) } }
     private var tokens: TokenCommands { TokenCommands(session: self) }
 
     private func handler<Handler>(_ stored: inout Handler?, _ make: (CentrifugoSession) -> Handler) -> Handler {
@@ -157,7 +169,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return handler
     }
 
-    func resumeReplies() { $occasional?.queries?.resume() }
+    func resumeReplies() { occasional?.queries?.resume() }
 
     private var isConnecting: Bool {
         switch state {
@@ -171,10 +183,10 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         isConnecting || memberships.contains { $0.pending != nil && !$0.isServerSide }
     }
 
-    var hasPausedInput: Bool { $occasional?.pausedFrame != nil }
+    var hasPausedInput: Bool { occasional?.pausedFrame != nil }
 
     func resumeInput() {
-        guard !isConnecting, mayRequest, let frame = occasional.pausedFrame.take() else { return }
+        guard !isConnecting, mayRequest, let frame = changeOccasional({ $0.pausedFrame.take() }) else { return }
         handle(frame.decoder)
     }
 
@@ -189,7 +201,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var decoder = frame
         while !hasEnded {
             guard mayRequest, !isConnecting else {
-                if !decoder.isAtEnd { occasional.pausedFrame = PausedFrame(decoder) }
+                if !decoder.isAtEnd { changeOccasional { $0.pausedFrame = PausedFrame(decoder) } }
                 return
             }
             do throws(ClientFrameError) {
@@ -250,7 +262,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         switch state {
         case .new(let deadline), .refused(let deadline), .asking(let deadline): deadline
         case .connecting(let connecting): connecting.deadline
-        case .connected: $occasional?.consumers?.nextRedelivery ?? .distantFuture
+        case .connected: occasional?.consumers?.nextRedelivery ?? .distantFuture
         }
     }
 
@@ -259,7 +271,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         case .new, .refused, .asking: close(.stale)
         // After the connect command, the server is responsible for any delay.
         case .connecting: finishConnect()
-        case .connected: $occasional?.consumers?.redeliver()
+        case .connected: occasional?.consumers?.redeliver()
         }
     }
 
@@ -272,7 +284,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         // Attempts are limited, because each may call the backend.
         connects += 1
         guard connects <= CentrifugoSession.connectsMax else { return close(.tooManyRequests) }
-        if request.token.isEmpty, let authorizer = edge.authorizer, let head = $occasional?.upgrade.request {
+        if request.token.isEmpty, let authorizer = edge.authorizer, let head = occasional?.upgrade.request {
             state = .asking(deadline: deadline)
             let client = UnknownClient(
                 id: clientID,
@@ -285,7 +297,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
                 self?.identified(answer, id, request, before: rest, deadline)
             }
         }
-        if request.token.isEmpty, !identity.isAuthenticated, let outdated = $occasional?.upgrade.outdated {
+        if request.token.isEmpty, !identity.isAuthenticated, let outdated = occasional?.upgrade.outdated {
             // The page may have a new cookie when it reconnects.
             return close(outdated.disconnect)
         }
@@ -305,7 +317,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
             }
             return
         }
-        welcome(id, request, before: rest, $occasional?.upgrade.greeting ?? [])
+        welcome(id, request, before: rest, occasional?.upgrade.greeting ?? [])
     }
 
     /// Joins the server-side rooms, once the client is identified.
@@ -315,7 +327,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         before rest: ClientFrameDecoder,
         _ data: [UInt8]
     ) {
-        if $occasional != nil { occasional.upgrade = .blank }
+        occasional?.upgrade = .blank
         gate.addHeaders(of: request)
         guard connection.acquirePermit(of: identity) else {
             // SDKs retry after this code. A dead connection of the user may still be counted.
@@ -518,17 +530,17 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func attempt(at offset: UInt64, in room: HubRoomID) -> UInt64 {
-        $occasional?.consumers?.attempt(at: offset, in: room) ?? 0
+        occasional?.consumers?.attempt(at: offset, in: room) ?? 0
     }
 
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
         if membership.ackWindow != nil { consumers.beginRedelivery(membership, success) }
     }
 
-    func left(_ room: HubRoomID) { $occasional?.consumers?.endRedelivery(in: room) }
+    func left(_ room: HubRoomID) { occasional?.consumers?.endRedelivery(in: room) }
 
     func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
-        $occasional?.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
+        occasional?.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
     }
 
     func gaveUp(_ number: UInt64) {
@@ -606,7 +618,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func dismiss(from room: RoomName) -> Bool {
-        $occasional?.maps?.forgetGrant(for: room)
+        occasional?.maps?.forgetGrant(for: room)
         guard memberships.contains(where: { $0.name == room }), completeConnect() else { return false }
         expel(from: room, .server)
         return true
