@@ -10,6 +10,9 @@ extension Shard: EdgeLoop, RESPLoop {
     package var wall: Timestamp { WallClock.now() }
     package func needsSettling() { setNeeds(.step) }
     package func needsFlush() { setNeeds(.flush) }
+    package func needsFlush(at time: Instant) {
+        loop.scheduleTask(deadline: .uptimeNanoseconds(time.nanoseconds)) { self.setNeeds(.flush) }
+    }
     package func execute(_ body: @escaping @Sendable () -> Void) { loop.execute(body) }
 
     package func randomNumber() -> UInt64 { entropy.next() }

@@ -10,9 +10,16 @@ package protocol EdgeLoop: AnyObject {
     func needsSettling()
     /// There is output for `ClientEdge.endTurn` to write at the end of this turn.
     func needsFlush()
+    /// The same for a turn at this time.
+    func needsFlush(at time: Instant)
 
     /// Must be unpredictable, because clients are identified by these numbers.
     func randomNumber() -> UInt64
     /// For the WebSocket handshake.
     func sha1(_ bytes: [UInt8]) -> [UInt8]
+}
+
+extension EdgeLoop {
+    /// For a loop whose clock stands still during a turn. It never has output left for a later one.
+    package func needsFlush(at time: Instant) { needsFlush() }
 }

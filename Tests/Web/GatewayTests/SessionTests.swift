@@ -14,6 +14,7 @@ import WebSocket
         func needsSettling() {}
         var flushTime: Instant?
         func needsFlush() { flushTime = now }
+        func needsFlush(at time: Instant) { flushTime = time }
         func randomNumber() -> UInt64 { 7 }
         func sha1(_ bytes: [UInt8]) -> [UInt8] { Array(repeating: 1, count: 20) }
     }
@@ -209,16 +210,18 @@ import WebSocket
         #expect(streams.allSatisfy { !$0.last.isEmpty })
     }
 
-    @Test("a stream of small messages to many clients never holds output back")
-    func streaming() {
+    @Test("a stream of small messages rests between rounds, unless it is critical", arguments: [false, true])
+    func rests(isCritical: Bool) {
         let node = Node()
+        node.broker.priorities["ws_broadcast"] = isCritical ? .critical : .normal
         let streams = node.crowd(512)
-        for _ in 0..<12 {
-            let flushes = node.edge.metrics.flushes
-            node.broadcast("a", "b", "c")
-            #expect(node.edge.metrics.flushes > flushes)
-        }
+        for _ in 0..<8 { node.broadcast("a", "b", "c") }
+        let restEnd = node.loop.flushTime ?? .zero
+        #expect(restEnd == node.loop.now + .microseconds(isCritical ? 0 : 5120))
+        let flushes = node.edge.metrics.flushes
         node.broadcast("final")
+        #expect((node.edge.metrics.flushes > flushes) == isCritical)
+        node.loop.now = max(node.loop.now, restEnd)
         for _ in 0..<10 { node.settle() }
         #expect(streams.allSatisfy { String(decoding: $0.last, as: UTF8.self).contains("final") })
     }

@@ -38,25 +38,26 @@ final class PublicationDispatcher {
     private var tracer: DeliveryTracer? { context.diagnostics.deliveries }
 
     /// True if `endTurn` has something to write now.
-    var needsFlush: Bool { delivery.hasOutput }
+    var needsFlush: Bool { delivery.hasOutput && pacer.restEnd == nil }
 
     private func writeSlice() {
-        guard delivery.hasOutput else { return }
-        pacer.beginSlice(at: context.loop.now)
+        guard delivery.hasOutput, pacer.beginSlice(waiting: delivery.waiting, at: context.loop.now) else { return }
         // A flush can cause more output: the paused rooms of a slow client catch up, or a broken client leaves its
         // rooms.
         while let slot = delivery.nextToFlush() {
             let list = delivery.take(slot)
-            let bytes = delivery.bytes(of: list)
+            let (frames, bytes) = (delivery.count(of: list), delivery.bytes(of: list))
             sessions[slot: slot]?.flush(list)
-            guard pacer.wrote(bytes: bytes, waiting: delivery.waiting, clock: { context.loop.now })
+            guard pacer.wrote(frames: frames, bytes: bytes, waiting: delivery.waiting, clock: { context.loop.now })
             else { break }
         }
+        if let end = pacer.restEnd { context.loop.needsFlush(at: end) }
     }
 
     /// Call it before a critical message is given to these connections. If most of those that wait get it, their order
     /// hardly matters.
     private func hurry(_ slots: [UInt32]) {
+        pacer.hurry()
         if urgent.count + slots.count <= delivery.waiting / 2 { urgent += slots }
     }
 
