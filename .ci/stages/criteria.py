@@ -1,6 +1,6 @@
 """The acceptance criteria of each stage, and the checks that stand for them."""
 
-from checks import AtMost, Check, Column, Scan, Succeeds, Test
+from checks import AtMost, Check, Column, FindsLimit, Scan, Succeeds, Test
 from evidence import Benchmark
 
 
@@ -23,6 +23,16 @@ PROFILES = [
 SPREADS = [
     Benchmark(f"20k-on-{nodes}", f"capacity hold --profile 20k --nodes {nodes} --seconds 10 --no-kill", SMALL)
     for nodes in (2, 8)
+]
+LIMITS = [
+    Benchmark(
+        "ramp", "capacity ramp --nodes 3 --publish-rate 1000 --seconds 3", f"{SMALL} --max-publish-rate 20",
+        is_comparable=False,
+    ),
+    Benchmark(
+        "surge", "capacity surge --connections 63000 --nodes 4 --connect-rate 1000",
+        "--connections 200 --connect-rate 50 --publish-rate 20", is_comparable=False,
+    ),
 ]
 BURST = Benchmark("burst", "idle --no-redis", "--connections 200 --settle 0.5")
 RESUBSCRIBE = Benchmark("resubscribe", "resubscribe", "--clients 30 --seconds 3")
@@ -62,9 +72,12 @@ SMOKE = [
 
 LOAD = [
     Criterion(
-        "Latency, errors and churn meet their objectives at nominal load",
+        "Latency, errors and churn meet their objectives at nominal load, and no node is 20 % above the mean",
         AtMost(SOAK, "messages", "latency.p95", "message_p95"),
         AtMost(SOAK, "messages", "errors", "error_ratio"),
+        Column(SOAK, "Stability", "ratio", "send_error_ratio", row="send errors"),
+        Column(SOAK, "Stability", "ratio", "churn_ratio", row="churn"),
+        Column(SOAK, "Stability", "ratio", 0.2, row="CPU imbalance"),
         Succeeds(SOAK),
         phase="phase1",
     ),
@@ -76,6 +89,11 @@ LOAD = [
     Criterion("Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="phase2"),
     Criterion("20,000 connections also meet the objectives on 2 and on 8 nodes", *map(Succeeds, SPREADS)),
     Criterion(
+        "Rising rates of deliveries and of subscriptions reach a limit, lose nothing, and the cluster recovers",
+        *map(FindsLimit, LIMITS),
+        *map(Succeeds, LIMITS),
+    ),
+    Criterion(
         "A controlled burst drops nothing",
         Test("DeliveryTests/burst"),
         AtMost(BURST, "idle after a burst", "errors", 0),
@@ -84,7 +102,7 @@ LOAD = [
     ),
     Criterion(
         "Clients resume in time, at the same node or at another",
-        Test("NodeLimitTests/affinity"),
+        Test("ProtocolTests/recovery"),
         AtMost(SCALE, "resume", "latency.max", "client_recovery"),
         Succeeds(SCALE),
         phase="phase1",
