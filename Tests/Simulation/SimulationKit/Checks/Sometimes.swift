@@ -18,7 +18,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case readFromDisk = "entries read back from disk"
     case cacheRefilled = "message cache refilled from the log"
     case lightTick = "light tick of a sleeping shard"
-    case faultWhileAsleep = "fault in a sleeping cluster"
+    case faultWhileAsleep = "fault while a node was asleep"
     case tornTailCut = "torn tail cut"
     case diskFull = "append refused by a full disk"
     case syncFoundDiskFull = "sync found the disk full"

@@ -18,8 +18,10 @@ extension Simulation {
     /// Lets a cluster without clients fall asleep, and wakes it with a fault. Clients would keep it awake.
     func injectWhileAsleep() {
         guard firstLevel >= FeatureLevel.quiescence, !swarm.faults.isEmpty else { return }
-        run(until: now + swarm.broker.quiesceAfter * 10 + faultRandom.milliseconds(0...500))
-        if nodes.flatMap(\.brokers).allSatisfy(\.isAsleep) { sometimes.note(.faultWhileAsleep) }
+        func isAnyAsleep() -> Bool { nodes.contains { $0.brokers.first?.isAsleep == true } }
+        for _ in 0..<60 where !isAnyAsleep() { run(until: now + .milliseconds(50)) }
+        run(until: now + faultRandom.milliseconds(0...400))
+        if isAnyAsleep() { sometimes.note(.faultWhileAsleep) }
         inject(faultRandom.pick(swarm.faults))
         run(until: now + faultRandom.milliseconds(0...400))
     }
