@@ -609,12 +609,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     func receive(_ subscription: ServerSubscription) -> Bool {
         guard completeConnect() else { return false }
-        let given = membership(by: subscription, for: CentrifugoSession.givenNumber)
-        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
-        var options = SubscribeOptions(subscription.request)
-        options.timeout = .endless
-        join(given, options)
-        return memberships.contains { $0.name == given.name }
+        return join(by: subscription, for: CentrifugoSession.givenNumber)
     }
 
     func dismiss(from room: RoomName) -> Bool {

@@ -112,12 +112,7 @@ final class EventSession: ClientSession, SessionProtocol {
     }
 
     func receive(_ subscription: ServerSubscription) -> Bool {
-        let given = membership(by: subscription, for: EventSession.givenNumber)
-        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
-        var options = SubscribeOptions(subscription.request)
-        options.timeout = .endless
-        join(given, options)
-        return memberships.contains { $0.name == given.name }
+        join(by: subscription, for: EventSession.givenNumber)
     }
 
     func dismiss(from room: RoomName) -> Bool {

@@ -211,12 +211,7 @@ final class PlainSession: ClientSession, SessionProtocol {
     }
 
     func receive(_ subscription: ServerSubscription) -> Bool {
-        let given = membership(by: subscription, for: Number.named)
-        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
-        var options = SubscribeOptions(subscription.request)
-        options.timeout = .endless
-        join(given, options)
-        return memberships.contains { $0.name == given.name }
+        join(by: subscription, for: Number.named)
     }
 
     func dismiss(from room: RoomName) -> Bool {

@@ -120,8 +120,18 @@ struct SessionCallHandler {
 }
 
 extension ClientSession {
+    /// Joins the room of a backend's subscription. Returns whether the session is a member afterwards.
+    func join(by subscription: ServerSubscription, for number: UInt64) -> Bool {
+        let given = membership(by: subscription, for: number)
+        guard !memberships.contains(where: { $0.name == given.name }) else { return true }
+        var options = SubscribeOptions(subscription.request)
+        options.timeout = .endless
+        join(given, options)
+        return memberships.contains { $0.name == given.name }
+    }
+
     /// The membership for a backend's subscription. The request counts as a subscription token.
-    func membership(by subscription: ServerSubscription, for number: UInt64) -> Membership {
+    private func membership(by subscription: ServerSubscription, for number: UInt64) -> Membership {
         var given = membership(RoomName(subscription.request.channel), for: number, isServerSide: true)
         admit(&given, by: RoomGrant(details: given.details, end: subscription.end, source: .token))
         if let end = subscription.end {
