@@ -128,6 +128,7 @@ struct List: ParsableCommand {
                 ],
                 ["overload", "three times the capacity at low priority", "critical p99, losses, time to recover"],
                 ["capacity ramp", "more connections, then higher rates", "the limit within [slo], and its bottleneck"],
+                ["capacity surge", "ever larger bursts of new subscribers", "the highest rate within [slo]"],
                 ["capacity hold", "a surge, steady load or a soak, kill -9", "objectives, drift, time to resume"],
                 ["capacity heartbeats", "packet loss and jitter", "false closes, time to detect dead clients"],
                 ["capacity size", "none: it reads a report", "nodes, memory, bandwidth and cost at other sizes"],
