@@ -21,7 +21,9 @@ final class RegionSimulation {
     private var lastArrival: [[Int]: Instant] = [:]
 
     init(primary: Simulation) {
-        sides = [primary, Simulation(seed: ~primary.seed, options: primary.options, standbyOf: primary.swarm)]
+        // Shards add their index to the seed, so with nearby seeds, both regions would draw the same relay ids.
+        let seed = SplitMix64.mix(~primary.seed)
+        sides = [primary, Simulation(seed: seed, options: primary.options, standbyOf: primary.swarm)]
         ledger = RegionLedger(sides)
         random = Xoshiro256(seed: SplitMix64.mix(primary.seed))
         latency = .milliseconds(random.pick([5, 20, 50]))
