@@ -128,21 +128,22 @@ import Testing
         #expect(try events(cluster, at: one) == visits + ["vacated chat"])
     }
 
-    @Test("an idle owner reports a vacated room on time, and only then falls asleep")
+    @Test("an idle standalone node reports a vacated room on time, and only then falls asleep")
     func vacatedWhileIdle() throws {
-        let (cluster, owner, one, _) = try start {
+        let cluster = try MiniCluster(nodes: 1, partitions: 2) {
             ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(12))
         }
         cluster.skipsIdleTicks = true
-        cluster.announceLevels([1: 4, 2: 4, 3: 4])
-        report("+ann chat", "-ann chat", to: cluster, at: one)
+        cluster.announceLevels([1: 4])
+        cluster.run(milliseconds: 3000)
+        report("+ann chat", "-ann chat", to: cluster, at: 1)
         cluster.run(milliseconds: 11_900)
-        #expect(!cluster.broker(owner).isAsleep)
+        #expect(!cluster.broker(1).isAsleep)
         cluster.run(milliseconds: 500)
-        #expect(try events(cluster, at: owner).last == "vacated chat")
+        #expect(try events(cluster, at: 1).last == "vacated chat")
         let fallsAsleep = (0..<30).contains { _ in
             cluster.run(milliseconds: 1000)
-            return cluster.broker(owner).isAsleep
+            return cluster.broker(1).isAsleep
         }
         #expect(fallsAsleep)
     }
