@@ -12,7 +12,7 @@ import sys
 import time
 from pathlib import Path
 
-from page import write_page
+from page import disturbances, write_page
 from sections import SECTIONS, Section
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -52,6 +52,12 @@ def find_sdk() -> str | None:
     return None
 
 
+def cpu_ticks() -> tuple[int, int]:
+    """The time that a hypervisor has given to other guests, and all CPU time, since the boot."""
+    *others, stolen = map(int, Path("/proc/stat").read_text().split()[1:9])
+    return stolen, sum(others) + stolen
+
+
 def measure(section: Section, options: argparse.Namespace, seconds: float) -> str:
     """Stores the section's report, also if it has missed a goal. Returns the outcome in words."""
     result = options.results / f"{section.name}.json"
@@ -66,17 +72,20 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
         if shown[0] == benchmark and (program := getattr(options, option)):
             command += [f"--{option}", program]
             shown += [f"--{option}", "PROGRAM"]
+    before = cpu_ticks()
     with log.open("w") as output:
         limit = ["timeout", "--foreground", "--kill-after=5", f"{seconds:.0f}"]
         status = subprocess.run(limit + command, stdout=output, stderr=output).returncode
     if not partial.exists() or status not in (0, 1):
         return f"{'TIMED OUT' if status == 124 else 'FAILED'}, see {log}"
     report = json.loads(partial.read_text())
+    stolen, total = (now - then for now, then in zip(cpu_ticks(), before, strict=True))
+    report["steal"] = stolen / max(1, total)
     report["command"] = " ".join(["bench", *shown])
     report["version"] = subprocess.check_output([options.vencejo, "--version"], text=True).splitlines()[0]
     partial.write_text(json.dumps(report, indent=1))
     partial.rename(result)
-    return "; ".join(report["breaches"]) or "ok"
+    return "; ".join(report["breaches"] + disturbances(report)) or "ok"
 
 
 def main() -> int:

@@ -8,6 +8,8 @@ from plots import chart
 from sections import SECTIONS
 from tables import Report, table
 
+TOLERATED_STEAL = 0.05
+
 
 def conditions(reports: dict[str, Report]) -> str:
     """Lists every value that occurs, so that results of different machines or versions cannot pass for one run."""
@@ -18,12 +20,17 @@ def conditions(reports: dict[str, Report]) -> str:
     return table([{"part": part, "version": value} for part, value in dict.fromkeys(facts)], "part", "version")
 
 
+def disturbances(report: Report) -> list[str]:
+    steal = report.get("steal", 0)
+    return [f"disturbed: the hypervisor took {steal:.0%} of the CPU time"] if steal > TOLERATED_STEAL else []
+
+
 def misses(reports: dict[str, Report]) -> str:
-    """Everything for which bench has failed, except the count of the goals whose verdicts are in a table."""
+    """Disturbances and all failures of bench, except the count of the goals whose verdicts are in a table."""
     return "\n".join(
         f"- `{name}`: {breach.splitlines()[0]}"
         for name, report in reports.items()
-        for breach in report["breaches"]
+        for breach in report["breaches"] + disturbances(report)
         if not breach.endswith("goals are not met")
     )
 
