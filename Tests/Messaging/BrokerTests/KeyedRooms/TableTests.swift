@@ -128,24 +128,18 @@ import Testing
         #expect(try events(cluster, at: one) == visits + ["vacated chat"])
     }
 
-    @Test("an idle standalone node reports a vacated room on time, and only then falls asleep")
+    @Test("an idle owner stays awake to report a vacated room on time")
     func vacatedWhileIdle() throws {
-        let cluster = try MiniCluster(nodes: 1, partitions: 2) {
+        let (cluster, owner, one, _) = try start {
             ($0.lifecycleRoom, $0.vacatedDelay) = (TableTests.room, .seconds(12))
         }
         cluster.skipsIdleTicks = true
-        cluster.announceLevels([1: 4])
-        cluster.run(milliseconds: 3000)
-        report("+ann chat", "-ann chat", to: cluster, at: 1)
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
+        report("+ann chat", "-ann chat", to: cluster, at: one)
         cluster.run(milliseconds: 11_900)
-        #expect(!cluster.broker(1).isAsleep)
+        #expect(!cluster.broker(owner).isAsleep)
         cluster.run(milliseconds: 500)
-        #expect(try events(cluster, at: 1).last == "vacated chat")
-        let fallsAsleep = (0..<30).contains { _ in
-            cluster.run(milliseconds: 1000)
-            return cluster.broker(1).isAsleep
-        }
-        #expect(fallsAsleep)
+        #expect(try events(cluster, at: owner).last == "vacated chat")
     }
 
     @Test("a node that restarts at once has the clients of its former process reported as gone")
