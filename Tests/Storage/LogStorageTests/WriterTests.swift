@@ -3,9 +3,10 @@ import Effort
 import Glibc
 import Locks
 import LogFormat
-import LogStorage
 import Primitives
 import Testing
+
+@testable import LogStorage
 
 /// A directory of the real file system that is removed when the test ends.
 final class TemporaryDirectory {
@@ -417,7 +418,8 @@ struct WriterTests {
         }
         // Makes the file. Shortly after, the writer notes that it is durable.
         _ = try await write(1, .always)
-        for _ in 0..<10_000 where store.hasUnnotedDurable { try await Task.sleep(for: .milliseconds(1)) }
+        func isNoted() -> Bool { store.shared.withLock { $0.writtenLSN > $0.durableLSN } }
+        for _ in 0..<10_000 where !isNoted() { try await Task.sleep(for: .milliseconds(1)) }
         let before = try await write(2, .everysecond).syncs
         // The next operation is the sync.
         state.value.withLock { $0 = .slow }
