@@ -33,7 +33,7 @@ package struct RaftNode: Sendable {
     package private(set) var leader: NodeID?
     /// The applied membership.
     package private(set) var membership: Membership
-    /// This leader needed doubtful or excused votes to win, so entries that an earlier leader committed may be lost.
+    /// This leader needed doubtful votes to win, so entries that an earlier leader committed may be lost.
     package private(set) var leadsInDoubt = false
     package private(set) var anomalies = RaftAnomalies()
     /// Voters that no longer exist, so a unanimous vote does not need them. Example: node 3's disk was replaced, and a
@@ -525,7 +525,7 @@ package struct RaftNode: Sendable {
         applyQueue.take(into: &ready, log: &log, role: role)
     }
 
-    /// Releases what `RaftSettings.deferral` held back, and returns whether there is any. Call every few milliseconds.
+    /// Releases what `RaftSettings.deferral` has held back long enough, and returns true if so. Call every 10 ms or so.
     package mutating func releaseDeferred() -> Bool {
         applyQueue.releaseDeferred(through: log.commit)
         return replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd

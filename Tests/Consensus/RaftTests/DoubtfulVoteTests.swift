@@ -58,6 +58,14 @@ import Testing
         #expect(candidate.role == .leader)
     }
 
+    @Test("a minority cannot elect a leader, even if it believes that all other voters are gone")
+    func excusedMajority() {
+        var candidate = Self.node(1)
+        candidate.excused = [Self.ids[1], Self.ids[2]]
+        Self.elect(&candidate, by: [])
+        #expect(candidate.role == .preCandidate && candidate.term == 1)
+    }
+
     @Test("a replica stays in doubt until it has all that the leader had committed when it came back")
     func catchingUp() {
         var replica = Self.node(2, entries: 5)

@@ -44,9 +44,15 @@ struct VoteTally: Sendable {
     }
 
     /// A candidate wins with a quorum of regular votes, or with the support of every voter that is not `excused`.
+    ///
+    /// Its supporters must be a quorum either way. `excused` may come from an outdated list of the cluster's members,
+    /// and those voters may be electing a leader of their own for the same term.
     func result(in membership: Membership, excused: [NodeID]) -> Quorum.VoteResult {
         let result = Quorum.voteResult(membership, granted: granted, rejected: rejected)
         guard result == .pending else { return result }
+        guard Quorum.voteResult(membership, granted: granted + doubtful, rejected: rejected) == .won else {
+            return .pending
+        }
         return membership.electorate.allSatisfy { hasSupport(of: $0) || excused.contains($0) } ? .won : .pending
     }
 }

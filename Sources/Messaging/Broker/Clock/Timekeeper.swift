@@ -50,7 +50,7 @@ final class Timekeeper {
     /// no time yet waits for `formationTimeout`.
     func knowsTime(for owner: Owner) -> Bool {
         if clock.lead != nil || context.now - context.begunAt > .seconds(2) { return true }
-        guard context.control.version > 0, !sendsPulses else { return false }
+        guard context.control.isFounded, !sendsPulses else { return false }
         return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
     }
 

@@ -40,6 +40,9 @@ package struct ControlState: Equatable, Sendable {
 
     package func member(named name: String) -> ClusterNode? { members.first { $0.name == name } }
 
+    /// False until the first members are known. `version` does not tell, because a standby's log begins with its role.
+    var isFounded: Bool { placement != nil }
+
     // Called for each message of a peer. Without inlining, the caller copies the whole state.
     @inline(__always)
     package func isFormer(_ id: NodeID) -> Bool { formerNodes.contains { $0.id == id } }

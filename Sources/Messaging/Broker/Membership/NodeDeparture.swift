@@ -36,7 +36,7 @@ final class NodeDeparture {
     /// A leaving node that has no replicas left asks the leader to remove it, and repeats this until it is removed.
     func tick() {
         guard let own = context.control.member(context.settings.node) else {
-            guard context.settings.shard == 0, context.control.version > 0, wasMember || !context.settings.isJoining
+            guard context.settings.shard == 0, context.control.isFounded, wasMember || !context.settings.isJoining
             else { return }
             // Waits for one interval first: after a restart, the node may still have to apply the entry that admitted
             // it again.

@@ -64,7 +64,7 @@ final class PeerMonitor {
             replica.receiver.peerIsDown(node)
         }
         for relay in context.relays.all where relay.owner == node { relay.loseOwner() }
-        if context.control.version > 0, context.control.member(node) == nil { context.peers.remove(node) }
+        if context.control.isFounded, context.control.member(node) == nil { context.peers.remove(node) }
     }
 
     /// Records that a message has arrived from the node. Returns false if the message must be ignored.

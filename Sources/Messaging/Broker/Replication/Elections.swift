@@ -77,7 +77,7 @@ final class Elections {
 
     /// The voters of a group that are no longer members of the cluster.
     private func formerVoters(of replica: Replica) -> [NodeID] {
-        guard context.control.version > 0 else { return [] }
+        guard context.control.isFounded else { return [] }
         let membership = replica.raft.membership
         return (membership.voters + membership.outgoing).filter { context.control.member($0) == nil }
     }

@@ -154,6 +154,23 @@ import Testing
         #expect(try cluster.publishNow("a") != nil)
     }
 
+    @Test("a standby's node that knows its role but no members yet does not take itself for removed")
+    func roleBeforeMembers() throws {
+        let cluster = try MiniCluster(partitions: 1)
+        for number in 1...3 { cluster.kill(number) }
+        let control = RestoredReplica(
+            hardState: HardState(term: 1, commit: 1),
+            lastIndex: 1,
+            termStarts: [TermStart(index: 0, term: 0), TermStart(index: 1, term: 1)],
+            entries: [Entry(term: 1, index: 1, data: ControlCommand.foundStandby.encoded())]
+        )
+        try cluster.revive(1, [(.control, control)])
+        cluster.run(milliseconds: 5000)
+        try #require(cluster.broker(1).control.version == 1)
+        #expect(!cluster.decisions.contains { if case .leave = $0.1 { true } else { false } })
+        #expect(cluster.broker(1).raftNode(.control)?.excused == [])
+    }
+
     @Test("indexes translate across the entries that only one log has")
     func indexMap() {
         var map = IndexMap()
