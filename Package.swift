@@ -136,7 +136,10 @@ targets += folder(
         pure("PeerProtocol", ["Primitives", "Raft", "Placement", "Rooms", "Keys"]),
         shell(
             "Cluster",
-            ["Primitives", "PeerProtocol", "SWIM", "EventLoops", "HostNames", "SystemOpenSSL", nioCore, logging]
+            [
+                "Locks", "Primitives", "PeerProtocol", "SWIM", "EventLoops", "HostNames", "SystemOpenSSL", nioCore,
+                logging,
+            ]
         ),
         tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
         tests("PeerProtocolTests", ["PeerProtocol", "Raft", "Rooms", "Keys", "Primitives"]),

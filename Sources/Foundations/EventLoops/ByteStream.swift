@@ -201,6 +201,12 @@ package final class ByteStream: PollHandle, ByteStreamOutput, @unchecked Sendabl
         return isGathered ? bytes.count : vencejo_send(descriptor, bytes.baseAddress, bytes.count)
     }
 
+    /// Returns true if the kernel has taken everything that was written. Sends gathered bytes to find out.
+    package func hasSentAll() -> Bool {
+        sendGathered()
+        return isOpen && queuedBytes == 0
+    }
+
     /// Sends all gathered bytes. Must come before any other change of the stream.
     private func sendGathered() { if isGathered { shard.sendGathered() } }
 

@@ -13,7 +13,7 @@ import Glibc
 /// | `inbox` | a shard's inbox | an append or a swap |
 /// | `metrics` | published figures | a copy in or out |
 ///
-/// No lock is held while code of another module runs, while waiting for I/O, or across turns.
+/// No ranked lock is held while code of another module runs, while waiting for I/O, or across turns.
 @usableFromInline package enum LockRank: UInt8, CaseIterable, Sendable {
     case lifecycle = 1
     case registry = 2

@@ -176,6 +176,7 @@ import Testing
                 for message in large + [live, other] {
                     if areEncoded { encoded.add(message, for: to) } else { mesh.send(to: to, message) }
                 }
+                mesh.direct.send(&encoded)
                 mesh.send(encoded)
             }
             release()

@@ -12,7 +12,8 @@ import SystemOpenSSL
 /// until it is reset. After that, both sides continue from their last known positions, so nothing is stored for an
 /// absent peer.
 ///
-/// Everything except `init`, `start` and `stop` must be called on the shard's loop. The closures are called there, too.
+/// Everything except `init`, `start`, `stop` and `direct` must be used on the shard's loop. The closures are called
+/// there, too.
 package final class Mesh: @unchecked Sendable {
     /// The state of one peer. Rows are kept when a peer leaves, because links refer to them by index.
     private struct PeerState {
@@ -29,6 +30,7 @@ package final class Mesh: @unchecked Sendable {
         var statistics: LinkStatistics
     }
 
+    package let direct: DirectSender
     private(set) var identity: MeshIdentity
     private(set) var settings: MeshSettings
     private let shard: Shard
@@ -102,6 +104,7 @@ package final class Mesh: @unchecked Sendable {
         self.host = host
         self.port = port
         self.settings = settings
+        direct = DirectSender(maxFrame: settings.maxFrame)
         self.logger = logger
         self.admit = admit
         self.dismiss = dismiss
@@ -252,8 +255,10 @@ package final class Mesh: @unchecked Sendable {
         return true
     }
 
-    /// Queues messages in order, as `send(to:_:)` would.
+    /// Queues the messages that `direct` has left over, as `send(to:_:)` would.
     package func send(_ messages: EncodedMessages) {
+        guard !messages.isEmpty else { return }
+        defer { direct.noteQueued() }
         for frame in messages.frames {
             if let link = link(to: frame.receiver) { _ = link.send(frame, of: messages.bytes) } else { unsent += 1 }
         }
@@ -302,7 +307,9 @@ package final class Mesh: @unchecked Sendable {
             unflushed[index].flush()
             index += 1
         }
-        if index > 0 { unflushed.removeAll(keepingCapacity: true) }
+        // Done last, so that the links still share a system call.
+        for row in 0..<index { unflushed[row].lendIfIdle() }
+        if index > 0 { unflushed.removeFirst(index) }
     }
 
     /// Lets a link send more bulk messages in another turn of the loop, after the sockets were read.
@@ -490,12 +497,22 @@ package final class Mesh: @unchecked Sendable {
             "link up",
             metadata: ["peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")"]
         )
+        if settings.sharesSockets { share(link) }
         if !ownWatermark.isEmpty { link.send(watermark: ownWatermark) }
         onEvent(.up(link.node, name: link.name))
     }
 
+    private func share(_ link: MeshLink) {
+        let socket = link.beginSharing { [self, node = link.node] in
+            shard.loop.execute { self.link(to: node)?.list() }
+        }
+        direct.use(socket, for: link.node)
+    }
+
     func linkEnded(_ link: MeshLink, _ reason: String) {
+        link.endSharing()
         guard let index = link.expected, peers[index].link === link else { return }
+        direct.use(nil, for: link.node)
         peers[index].link = nil
         peers[index].outage = LinkOutage(since: now)
         // A link that ends immediately counts as a failure, so that two nodes that replace each other's links do not do

@@ -61,6 +61,9 @@ final class MeshLink: ByteStreamHandler {
     private(set) var bulk = BulkLane()
     private var isFeeding = false
     private var isFirstRead = true
+    /// While it is lent, the link must neither write to its stream nor use `tls`.
+    private var shared: SharedSocket?
+    private var isLent = false
 
     init(mesh: Mesh, stream: ByteStream, role: LinkRole, expected: Int?, address: String, deadline: Instant) {
         self.mesh = mesh
@@ -112,6 +115,7 @@ final class MeshLink: ByteStreamHandler {
 
     /// Passes bytes to the stream, encrypted if the link uses TLS.
     private func write(_ bytes: [UInt8]) {
+        reclaim()
         if let tls {
             withTLS(tls) { tls throws(OpenSSLError) in try tls.send(bytes) }
         } else {
@@ -221,8 +225,10 @@ final class MeshLink: ByteStreamHandler {
 
     private func receivedTLS(_ tls: TLSSession, _ bytes: UnsafeRawBufferPointer) {
         mesh.count(self) { $0.bytesIn += UInt64(bytes.count) }
+        reclaim()
         withTLS(tls) { tls throws(OpenSSLError) in try tls.receive(bytes, into: &plain) }
         stream.flush()
+        lendIfIdle()
         guard state != .ended, plain.count >= plainNeeded else { return }
         var held = plain
         plain = []
@@ -359,8 +365,10 @@ final class MeshLink: ByteStreamHandler {
         return true
     }
 
-    private func list() {
+    /// Has the link flushed at the end of this turn.
+    func list() {
         guard !isListed else { return }
+        reclaim()
         isListed = true
         mesh.listForFlush(self)
     }
@@ -376,6 +384,7 @@ final class MeshLink: ByteStreamHandler {
     func flush() {
         isListed = false
         guard state == .established else { return }
+        assert(!isLent, "a link with output has its socket")
         if tls == nil, output.count > 0 {
             // The bytes are only copied if the kernel does not accept them immediately. The stream may ask for bulk
             // messages during this call.
@@ -425,6 +434,36 @@ final class MeshLink: ByteStreamHandler {
     }
 
     private static let bulkBytesPerTurn = 1 << 20
+
+    // MARK: Lending the socket
+
+    func beginSharing(onFull: @escaping @Sendable () -> Void) -> SharedSocket? {
+        shared = SharedSocket(stream.number, tls: tls, onFull: onFull)
+        return shared
+    }
+
+    func endSharing() {
+        reclaim()
+        shared.take()?.close()
+    }
+
+    func lendIfIdle() {
+        guard let shared, !isLent, !isListed, bulk.isEmpty, stream.hasSentAll() else { return }
+        assert(output.count == 0, "a link with output is listed")
+        isLent = true
+        shared.lend()
+    }
+
+    private func reclaim() {
+        guard isLent, let usage = shared?.reclaim() else { return }
+        isLent = false
+        mesh.count(self) {
+            $0.messagesOut += usage.messages
+            $0.bytesOut += usage.bytes
+        }
+        queueBound += usage.unsent.count
+        if !usage.unsent.isEmpty { stream.write(usage.unsent) }
+    }
 
     // MARK: ByteStreamHandler
 

@@ -108,6 +108,8 @@ package struct MeshSettings: Sendable {
     /// The certificates for mTLS. If set, all links use TLS, and peers without a certificate from a trusted CA are
     /// refused. If nil, no link uses TLS.
     package var tls: TLSContext?
+    /// Idle links lend their sockets to the `DirectSender`. Useless on a node with one shard.
+    package var sharesSockets = false
 
     package init() {}
 }

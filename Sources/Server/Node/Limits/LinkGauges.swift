@@ -40,6 +40,12 @@ final class LinkGauges: Sendable {
         guard !transit.amounts.isEmpty else { return }
         // Measure first, so that no shard briefly sees too low a count.
         measure(mesh)
+        end(transit)
+    }
+
+    /// The batch no longer waits for the mesh's loop.
+    func end(_ transit: Transit) {
+        guard !transit.amounts.isEmpty else { return }
         gauges.withLock { gauges in
             for (node, bytes) in transit.amounts { gauges[node]?.count.add(-bytes) }
         }

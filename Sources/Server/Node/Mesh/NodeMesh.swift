@@ -34,6 +34,13 @@ final class NodeMesh: Sendable {
         let (configuration, own) = (setup.configuration, setup.own)
         let search = ClusterSearch(setup, storage, now: MonotonicClock.now())
         let bootstrap = Bootstrap(search: search, storage, name: own.id, setup.logger)
+        var settings = try MeshSettings(
+            configuration.mesh,
+            keepalive: configuration.liveness.keepalive,
+            // A node that was removed from the cluster drains after it has been told.
+            farewell: .milliseconds(configuration.drain.budget.milliseconds + 5000)
+        )
+        settings.sharesSockets = inboxes.indices.count > 1
         let links = Mesh(
             shard: shard,
             identity: MeshIdentity(
@@ -48,12 +55,7 @@ final class NodeMesh: Sendable {
             host: setup.host,
             port: own.meshPort,
             peers: peers(setup, storage),
-            settings: try MeshSettings(
-                configuration.mesh,
-                keepalive: configuration.liveness.keepalive,
-                // A node that was removed from the cluster drains after it has been told.
-                farewell: .milliseconds(configuration.drain.budget.milliseconds + 5000)
-            ),
+            settings: settings,
             logger: setup.logger,
             admit: { bootstrap.refusal($0) },
             dismiss: { bootstrap.dismissal($0) },
@@ -228,7 +230,8 @@ final class NodeMesh: Sendable {
             encoded.add(item.message, for: item.to)
             transit.add(item)
         }
-        inboxes.post(.forPeers(encoded, transit), to: 0)
+        links.direct.send(&encoded)
+        if encoded.isEmpty { gauges.end(transit) } else { inboxes.post(.forPeers(encoded, transit), to: 0) }
     }
 
     /// Sends the messages of another shard. Called on shard 0's loop.
@@ -240,7 +243,7 @@ final class NodeMesh: Sendable {
     /// Tells all shards how full the links are. Called on shard 0's loop.
     func measureLinks() { gauges.measure(links) }
 
-    /// Sends what `send` has queued, before the turn ends. Only the first shard has the sockets to do so.
+    /// Sends what `send` has queued, before the turn ends. Only the first shard queues on the links.
     func flush(from shard: Int) { if shard == 0 { links.flush() } }
 
     /// Closes all links.
