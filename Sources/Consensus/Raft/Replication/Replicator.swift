@@ -24,8 +24,8 @@ struct Replicator: Sendable {
     private var sendsAll = false
     /// An entry was committed since the last `releaseDeferred`, so `Progress.isPrompt` is current.
     private var hasPromptQuorum = false
-    /// For how many calls of `releaseDeferred` in a row that was so.
-    private var busyPeriods = 0
+    /// The same for earlier calls of `releaseDeferred`: one bit each, with the latest in bit 0.
+    private var recentCommits: UInt32 = 0
 
     init(id: NodeID, settings: RaftSettings) {
         self.id = id
@@ -233,13 +233,15 @@ struct Replicator: Sendable {
     /// The next entry goes to all followers, and the first to answer are the prompt ones until the next call. A
     /// follower that stalls therefore delays one entry until then, and infrequent entries are not delayed at all.
     mutating func releaseDeferred() -> Bool {
-        busyPeriods = hasPromptQuorum ? busyPeriods + 1 : 0
+        recentCommits = recentCommits << 1 | (hasPromptQuorum ? 1 : 0)
         hasPromptQuorum = false
-        // A busy group's next entry will carry the commit index. If there is none, the next call releases it.
-        if settings.deferral == .commits, busyPeriods > 3 { return false }
+        if settings.deferral == .commits, expectsEntry { return false }
         if hasDeferred { scheduleAll() }
         return hasDeferred
     }
+
+    /// A group with steady traffic waits up to ten periods for its next entry, which will carry the commit index.
+    private var expectsEntry: Bool { recentCommits.nonzeroBitCount > 3 && recentCommits.trailingZeroBitCount < 10 }
 
     mutating func throttle(_ followers: [NodeID]) {
         guard followers != throttled else { return }

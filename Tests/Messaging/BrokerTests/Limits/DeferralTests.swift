@@ -21,8 +21,11 @@ struct DeferralTests {
         #expect(Set((1...3).map { scene.cluster.broker($0).raftNode(scene.group)?.appliedIndex }).count == 1)
     }
 
-    @Test("followers of a busy partition of rooms learn of a commit with the next entry, or two ticks later")
-    func busyRooms() throws {
+    @Test(
+        "followers of a busy partition of rooms learn of a commit with the next entry, or ten ticks later",
+        arguments: [10, 60]
+    )
+    func busyRooms(interval: Int) throws {
         let cluster = try MiniCluster(nodes: 3, partitions: 1)
         cluster.run(milliseconds: 1000)
         let (client, group) = (MiniClient(cluster, on: 1), GroupID(partition: PartitionID(0)))
@@ -34,10 +37,10 @@ struct DeferralTests {
         for _ in 0..<20 {
             client.publish("a", "x")
             cluster.settle()
-            cluster.run(milliseconds: 10)
+            cluster.run(milliseconds: interval)
         }
         let whileBusy = emptyAppends
-        cluster.run(milliseconds: 10)
+        cluster.run(milliseconds: 110 - interval)
         #expect(whileBusy < 20 && emptyAppends == whileBusy + 2)
         #expect(Set((1...3).map { cluster.broker($0).raftNode(group)?.appliedIndex }).count == 1)
     }
