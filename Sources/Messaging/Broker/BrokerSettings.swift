@@ -90,6 +90,9 @@ package struct BrokerSettings: Sendable {
     package var resendAfter = Interval.seconds(2)
     package var cursorFlush = Interval.seconds(1)
     package var housekeeping = Interval.seconds(30)
+    /// The same for a partition that has written nothing else since, because each entry wakes its nodes for seconds. It
+    /// must stay below `RelayStreams.leap`.
+    package var idleHousekeeping: Interval { housekeeping * 8 }
     /// A room without messages and subscribers is deleted after this time, or immediately near the room limit.
     package var vacancy = Interval.seconds(60)
     /// Expired data leaves the disk within a few times this, even in idle partitions.

@@ -500,9 +500,9 @@ final class KeyOwner: Owner {
     }
 
     private func housekeepRelays() {
-        guard now - lastHousekeeping >= context.settings.housekeeping else { return }
-        lastHousekeeping = now
+        guard isRelayCheckDue else { return }
         gather { $0.housekeeping() }
+        noteHousekeeping()
     }
 
     // MARK: Reads

@@ -533,10 +533,10 @@ final class RoomOwner: Owner {
 
     /// Proposes to remove what has expired, and returns the units of work.
     private func expire(limit: Int) -> Int {
-        lastHousekeeping = now
         let (slots, units) = state.expiredSlots(at: timeOfEntry(), limit: limit)
         hasMoreExpired = expiresInSteps && units >= limit
         gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
+        noteHousekeeping()
         return units
     }
 
@@ -545,6 +545,7 @@ final class RoomOwner: Owner {
         let since = now - lastHousekeeping
         if since >= context.settings.housekeeping {
             let time = timeOfEntry()
+            if withState({ $0.remembersRelays }), isRelayCheckDue { return true }
             return withState { $0.format < PartitionState.deletionFormat || $0.isHousekeepingDue(at: time) }
         }
         guard since >= context.settings.raftTick, withState({ $0.isCrowded }) else { return false }

@@ -35,7 +35,9 @@ class Owner {
     private final var queued: Deque<[UInt8]> = []
     final var streams = InboundStreams()
     final var meter = LoadMeter()
-    final var lastHousekeeping: Instant
+    final private(set) var lastHousekeeping: Instant
+    /// The entry with this ownership's last housekeeping command, or 0.
+    private final var housekeepingIndex: LogIndex = 0
     private final var logTime = LogTime()
     private final var entryOpenedAt = Instant.zero
     private static let gatheringTime = Interval.milliseconds(10)
@@ -121,7 +123,7 @@ class Owner {
         term = replica.raft.term
         isServing = true
         acceptsWrites = isOwnLog && context.acceptsWrites
-        lastHousekeeping = now
+        (lastHousekeeping, housekeepingIndex) = (now, 0)
         began()
         return true
     }
@@ -220,6 +222,16 @@ class Owner {
     }
 
     // MARK: Relays
+
+    /// Whether it is time for a housekeeping command that looks for silent relays.
+    final var isRelayCheckDue: Bool {
+        let since = now - lastHousekeeping
+        guard since >= context.settings.housekeeping else { return false }
+        return since >= context.settings.idleHousekeeping || lastGatheredIndex != housekeepingIndex
+    }
+
+    /// Call it after gathering a housekeeping command.
+    final func noteHousekeeping() { (lastHousekeeping, housekeepingIndex) = (now, lastGatheredIndex) }
 
     final func receive(_ message: PublishStream, from node: NodeID) {
         assert(isServing, "only a serving owner accepts commands")

@@ -20,6 +20,8 @@ struct ScheduleReceipts: Sendable {
         return SHA1(RoomOperation.schedule(room, request, delay: delay).encoded()).first64Bits
     }
 
+    var isEmpty: Bool { order.isEmpty }
+
     subscript(fingerprint: UInt64) -> Timestamp? { answers[fingerprint] }
 
     mutating func add(_ fingerprint: UInt64, due: Timestamp, at now: Timestamp) {

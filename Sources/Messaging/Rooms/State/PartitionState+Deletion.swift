@@ -15,9 +15,13 @@ extension PartitionState {
     /// Whether something in a room has expired at `time`.
     package func isExpiryDue(at time: Timestamp) -> Bool { expiries.first.map { $0.key <= time } ?? false }
 
-    /// Whether a housekeeping command is due at `time`: something has expired, or there are relays to forget if they
-    /// stay silent.
-    package func isHousekeepingDue(at time: Timestamp) -> Bool { isExpiryDue(at: time) || relays.isRemembering }
+    /// Whether there are relays that a housekeeping command must forget if they stay silent.
+    package var remembersRelays: Bool { relays.isRemembering }
+
+    /// Whether a housekeeping command at `time` may have more to remove than relays.
+    package func isHousekeepingDue(at time: Timestamp) -> Bool {
+        isExpiryDue(at: time) || remembersRelays && !receipts.isEmpty
+    }
 
     /// Returns the slots of rooms in which something has expired at `time`, until `limit` units of work are reached.
     package func expiredSlots(at time: Timestamp, limit: Int) -> (slots: [Int], units: Int) {

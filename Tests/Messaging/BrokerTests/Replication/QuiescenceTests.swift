@@ -1,7 +1,9 @@
 import Broker
+import Keys
 import OwnThread
 import PeerProtocol
 import Primitives
+import Raft
 import Rooms
 import Testing
 
@@ -90,6 +92,26 @@ struct QuiescenceTests {
         let owner = try #require(cluster.owner(of: "a"))
         cluster.blackhole(owner)
         #expect((220...440).contains(failover(in: cluster, from: owner)))
+    }
+
+    @Test("after a last command, housekeeping runs once on time, then every few minutes until the relay is forgotten")
+    func forgetsRelays() throws {
+        let cluster = try MiniCluster(partitions: 1) { $0.keyPartitions = 1 }
+        cluster.skipsIdleTicks = true
+        cluster.announceLevels([1: FeatureLevel.quiescence, 2: FeatureLevel.quiescence, 3: FeatureLevel.quiescence])
+        cluster.run(milliseconds: 5000)
+        let client = MiniClient(cluster, on: 1)
+        _ = (client.publish("a", "1"), client.execute("SET a 1"))
+        cluster.run(milliseconds: 1000)
+        let (rooms, keys) = (PartitionID(0), PartitionID(1))
+        func ends() -> [LogIndex] {
+            [rooms, keys].compactMap { cluster.broker(1).raftNode(GroupID(partition: $0))?.lastIndex }
+        }
+        let before = ends()
+        cluster.run(milliseconds: 13 * 60_000)
+        #expect(zip(ends(), before).map { $0 - $1 } == [4, 4])
+        #expect(cluster.broker(1).partitionState(rooms)?.remembersRelays == false)
+        #expect(cluster.broker(1).keyPartition(keys)?.remembersRelays == false)
     }
 
     @Test("an operator's request wakes a sleeping shard")
