@@ -181,6 +181,20 @@ import WebSocket
         }
     }
 
+    @Test("timers that are due together are spread over five ticks")
+    func spreadsTimers() {
+        let node = Node { $0.handshakeTimeout = .seconds(1) }
+        let streams = (0..<300).map { _ in Stream(highWater: 1 << 20) }
+        for stream in streams { stream.handler = node.edge.accept(stream, isShort: false, isLast: false) }
+        var closed: Set<Int> = []
+        for _ in 0..<115 {
+            node.loop.now = node.loop.now + .milliseconds(10)
+            node.edge.tick(now: node.loop.now, wall: node.loop.wall)
+            closed.insert(streams.count(where: \.isClosed))
+        }
+        #expect(closed.sorted().map { $0 / 60 } == Array(0...5))
+    }
+
     @Test("a closed connection's timer does not close its successor")
     func reusedSlot() {
         let node = Node { $0.handshakeTimeout = .seconds(10) }

@@ -4,6 +4,8 @@ import Primitives
 final class ConnectionTimers {
     private static let longestWait = Interval.seconds(50)
     private static let timeoutsPerTick = 256
+    private static let granularity = Interval.milliseconds(50)
+    private static let smallestBatch = 16
 
     private let context: EdgeContext
     private let connections: ConnectionRegistry
@@ -13,24 +15,25 @@ final class ConnectionTimers {
     /// until this time, because its data is still waiting to be read.
     private var catchUpEnd = Instant.zero
     private var due: [TimerWheel.Entry] = []
+    /// The size of `due` when it last grew.
+    private var wave = 0
 
     init(context: EdgeContext, connections: ConnectionRegistry) {
         self.context = context
         self.connections = connections
-        wheel = TimerWheel(now: context.loop.now)
+        wheel = TimerWheel(granularity: ConnectionTimers.granularity, now: context.loop.now)
         lastTick = context.loop.now
     }
 
     func fireDue() {
         let now = context.now
         if lastTick + .seconds(1) < now { catchUpEnd = now + .seconds(1) }
-        lastTick = now
         let isCatchingUp = now < catchUpEnd
-        wheel.advance(to: now, due: &due)
+        let batch = advance(to: now)
         // Thousands of tokens or pongs may be overdue at once. Those beyond the limit wait for the next tick.
         let fewestSessions = context.metrics.activeSessions - ConnectionTimers.timeoutsPerTick
         var checked = 0
-        for entry in due {
+        for entry in due.prefix(batch) {
             guard context.metrics.activeSessions > fewestSessions else { break }
             checked += 1
             guard let connection = connections[entry], connection.armed <= now else { continue }
@@ -39,6 +42,17 @@ final class ConnectionTimers {
             if next < .distantFuture { arm(connection, at: next) }
         }
         due.removeFirst(checked)
+    }
+
+    /// Returns how many of the due connections to check in this tick. Those of one slot are spread over the time until
+    /// the next, because hundreds of pings and their pongs at once would hold up messages for milliseconds.
+    private func advance(to now: Instant) -> Int {
+        let (waiting, elapsed) = (due.count, min(now - lastTick, ConnectionTimers.granularity))
+        lastTick = now
+        wheel.advance(to: now, due: &due)
+        if due.count > waiting { wave = due.count }
+        let share = wave * Int(elapsed.nanoseconds) / Int(ConnectionTimers.granularity.nanoseconds)
+        return max(ConnectionTimers.smallestBatch, share + 1)
     }
 
     /// Makes the wheel check the connection at the deadline, or earlier.
