@@ -122,7 +122,21 @@ struct PeerRun {
             let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
             table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
         }
+        try publishWithoutSync(count: few, beside: contenders.dropFirst())
         details.append(try bareQuorum())
+    }
+
+    /// Promises no more than JetStream does, which shows how much of a lone publish is the disk's.
+    private mutating func publishWithoutSync(count: Int, beside peers: ArraySlice<Contender>) throws {
+        let own = try scene.vencejo(nodes: 3, speaksRedis: true, awaitsSync: false)
+        _ = try QuorumRound(own.deployment, node: 0, count: count, inFlight: 256)
+        let name = "unsynced publish, 1 in flight"
+        for (round, contender) in turns([own] + peers) {
+            rest()
+            let latency = try QuorumRound(contender.deployment, node: round, count: count, inFlight: 1).latency
+            table.add(PeerFigure("\(name), p50", "ms", nil), latency.p50, of: contender.name)
+            table.add(PeerFigure("\(name), p99.9", "ms", nil), latency.p999, of: contender.name)
+        }
     }
 
     private func bareQuorum() throws -> BenchmarkReport.Detail {
@@ -160,11 +174,11 @@ struct PeerRun {
         let cpu = PeerFigure("CPU per node of an idle cluster of 3", "%", .absolute(.atMost(0.3)))
         var cases = try ([scene.vencejo(nodes: 3)] + scene.nats()).map { (cpu, $0) }
         cases.append((PeerFigure("CPU of an idle node with 64 shards", "%", nil), try scene.vencejo(threads: 64)))
-        // A node tidies up ten seconds after its start.
-        Clock.sleep(milliseconds: UInt32(scaled(11_000)))
+        // In its first minute, a cluster balances its leaderships and compares all replicas.
+        Clock.sleep(milliseconds: UInt32(scaled(65_000)))
         let meters = cases.map { ProcessorMeter($1.deployment.servers) }
         let (bytes, start) = (try Self.loopbackBytes(), Clock.now())
-        Clock.sleep(milliseconds: UInt32(scaled(10_000)))
+        Clock.sleep(milliseconds: UInt32(scaled(30_000)))
         let seconds = Double(Clock.now() - start) / 1e9
         let traffic = PeerFigure("traffic of an idle cluster of 3, with headers", "KB/s", .absolute(.atMost(5)))
         table.add(traffic, try (Self.loopbackBytes() - bytes) / 1000 / seconds)

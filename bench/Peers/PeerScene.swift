@@ -4,7 +4,6 @@ import ArgumentParser
 struct Contender {
     let name: String
     let deployment: Deployment
-
 }
 
 /// Starts fresh servers for the workloads of `bench peers`. A peer that is not installed yields an empty list.
@@ -32,7 +31,12 @@ final class PeerScene {
         return stores.map(\.version) + (nats ?? []).suffix(1).map { .init(name: "nats", value: String($0)) }
     }
 
-    func vencejo(nodes: Int = 1, threads: Int? = nil, speaksRedis: Bool = false) throws -> Contender {
+    func vencejo(
+        nodes: Int = 1,
+        threads: Int? = nil,
+        speaksRedis: Bool = false,
+        awaitsSync: Bool = true
+    ) throws -> Contender {
         let cluster = try VencejoCluster(
             name: unique(PeerTable.own),
             nodeCount: nodes,
@@ -40,7 +44,7 @@ final class PeerScene {
             workspace: workspace,
             hasRedisClients: speaksRedis,
             threads: threads ?? options.threads
-        )
+        ) { $0.awaitsSync = awaitsSync }
         var deployment = Deployment(cluster)
         if speaksRedis { (deployment.wire, deployment.ports) = (.redis, cluster.file.nodes.map(\.respPort)) }
         return Contender(name: PeerTable.own, deployment: deployment)
