@@ -9,6 +9,7 @@
 
 #define SWIFT __attribute__((swiftcall))
 #define SWIFT_ASYNC __attribute__((swiftasynccall))
+#define CONTEXT __attribute__((swift_async_context))
 
 static SWIFT void *(*current_task)(void);
 static SWIFT_ASYNC void (*await)(void *);
@@ -32,9 +33,24 @@ __attribute__((constructor)) static void find(void) {
     abort();
 }
 
+// The start of AsyncContext in include/swift/ABI/Task.h.
+struct context {
+    void *parent;
+    SWIFT_ASYNC void (*resume_parent)(CONTEXT void *);
+};
+static _Thread_local struct context awaited;
+
 // A task awaits one continuation at a time, and the resume functions receive the task as their argument.
-SWIFT_ASYNC void swift_continuation_await(void *context) {
+static SWIFT_ASYNC void continue_at_once(CONTEXT void *context) {
     acquire(current_task());
+    __attribute__((musttail)) return awaited.resume_parent(context);
+}
+
+// The runtime calls `resume_parent`, on this thread, only if the continuation has been resumed already. Acquiring
+// before the runtime checks that would miss a resume in between.
+SWIFT_ASYNC void swift_continuation_await(void *context) {
+    awaited = *(struct context *)context;
+    ((struct context *)context)->resume_parent = continue_at_once;
     __attribute__((musttail)) return await(context);
 }
 
