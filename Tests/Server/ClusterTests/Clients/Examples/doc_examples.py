@@ -69,7 +69,9 @@ def quick_start(page):
     for source in (page, page.enter_context(Page("../README.md"))):
         # The alias names a build directory, and the subscriber would never exit.
         page.shell(re.sub(r"(?m)^(alias|vencejo subscribe) .*", "", source.block("sh", "vencejo publish")))
-    history = page.shell(page.block("sh", "vencejo history"))
+    # The block ends with `vencejo status`, which fails for a moment whenever the new cluster moves a leadership.
+    history = page.shell(page.block("sh", "vencejo history"), check=False)
+    page.await_health()
     assert [history.count(word) for word in ('"world"', '"curl"', '"redis"')] == [2, 2, 2], history
 
 
