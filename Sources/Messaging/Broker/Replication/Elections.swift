@@ -64,6 +64,7 @@ final class Elections {
         guard let due = replica.campaignAt, due <= context.now, !holdsBack(replica) else { return }
         replica.campaignAt = nil
         guard replica.raft.leader == nil, leaderships.mayLead else { return }
+        replica.raft.excused = formerVoters(of: replica)
         // A candidate is already waiting for votes.
         if replica.raft.role != .candidate { replica.raft.campaign() }
         // Voters that had not noticed the failure refuse, and a replica that is behind cannot win. So the campaign is
@@ -75,11 +76,14 @@ final class Elections {
         replica.mark()
     }
 
-    /// The voters of a group that are no longer members of the cluster.
+    /// The voters of a group that are no longer members of the cluster. An unknown node with a link may be a new
+    /// member instead, whose admission this node has not applied yet.
     private func formerVoters(of replica: Replica) -> [NodeID] {
         guard context.control.isFounded else { return [] }
         let membership = replica.raft.membership
-        return (membership.voters + membership.outgoing).filter { context.control.member($0) == nil }
+        return (membership.voters + membership.outgoing).filter {
+            context.control.member($0) == nil && (context.isFormer($0) || !context.isReachable($0))
+        }
     }
 
     /// True if the replica must not campaign yet, because this node has just started and some voters are unreachable.

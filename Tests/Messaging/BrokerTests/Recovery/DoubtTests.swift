@@ -46,6 +46,23 @@ import Testing
         }
     }
 
+    @Test("a node whose list of members is outdated still waits for the vote of a new member")
+    func waitsForNewMember() throws {
+        let cluster = try MiniCluster(nodes: 2, partitions: 1) { $0.replicationFactor = 3 }
+        cluster.run(milliseconds: 3000)
+        let outdated = cluster.disk(1).filter { $0.0 == .control }
+        try cluster.join(3)
+        cluster.run(milliseconds: 10_000)
+        let disk = outdated + cluster.disk(1).filter { $0.0 != .control }
+        cluster.kill(1)
+        cluster.isLost = { _, _, _ in true }
+        try cluster.revive(1, disk)
+        cluster.run(milliseconds: 500)
+        let raft = try #require(cluster.broker(1).raftNode(GroupID(partition: PartitionID(0))))
+        try #require(raft.membership.isVoter(NodeID(3)) && cluster.broker(1).control.member(NodeID(3)) == nil)
+        #expect(raft.excused.isEmpty)
+    }
+
     @Test("two nodes that were restored from images wait for the third, and lose nothing")
     func twoOfThree() throws {
         let (cluster, images) = try Self.begin()
