@@ -69,9 +69,10 @@ def quick_start(page):
     for source in (page, page.enter_context(Page("../README.md"))):
         # The alias names a build directory, and the subscriber would never exit.
         page.shell(re.sub(r"(?m)^(alias|vencejo subscribe) .*", "", source.block("sh", "vencejo publish")))
-    # The block ends with `vencejo status`, which fails for a moment whenever the new cluster moves a leadership.
-    history = page.shell(page.block("sh", "vencejo history"), check=False)
-    page.await_health()
+    # The block ends with `vencejo status`, which can fail for a moment while a new cluster settles.
+    block = page.block("sh", "vencejo history")
+    until(lambda: "all-succeeded" in page.shell(block + "echo all-succeeded", check=False))
+    history = page.shell(block, check=False)
     assert [history.count(word) for word in ('"world"', '"curl"', '"redis"')] == [2, 2, 2], history
 
 
