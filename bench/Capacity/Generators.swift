@@ -39,12 +39,22 @@ struct Generator: ParsableCommand {
     func run() throws {
         let (mail, parent) = (Mailboxes(directory, number), getppid())
         guard let first = try mail.plan.take() else { throw BenchError("only `bench capacity` can start a generator") }
+        Generator.stopPreempting()
         let crowd = try Crowd(number: number, first)
         try mail.status.put(CrowdStatus())
         while getppid() == parent {
             crowd.advance()
             if let plan = try mail.plan.take() { try mail.status.put(crowd.follow(plan)) }
         }
+    }
+
+    /// Real clients have their own machines. A generator that takes a node's core at each packet would interrupt every
+    /// fan-out. It keeps its share of the CPU, and the time that it waits counts as latency.
+    private static func stopPreempting() {
+        // SCHED_BATCH, which the C library only defines as an extension.
+        let batch: Int32 = 3
+        var parameters = sched_param()
+        if sched_getscheduler(0) == SCHED_OTHER { sched_setscheduler(0, batch, &parameters) }
     }
 }
 
