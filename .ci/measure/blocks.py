@@ -52,7 +52,7 @@ def peers(*reports: Report) -> Parts:
         Plot("Vencejo compared with the best peer (logarithmic scale)", bars, are_ratios=True),
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
         table(floors, "messages per write", "us per delivery=CPU per delivery of a bare `send` loop, µs"),
-        table(quorum, "latency=a bare quorum write: two round trips and two parallel syncs", "ms"),
+        table(quorum, "latency=a bare quorum write: the same round trips and syncs without a server", "ms"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
 

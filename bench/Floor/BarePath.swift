@@ -42,27 +42,8 @@ enum BarePath: CaseIterable {
         }
     }
 
-    /// The least that a stored publish needs: the client is at the owner, which syncs at the same time as one follower.
-    static func syncedQuorum(seconds: Double, directory: String) throws -> Timings {
-        let logs = try (0..<2).map { _ in try BareFile(directory: directory, bytes: bytes) }
-        return try chain(of: logs.count, seconds: seconds) { thread, record in
-            try logs[thread].write(record: record)
-            try logs[thread].sync()
-        }
-    }
-
+    /// Each thread passes a message on to the next one, and waits for the answer. The last one writes and answers.
     private static func chain(of length: Int, seconds: Double, writing file: BareFile?) throws -> Timings {
-        try chain(of: length, seconds: seconds) { thread, record in
-            if thread == length - 1 { try file?.write(record: record) }
-        }
-    }
-
-    /// Each thread passes a message on to the next one, does its work, and waits for the answer. The last one answers.
-    private static func chain(
-        of length: Int,
-        seconds: Double,
-        work: @escaping @Sendable (_ thread: Int, _ record: Int) throws -> Void
-    ) throws -> Timings {
         let links = try connectedPairs(count: length)
         defer { for link in links { _ = (close(link.near), close(link.far)) } }
         let threads = links.indices.map { index in
@@ -74,7 +55,7 @@ enum BarePath: CaseIterable {
                 var count = 0
                 while recv(previous, &message, bytes, Int32(MSG_WAITALL)) == bytes {
                     count += 1
-                    if let next { try ask(next, &message) { try work(index, count) } } else { try work(index, count) }
+                    if let next { try ask(next, &message) } else { try file?.write(record: count) }
                     _ = send(previous, message, bytes, Int32(MSG_NOSIGNAL))
                 }
             }
@@ -87,45 +68,9 @@ enum BarePath: CaseIterable {
         return try timings.get()
     }
 
-    private static func ask(_ socket: Int32, _ message: inout [UInt8], meanwhile: () throws -> Void = {}) throws {
+    private static func ask(_ socket: Int32, _ message: inout [UInt8]) throws {
         let sent = send(socket, message, bytes, Int32(MSG_NOSIGNAL))
-        try meanwhile()
         guard sent == bytes, recv(socket, &message, bytes, Int32(MSG_WAITALL)) == bytes
         else { throw BenchError("a round trip on loopback has failed") }
-    }
-}
-
-/// An unlinked file whose blocks are written beforehand, so that a sync does not have to record a new size.
-private final class BareFile: Sendable {
-    private static let size = 1 << 20
-    private let descriptor: Int32
-    private let record: [UInt8]
-
-    init(directory: String, bytes: Int) throws {
-        let path = "\(directory)/floor"
-        let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw BenchError("cannot create \(path): \(lastError())") }
-        self.descriptor = descriptor
-        record = [UInt8](repeating: 1, count: bytes)
-        unlink(path)
-        // One large write would get large pages of the cache, in which small writes are several times slower.
-        let page = [UInt8](repeating: 0, count: 4096)
-        for offset in stride(from: 0, to: Self.size, by: page.count) { try write(page, at: offset) }
-        try sync()
-    }
-
-    deinit { close(descriptor) }
-
-    /// Writes after the previous record, wrapping around at the end of the file.
-    func write(record number: Int) throws { try write(record, at: number * record.count % Self.size) }
-
-    private func write(_ bytes: [UInt8], at offset: Int) throws {
-        guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
-            throw BenchError("cannot write to a file: \(lastError())")
-        }
-    }
-
-    func sync() throws {
-        guard fdatasync(descriptor) == 0 else { throw BenchError("cannot sync a file: \(lastError())") }
     }
 }

@@ -115,6 +115,11 @@ struct PeerRun {
             let result = try QuorumRound(contender.deployment, node: round, count: few, inFlight: 1)
             table.add(p50, result.latency.p50, of: contender.name, kernel: result.kernelShare)
             table.add(tail, result.latency.p999, of: contender.name)
+            guard contender.name == PeerTable.own else { continue }
+            rest()
+            let bare = try BareQuorum.measure(count: few, directory: scene.directory)
+            table.addBare(p50, bare.p50)
+            table.addBare(tail, bare.p999)
         }
         let total = warmUp + rounds * (many + few)
         let memory = PeerFigure("largest node after \(total) publishes", "MiB", .absolute(.atMost(50)))
@@ -123,7 +128,8 @@ struct PeerRun {
             table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
         }
         try publishWithoutSync(count: few, beside: contenders.dropFirst())
-        details.append(try bareQuorum())
+        let rows = [("p50", p50), ("p99.9", tail)].map { [$0, format(table.bare($1) ?? 0)] }
+        details.append(.init(title: "A bare quorum write", columns: ["latency", "ms"], rows: rows))
     }
 
     /// Promises no more than JetStream does, which shows how much of a lone publish is the disk's.
@@ -139,20 +145,9 @@ struct PeerRun {
         }
     }
 
-    private func bareQuorum() throws -> BenchmarkReport.Detail {
-        rest()
-        let timings = try (0..<rounds).map { _ in try BarePath.syncedQuorum(seconds: scale, directory: scene.directory)
-        }
-        let rows = [("p50", 0.5), ("p99.9", 0.999)].map { name, share -> [String] in
-            let microseconds = median(timings.map { $0.microseconds(share) }) ?? 0
-            return [name, format(microseconds / 1000)]
-        }
-        return .init(title: "A bare quorum write", columns: ["latency", "ms"], rows: rows)
-    }
-
     private mutating func commands() throws {
         let contenders = try [scene.vencejo(speaksRedis: true)] + scene.keyStores()
-        let load = "-P 16 -r 100000 -n \(scaled(300_000)) -t"
+        let load = "-P 16 -r 100000 -n \(scaled(1_000_000)) -t"
         func rate(_ command: String, at contender: Contender) throws -> Double {
             try ReplicatedLoad.redisBenchmark(port: contender.deployment.ports[0], load, [command])
         }

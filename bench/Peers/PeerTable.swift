@@ -12,7 +12,7 @@ struct PeerFigure: Equatable {
 
     init(_ name: String, _ unit: String, _ goal: Goal?) { (self.name, self.unit, self.goal) = (name, unit, goal) }
 
-    /// Only such a figure divides into the kernel's part and the server's own.
+    /// The kernel reports its share of such a figure.
     var isProcessorTime: Bool { name.hasPrefix("CPU ") }
 
     var prefersMore: Bool {
@@ -35,20 +35,44 @@ struct PeerTable {
         var kernelPercent: Double? { median(kernelShares).map { $0 * 100 } }
     }
 
-    private var rows: [(figure: PeerFigure, servers: [String: Rounds])] = []
+    private struct Row {
+        let figure: PeerFigure
+        var servers: [String: Rounds] = [:]
+        /// The rounds of a program that makes Vencejo's system calls and does nothing else.
+        var bare: [Double] = []
+
+        /// The kernel's share of Vencejo's value, if it is known.
+        var kernelShare: Double? {
+            guard let own = servers[PeerTable.own] else { return nil }
+            return figure.isProcessorTime ? median(own.kernelShares) : medianRatio(bare, own.values)
+        }
+    }
+
+    private var rows: [Row] = []
 
     /// Adds one round. `kernel` is the share of the server's CPU time that was spent in the kernel.
     mutating func add(_ figure: PeerFigure, _ value: Double, of server: String = own, kernel: Double? = nil) {
-        let index = rows.firstIndex { $0.figure == figure } ?? rows.count
-        if index == rows.count { rows.append((figure, [:])) }
+        let index = row(for: figure)
         rows[index].servers[server, default: Rounds()].values.append(value)
         if let kernel { rows[index].servers[server]?.kernelShares.append(kernel) }
+    }
+
+    /// Adds one round of a latency without a server, which shows the part of the kernel and the disk.
+    mutating func addBare(_ figure: PeerFigure, _ value: Double) { rows[row(for: figure)].bare.append(value) }
+
+    func bare(_ figure: PeerFigure) -> Double? { rows.first { $0.figure == figure }.flatMap { median($0.bare) } }
+
+    private mutating func row(for figure: PeerFigure) -> Int {
+        if let index = rows.firstIndex(where: { $0.figure == figure }) { return index }
+        rows.append(Row(figure: figure))
+        return rows.count - 1
     }
 
     func judge() -> (detail: BenchmarkReport.Detail, breaches: [String]) {
         func cell(_ value: Double?) -> String { value.map(format) ?? "" }
         var verdicts = Verdicts()
-        let lines: [[String]] = rows.map { figure, servers in
+        let lines: [[String]] = rows.map { row in
+            let (figure, servers) = (row.figure, row.servers)
             let own = servers[Self.own] ?? Rounds()
             let peers = servers.filter { $0.key != Self.own }.sorted { $0.value.middle ?? 0 < $1.value.middle ?? 0 }
             let best = figure.prefersMore ? peers.last : peers.first
@@ -56,8 +80,7 @@ struct PeerTable {
             var line = [figure.name, figure.unit, cell(own.middle), best?.key ?? "", cell(best?.value.middle)]
             line.append(cell(ratio))
             func verdict(_ value: Double?, _ bound: Bound, unit: String) -> [String] {
-                let share = figure.isProcessorTime ? median(own.kernelShares) : nil
-                return verdicts.cells(value, bound, unit: unit, inKernel: share.map { $0 * (value ?? 0) })
+                verdicts.cells(value, bound, unit: unit, inKernel: row.kernelShare.map { $0 * (value ?? 0) })
             }
             switch figure.goal {
             case .ratio(let bound): line += verdict(ratio, bound, unit: "x")

@@ -5,7 +5,7 @@ struct Peers: ParsableCommand {
         abstract: "Measures Vencejo beside uWebSockets, NATS JetStream, Redis and Valkey, each at its own speciality.",
         discussion: """
             Servers alternate within each round, and medians are reported. A goal whose peer is not installed is \
-            shown as not measured. A missed CPU goal is kernel-bound if the time in the kernel alone exceeds it. \
+            shown as not measured. A missed goal is kernel-bound if the time in the kernel alone exceeds it. \
             Idle traffic is read from the loopback device, so nothing else should use it.
             """
     )

@@ -25,7 +25,7 @@ struct Verdicts {
 
     /// Returns the cells for the goal and the verdict. A goal for which nothing was measured is not missed.
     ///
-    /// - Parameter inKernel: the kernel's part of a CPU time. If that alone exceeds the goal, the verdict says so. The
+    /// - Parameter inKernel: the kernel's part of a time. If that alone exceeds the goal, the verdict says so. The
     ///   goal is still missed, since needless system calls would have the same effect.
     mutating func cells(_ value: Double?, _ bound: Bound?, unit: String, inKernel: Double? = nil) -> [String] {
         guard let bound else { return ["", ""] }

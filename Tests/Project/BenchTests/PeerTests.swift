@@ -1,3 +1,4 @@
+import Foundation
 import Testing
 
 @testable import bench
@@ -42,6 +43,29 @@ import Testing
         table.add(figure, 4, of: "peer", kernel: 0.9)
         let (detail, breaches) = table.judge()
         #expect(detail.rows[0][7] == verdict && !breaches.isEmpty)
+    }
+
+    @Test(
+        "a latency goal is kernel-bound only if the bare system calls miss it too",
+        arguments: [(6.0, "not met, kernel-bound (1.50 x)"), (4, "not met")]
+    )
+    func bareLatency(bare: Double, verdict: String) {
+        let figure = PeerFigure("p50", "ms", .ratio(.atMost(1)))
+        var table = PeerTable()
+        table.add(figure, 8)
+        table.addBare(figure, bare)
+        table.add(figure, 4, of: "peer")
+        #expect(table.judge().detail.rows[0][7] == verdict)
+        #expect(table.bare(figure) == bare)
+    }
+
+    @Test("a bare quorum write times its records, and reports a directory that it cannot write to")
+    func bareQuorum() throws {
+        let directory = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
+        #expect(throws: BenchError.self) { try BareQuorum.measure(count: 10, directory: directory) }
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        #expect(try BareQuorum.measure(count: 10, directory: directory).p50 > 0)
     }
 
     @Test("a bare fan-out can be repeated with more connections in all than there are ports for servers")
