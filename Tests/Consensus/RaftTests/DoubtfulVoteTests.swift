@@ -58,6 +58,16 @@ import Testing
         #expect(candidate.role == .leader)
     }
 
+    @Test("a voter that rejects prevents an election in doubt, even if it was believed to be gone")
+    func excusedRejects() {
+        var candidate = Self.node(1)
+        candidate.excused = [Self.ids[2]]
+        candidate.campaign()
+        candidate.step(RaftMessage(from: Self.ids[2], to: candidate.id, term: 1, body: .preVoteReply(granted: false)))
+        candidate.step(RaftMessage(from: Self.ids[1], to: candidate.id, term: 2, body: .doubtfulVote(isPreVote: true)))
+        #expect(candidate.role == .preCandidate && candidate.term == 1)
+    }
+
     @Test("a minority cannot elect a leader, even if it believes that all other voters are gone")
     func excusedMajority() {
         var candidate = Self.node(1)

@@ -49,7 +49,8 @@ struct VoteTally: Sendable {
     /// and those voters may be electing a leader of their own for the same term.
     func result(in membership: Membership, excused: [NodeID]) -> Quorum.VoteResult {
         let result = Quorum.voteResult(membership, granted: granted, rejected: rejected)
-        guard result == .pending else { return result }
+        // A voter that rejects evidently exists, even if it is excused, and may have entries that the others have lost.
+        guard result == .pending, rejected.isEmpty else { return result }
         guard Quorum.voteResult(membership, granted: granted + doubtful, rejected: rejected) == .won else {
             return .pending
         }
