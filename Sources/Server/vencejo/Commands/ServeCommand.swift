@@ -16,8 +16,8 @@ struct ServeCommand: AsyncParsableCommand {
         discussion: """
             SIGTERM or Ctrl-C shuts the node down gracefully: it transfers its leaderships, asks clients to leave \
             within drain.budget, and syncs the log. A second signal makes it exit immediately. SIGHUP reloads the log \
-            level, [drain], the token settings (secret, keys, audience, issuer and roles claim), and the certificates \
-            in [tls] and [mesh]. Other changes need a restart.
+            level, [drain], limits on size and rate, the token settings, API keys, the cluster's secrets, and the \
+            certificates in [tls] and [mesh]. Other changes need a restart.
             """
     )
 
