@@ -44,6 +44,8 @@ package enum RequestError: Error, Equatable, Sendable {
     case refusedByRedis(String)
     /// Too many requests are in flight. Nothing was done.
     case busy
+    /// The node is overloaded, and rejects publishes to rooms of low priority. Nothing was done.
+    case shed
     /// There was no answer in time.
     case timeout
     case alreadySubscribed

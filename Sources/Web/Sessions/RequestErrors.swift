@@ -27,6 +27,7 @@ extension RequestError {
                 isTemporary: true
             )
         case .busy: ClientError(code: 111, message: "too many requests in flight; nothing was done", isTemporary: true)
+        case .shed: .overloaded
         case .timeout:
             ClientError(
                 code: 100,

@@ -575,6 +575,17 @@ struct ConnectionTests {
 
     // MARK: Outcomes
 
+    @Test("A shed PUBLISH gets a plain error, so that clients do not repeat the pipeline around it")
+    func shedPublish() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        try await server.onLoop { broker, _ in broker.failure = .shed }
+        client.raw("PUBLISH telemetry 1\r\nPING\r\n")
+        #expect(client.reply().hasPrefix("-ERR overloaded"))
+        #expect(client.reply() == "PONG")
+        await server.stop()
+    }
+
     @Test(
         "A definite failure gets a retryable LOADING error; a write in doubt closes the connection"
     )

@@ -248,7 +248,7 @@ final class MessageRouter {
         if context.hub.shedder.priority(of: room) == .low, context.hub.shedder.admit(room, bytes: body.count).isRejected
         {
             context.hub.observer?.willPublish(body, to: room, token, isAnswered: true)
-            context.hub.receive(.received(token, .failure(.busy)))
+            context.hub.receive(.received(token, .failure(.shed)))
             return nil
         }
         if !context.agenda.hasMessages, !context.hub.hasRequests, !context.hub.stores(room), context.acceptsWrites,

@@ -132,6 +132,8 @@ extension RESPConnection {
         switch error {
         case .tooManySubscriptions: "ERR too many subscriptions"
         case .busy: "LOADING too much is in flight, nothing was done"
+        // After LOADING, redis-py would repeat the whole pipeline, including the commands that have succeeded.
+        case .shed: "ERR overloaded: low-priority rooms are being shed, try again later; nothing was done"
         case .noQuorum: "LOADING no quorum for this channel, nothing was done"
         case .keyed: "ERR the channel is a keyed room, which does not accept PUBLISH"
         case .diskFull: RESPConnection.diskFull

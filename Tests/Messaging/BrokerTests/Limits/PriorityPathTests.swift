@@ -62,7 +62,7 @@ import Testing
             for _ in 0..<10 { _ = publisher.publishCounted("be:low", "x") }
             scene.run(10, publisher)
         }
-        let rejected = UInt64(publisher.counted.values.count { $0 == .failure(.busy) })
+        let rejected = UInt64(publisher.counted.values.count { $0 == .failure(.shed) })
         #expect((rejected > 0) == sheds)
         #expect(scene.status(scene.other) == OverloadStatus(limited: sheds ? [.low] : [], rejected: rejected))
         #expect(scene.status(scene.owner).bottlenecks == (delay > 0 ? [.link] : []))
