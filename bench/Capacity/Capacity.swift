@@ -161,27 +161,20 @@ struct Hold: ParsableCommand {
         for window in 1...windows {
             try run.publish(rate: load.publishRate, seconds: length, label: "to \(format(length * Double(window))) s")
         }
-        let stability = Stability(run.phases.filter { $0.kind == .messages }, metrics: run.scrapeNodes())
+        let steady = run.phases.filter { $0.kind == .messages }
+        let stability = Stability(steady, metrics: run.scrapeNodes())
         if !noKill, load.nodeCount >= 3 {
             try run.killNode(rate: load.publishRate)
             let label = "\(load.nodeCount - 1) nodes"
             try run.publish(rate: load.publishRate, seconds: min(length, 5), label: label, as: .recovery)
         }
-        var report = run.report("hold", load)
-        report.details.insert(stability.table, at: 0)
-        var missed = run.phases.flatMap { phase in
+        let missed = run.phases.flatMap { phase in
             run.objectives.missed(by: phase).map { "\(phase.kind.rawValue), \(phase.label): \($0)" }
         }
-        if seconds >= Self.shortestSoak,
-            let drift = Drift(run.phases.filter { $0.kind == .messages }.map(\.measurement))
-        {
-            report.details.insert(drift.table, at: 0)
-            missed += drift.missed
-        }
-        report.breaches += missed.map { "target missed: \($0)" }
-        if let count = run.phases.last?.undelivered, count > 0 {
-            report.breaches.append("\(count) deliveries never came")
-        }
+        let drift = seconds >= Self.shortestSoak ? Drift(steady) : nil
+        var report = run.report("hold", load, missed: missed + (drift?.missed ?? []))
+        report.details.insert(stability.table, at: 0)
+        if let drift { report.details.insert(drift.table, at: 0) }
         try output.finish(report, Thresholds())
     }
 }

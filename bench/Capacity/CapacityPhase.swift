@@ -14,15 +14,18 @@ struct CapacityPhase {
     var seconds: Double
     var tally = CrowdTally()
     var use = Utilization()
-    /// The clients without a subscription, and the outstanding deliveries, when the phase gave up waiting.
+    /// The clients without a subscription, and the outstanding deliveries and pongs, when the phase gave up waiting.
     var absent = 0
     var undelivered: UInt64 = 0
+    var unansweredPings = 0
 
     /// What went wrong, whatever the objectives are.
     var shortfalls: [String] {
         var found: [String] = []
         if absent > 0 { found.append("\(absent) clients are not subscribed") }
         if undelivered > 0 { found.append("\(undelivered) deliveries are outstanding") }
+        if unansweredPings > 0 { found.append("\(unansweredPings) pings were not answered") }
+        if tally.foreignEpochs > 0 { found.append("\(tally.foreignEpochs) clients found their room in another epoch") }
         if !tally.delivery.isClean { found.append("messages were lost or duplicated") }
         return found
     }
@@ -67,31 +70,5 @@ struct CapacityPhase {
             return [phase.kind.rawValue, phase.label] + figures.map(format) + ["\(tally.closed)"]
         }
         return .init(title: "Resources", columns: columns, rows: rows)
-    }
-}
-
-/// Compares the last third of a soak with the middle one. The first is left for caches and retention to fill.
-struct Drift {
-    private let figures: [(name: String, before: Double, after: Double, limit: Double)]
-
-    /// Nil with fewer than three windows.
-    init?(_ windows: [Measurement]) {
-        let third = windows.count / 3
-        guard third > 0 else { return nil }
-        let parts = [windows.dropLast(third).suffix(third), windows.suffix(third)]
-        let p99 = parts.map { median($0.compactMap(\.latency?.p99)) ?? 0 }
-        let memory: [Double] = parts.map { median($0.map { Double($0.residentBytes ?? 0) / 1_048_576 }) ?? 0 }
-        figures = [("p99 ms", p99[0], p99[1], 1.5 * p99[0] + 5), ("RSS MiB", memory[0], memory[1], 1.1 * memory[0])]
-    }
-
-    var missed: [String] {
-        figures.filter { $0.after > $0.limit }.map {
-            "\($0.name) drifts from \(format($0.before)) to \(format($0.after))"
-        }
-    }
-
-    var table: BenchmarkReport.Detail {
-        let rows = figures.map { [$0.name, format($0.before), format($0.after), format($0.limit)] }
-        return .init(title: "Drift", columns: ["median", "middle third", "last third", "limit"], rows: rows)
     }
 }

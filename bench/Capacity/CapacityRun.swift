@@ -92,8 +92,11 @@ final class CapacityRun {
         plan.publishRate = 0
         try exchange()
         phase.use = meter.read()
-        try wait("draining", seconds: Self.grace) { status.publishesInFlight == 0 && status.undelivered == 0 }
+        try wait("draining", seconds: Self.grace) {
+            status.publishesInFlight == 0 && status.undelivered == 0 && status.overduePings == 0
+        }
         (phase.absent, phase.undelivered) = (plan.connections - status.subscribed, status.undelivered)
+        phase.unansweredPings = status.overduePings
         (phase.tally, tally) = (tally, CrowdTally())
         phases.append(phase)
         progress.finish()
@@ -131,21 +134,24 @@ final class CapacityRun {
         recover: () throws -> Void
     ) throws -> BenchmarkReport {
         var rows = [["highest load within objectives", highest ?? "none"]]
+        var missed = highest == nil ? ["even the first step misses an objective"] : []
         if !isHealthy, let broken = phases.last {
             rows.append(["first missed", objectives.missed(by: broken).joined(separator: ", ")])
-            rows.append(["bottleneck", broken.bottleneck])
+            let silent = zip(cluster.file.nodes, scrapeNodes()).first { $1.isEmpty }
+            rows.append(["bottleneck", silent.map { "node \($0.0.id) does not answer" } ?? broken.bottleneck])
             try recover()
             rows.append(["back at the first rate", isHealthy ? "recovered" : "still misses objectives"])
+            if !isHealthy { missed.append("the cluster does not recover at the first rate") }
         } else {
             rows.append(["first missed", "nothing up to \(ceiling)"])
         }
-        var report = report(name, load)
+        var report = report(name, load, missed: missed)
         report.details.insert(.init(title: "Operating limit", columns: ["finding", "remarks"], rows: rows), at: 0)
-        if highest == nil { report.breaches.append("target missed: even the first step misses an objective") }
         return report
     }
 
-    func report(_ name: String, _ load: CapacityOptions) -> BenchmarkReport {
+    /// - Parameter missed: the targets whose miss makes the run fail.
+    func report(_ name: String, _ load: CapacityOptions, missed: [String]) -> BenchmarkReport {
         let lines: [Measurement] = phases.map { phase in
             var line = phase.measurement
             let missed = objectives.missed(by: phase).joined(separator: ", ")
@@ -163,11 +169,13 @@ final class CapacityRun {
             measurements: lines,
             details: [CapacityPhase.resources(of: phases)]
         )
-        report.details += SizingModel(lines)?.tables(for: SizingModel.usualSizes, on: NodeType()) ?? []
+        report.breaches = missed.map { "target missed: \($0)" }
+        if let count = phases.last?.undelivered, count > 0 { report.breaches.append("\(count) deliveries never came") }
         // A node that was killed on purpose has no pid.
         for node in cluster.servers where node.pid != 0 && !node.isRunning {
             report.breaches.append("node \(node.name) has exited:\n\(node.logTail())")
         }
+        report.details += SizingModel(report)?.tables(for: SizingModel.usualSizes, on: NodeType()) ?? []
         return report
     }
 }

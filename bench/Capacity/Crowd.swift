@@ -6,7 +6,8 @@ final class Crowd {
     private struct Client {
         var node: Int
         var connection: Connection?
-        var dialledAt: UInt64 = 0
+        /// When it dialled, and later when it asked to subscribe.
+        var waitingSince: UInt64 = 0
         var pingedAt: UInt64?
         var isSubscribed = false
         var position: (epoch: String, offset: UInt64)?
@@ -14,6 +15,14 @@ final class Crowd {
         var publishes: [UInt64: UInt64] = [:]
     }
 
+    /// What all members together know of a room.
+    private struct Room {
+        var epoch: String?
+        var head: UInt64 = 0
+    }
+
+    /// A phase waits for pings that are older than this.
+    private static let pingGrace: UInt64 = 1_000_000_000
     private static let reconnectDelay: ClosedRange<UInt64> = 100_000_000...2_000_000_000
     /// A prime above any number of clients, so that turns jump between rooms and reach everybody.
     private static let stride = 1_000_003
@@ -24,8 +33,7 @@ final class Crowd {
     private let number: Int
     private var plan: CrowdPlan
     private var clients: [Client] = []
-    /// The highest offset known of each room.
-    private var heads: [UInt64] = []
+    private var rooms: [Room] = []
     private var reconnects: [(client: Int, at: UInt64)] = []
     private var nextConnect = Clock.now()
     private var nextPublish = Clock.now()
@@ -57,12 +65,14 @@ final class Crowd {
         (tally.bytes, reportedBytes) = (loop.bytesReceived - reportedBytes, loop.bytesReceived)
         var status = CrowdStatus(tally: tally)
         tally = CrowdTally()
+        let overdue = Clock.now() - Crowd.pingGrace
         // Copying each client would hold up the messages that are being timed.
         for index in clients.indices {
             if clients[index].isSubscribed { status.subscribed += 1 }
             status.publishesInFlight += clients[index].publishes.count
+            if clients[index].pingedAt ?? .max < overdue { status.overduePings += 1 }
             guard let offset = clients[index].position?.offset else { continue }
-            status.undelivered += heads[index / plan.roomSize] - offset
+            status.undelivered += rooms[index / plan.roomSize].head - offset
         }
         return status
     }
@@ -92,14 +102,14 @@ final class Crowd {
 
     private func addClient() {
         nextConnect += UInt64(1e9 / plan.connectRate)
-        if clients.count.isMultiple(of: plan.roomSize) { heads.append(0) }
+        if clients.count.isMultiple(of: plan.roomSize) { rooms.append(Room()) }
         clients.append(Client(node: (number + clients.count) % plan.ports.count))
         dial(clients.count - 1)
     }
 
     private func dial(_ index: Int) {
         tally.dialled += 1
-        clients[index].dialledAt = Clock.now()
+        clients[index].waitingSince = Clock.now()
         // Several source addresses keep the kernel's search for a free port short.
         let (port, source) = (plan.ports[clients[index].node], UInt8(2 + (7 * number + index % 7) % 250))
         clients[index].connection = try? loop.openWebSocket(port: port, tag: index, source: source)
@@ -107,8 +117,9 @@ final class Crowd {
     }
 
     private func subscribe(_ connection: Connection) {
-        let index = connection.tag
-        tally.handshakes.record(Clock.now() - clients[index].dialledAt)
+        let (index, now) = (connection.tag, Clock.now())
+        tally.handshakes.record(now - clients[index].waitingSince)
+        clients[index].waitingSince = now
         loop.subscribe(connection, room: room(of: index), after: clients[index].position)
     }
 
@@ -148,19 +159,26 @@ final class Crowd {
             readPublications(in: line, for: index, at: now)
         } else if !clients[index].isSubscribed {
             guard let epoch = Scan.text(after: "\"epoch\":\"", in: line) else { return reconnectLater(index) }
-            let offset = clients[index].position?.offset ?? Scan.number(after: "\"offset\":", in: line) ?? 0
-            (clients[index].isSubscribed, clients[index].position) = (true, (epoch, offset))
-            tally.joined += 1
-            raiseHead(to: offset, for: index)
+            join(index, epoch: epoch, offset: Scan.number(after: "\"offset\":", in: line) ?? 0, at: now)
             readPublications(in: line, for: index, at: now)
         } else if let reply = PublishReply(line), let due = clients[index].publishes.removeValue(forKey: reply.command)
         {
             guard case .acknowledged(let offset) = reply.outcome else { return }
             tally.acknowledgements.record(now - due)
             raiseHead(to: offset, for: index)
-        } else if let sent = clients[index].pingedAt.take() {
+        } else if !Scan.contains("\"error\":", in: line), let sent = clients[index].pingedAt.take() {
             tally.pings.record(now - sent)
         }
+    }
+
+    private func join(_ index: Int, epoch: String, offset head: UInt64, at now: UInt64) {
+        let (room, offset) = (index / plan.roomSize, clients[index].position?.offset ?? head)
+        (clients[index].isSubscribed, clients[index].position) = (true, (epoch, offset))
+        tally.joined += 1
+        tally.subscribes.record(now - clients[index].waitingSince)
+        // Offsets of different epochs can match although the members get different messages.
+        if rooms[room].epoch ?? epoch == epoch { rooms[room].epoch = epoch } else { tally.foreignEpochs += 1 }
+        raiseHead(to: offset, for: index)
     }
 
     private func readPublications(in line: UnsafeRawBufferPointer, for index: Int, at now: UInt64) {
@@ -168,6 +186,8 @@ final class Crowd {
         while let due = Payload.next(in: line, &at), let offset = Scan.number(after: "\"offset\":", in: line, from: at),
             let last = clients[index].position?.offset
         {
+            // A damaged message counts as lost.
+            guard Payload.isWhole(in: line, numberEnd: at, size: plan.messageSize) else { continue }
             guard offset > last else {
                 tally.delivery.duplicated += 1
                 continue
@@ -181,6 +201,6 @@ final class Crowd {
 
     private func raiseHead(to offset: UInt64, for client: Int) {
         let room = client / plan.roomSize
-        heads[room] = max(heads[room], offset)
+        rooms[room].head = max(rooms[room].head, offset)
     }
 }

@@ -34,6 +34,7 @@ struct LatencyCounts: Codable {
 /// What clients have seen during some time.
 struct CrowdTally: Codable {
     var handshakes = LatencyCounts()
+    var subscribes = LatencyCounts()
     var messages = LatencyCounts()
     var acknowledgements = LatencyCounts()
     var pings = LatencyCounts()
@@ -41,6 +42,8 @@ struct CrowdTally: Codable {
     /// Attempts to connect, and those that have led to a subscription.
     var dialled: UInt64 = 0
     var joined: UInt64 = 0
+    /// Subscriptions that found their room in another epoch than its first member did.
+    var foreignEpochs: UInt64 = 0
     /// Subscribed connections that were lost.
     var closed: UInt64 = 0
     /// Publishes that were due, whether or not their client could send them.
@@ -49,12 +52,14 @@ struct CrowdTally: Codable {
 
     mutating func add(_ other: CrowdTally) {
         handshakes.add(other.handshakes)
+        subscribes.add(other.subscribes)
         messages.add(other.messages)
         acknowledgements.add(other.acknowledgements)
         pings.add(other.pings)
         delivery += other.delivery
         dialled += other.dialled
         joined += other.joined
+        foreignEpochs += other.foreignEpochs
         closed += other.closed
         published += other.published
         bytes += other.bytes
@@ -66,6 +71,7 @@ struct CrowdStatus: Codable {
     var tally = CrowdTally()
     var subscribed = 0
     var publishesInFlight = 0
+    var overduePings = 0
     /// Deliveries of stored messages that have not arrived yet.
     var undelivered: UInt64 = 0
 }

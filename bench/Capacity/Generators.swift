@@ -96,6 +96,7 @@ struct Generators {
             sum.tally.add(status.tally)
             sum.subscribed += status.subscribed
             sum.publishesInFlight += status.publishesInFlight
+            sum.overduePings += status.overduePings
             sum.undelivered += status.undelivered
         }
         return sum

@@ -21,6 +21,7 @@ struct Objectives {
             }
             limits[name] = limit
         }
+        limits["subscribe p95"] = limits["message_p95"]
     }
 
     var parameters: [BenchmarkReport.Parameter] { Self.names.map { .init(name: "SLO \($0)", value: "\(self[$0])") } }
@@ -36,7 +37,11 @@ struct Objectives {
         let (tally, failures) = (phase.tally, phase.measurement.successRate.map { 1 - $0 })
         let figures: KeyValuePairs<String, Double?> =
             switch phase.kind {
-            case .handshakes: ["handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures]
+            case .handshakes:
+                [
+                    "handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures,
+                    "subscribe p95": p95(tally.subscribes),
+                ]
             case .surge:
                 [
                     "handshake_p95": p95(tally.handshakes), "handshake failure ratio": failures,

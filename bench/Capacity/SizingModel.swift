@@ -36,12 +36,14 @@ struct SizingModel {
     private let deliveryBytes: Double
     private let residentBytes: Double
 
-    /// Uses the highest load that has met all objectives. Nil if there is none.
-    init?(_ measurements: [Measurement]) {
-        let good = measurements.filter { $0.scenario == CapacityPhase.Kind.messages.rawValue && $0.remarks == Self.met }
+    /// Uses the highest load that has met all objectives. Nil if there is none, or if the run has failed.
+    init?(_ report: BenchmarkReport) {
+        guard report.breaches.isEmpty else { return nil }
+        let scenario = CapacityPhase.Kind.messages.rawValue
+        let good = report.measurements.filter { $0.scenario == scenario && $0.remarks == Self.met }
         guard let line = good.max(by: { $0.rate ?? 0 < $1.rate ?? 0 }), let count = line.connections, count > 0,
             let rate = line.rate, let cpu = line.cpuMicroseconds, let bytes = line.bytesPerDelivery,
-            let resident = line.residentBytes
+            let resident = line.residentBytes, min(rate, cpu, bytes) > 0
         else { return nil }
         (connections, deliveries, cpuMicroseconds) = (count, rate, cpu)
         (deliveryBytes, residentBytes) = (bytes, Double(resident))
@@ -137,8 +139,9 @@ struct Size: ParsableCommand {
         guard let data = FileManager.default.contents(atPath: report),
             let source = try? JSONDecoder().decode(BenchmarkReport.self, from: data)
         else { throw BenchError("cannot read a report from \(report): write one with `bench capacity hold --json`") }
-        guard let model = SizingModel(source.measurements) else {
-            throw BenchError("no load in \(report) has met its objectives: measure a lower one")
+        guard let model = SizingModel(source) else {
+            let reason = source.breaches.first ?? "no load has met its objectives"
+            throw BenchError("cannot size from \(report) (\(reason)): measure a lower load")
         }
         var node = NodeType(cores: cores, memoryGiB: memory, gigabits: network, connections: perNode)
         (node.socketKiB, node.utilization) = (socketMemory, utilization)

@@ -14,11 +14,13 @@ struct Utilization {
     var machineCores = Double(sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     /// The fullest node's share of its limit of open files.
     var descriptors = 0.0
-    var residentBytes: UInt64 = 0
+    /// Each node's resident bytes.
+    var memory: [UInt64] = []
 
     private static let saturation = 0.85
 
     var nodeCores: Double { nodes.reduce(0, +) }
+    var residentBytes: UInt64 { memory.reduce(0, +) }
 
     /// The busiest shard's CPU divided by the mean of its node's shards, on the node where that is highest.
     var shardImbalance: Double? {
@@ -86,7 +88,7 @@ struct UtilizationMeter {
         }
         use.machine = cores(machineTime, end.machineTime)
         use.descriptors = Double(nodes.map { $0.descriptorCount() }.max() ?? 0) / Double(Self.descriptorLimit)
-        use.residentBytes = nodes.reduce(0) { $0 + $1.residentBytes() }
+        use.memory = nodes.map { $0.residentBytes() }
         return use
     }
 }

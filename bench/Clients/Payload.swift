@@ -51,6 +51,12 @@ enum Payload {
         out.removeLast(out.count - end)
     }
 
+    /// Returns whether a message of this size ends where it should. `numberEnd` is the position that `next` has left.
+    static func isWhole(in bytes: UnsafeRawBufferPointer, numberEnd: Int, size: Int) -> Bool {
+        let end = numberEnd - (head.count + 17) + max(size, minimumSize)
+        return end <= bytes.count && bytes[end - 2] == tail[0] && bytes[end - 1] == tail[1]
+    }
+
     /// Returns the next message number at or after `position`, and moves `position` past it. Returns nil if there is
     /// none.
     @inline(__always)

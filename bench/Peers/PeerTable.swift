@@ -44,7 +44,8 @@ struct PeerTable {
         /// The kernel's share of Vencejo's value, if it is known.
         var kernelShare: Double? {
             guard let own = servers[PeerTable.own] else { return nil }
-            return figure.isProcessorTime ? median(own.kernelShares) : medianRatio(bare, own.values)
+            if figure.isProcessorTime { return median(own.kernelShares) }
+            return medianRatio(bare, own.values).map { min($0, 1) }
         }
     }
 

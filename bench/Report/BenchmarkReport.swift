@@ -146,7 +146,7 @@ func format(_ value: Double) -> String {
     let magnitude = abs(value)
     guard magnitude.isFinite else { return "-" }
     if magnitude == 0 { return "0" }
-    if magnitude >= 100 { return String(Int(value.rounded())) }
+    if magnitude >= 100 { return String(format: "%.0f", value.rounded()) }
     if magnitude >= 10 { return String(format: "%.1f", value) }
     if magnitude >= 1 { return String(format: "%.2f", value) }
     return String(format: "%.3f", value)

@@ -89,6 +89,10 @@ final class VencejoCluster {
             }
             Clock.sleep(milliseconds: 50)
         }
+        // A node has several threads. Measuring a shell that waits for it would show no CPU time and no memory.
+        guard servers[index].threads().count != 1 else {
+            throw BenchError("node \(servers[index].name) is not the process that was started: a wrapper must use exec")
+        }
     }
 
     /// Returns the port for Redis clients of a node that does not own the keys. In a cluster of one node, returns that
