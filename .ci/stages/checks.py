@@ -12,10 +12,14 @@ from evidence import Benchmark, Evidence, Missing, Run
 PASSED, UNCHECKED, FAILED = "passed", "not checked", "failed"
 MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 # The figures that are compared with a baseline, and the absolute increase that is noise whatever the margin.
-NOISE = {"cpuMicroseconds": 0, "bytesPerConnection": 64, "latency.p95": 5, "silenceMilliseconds": 250}
+NOISE = {
+    "cpuMicroseconds": 0, "bytesPerConnection": 64, "residentBytes": 8 << 20, "latency.p95": 5,
+    "silenceMilliseconds": 250,
+}
 NAMES = {
     "cpuMicroseconds": "CPU µs per operation", "bytesPerConnection": "bytes per connection", "latency.p95": "p95 ms",
     "latency.max": "max ms", "silenceMilliseconds": "interruption ms", "errors": "error ratio",
+    "residentBytes": "resident bytes",
 }
 
 
@@ -191,12 +195,13 @@ class FindsLimit(BenchCheck):
 
 
 def summarize(run: Run) -> dict:
-    """What a later run is compared with: the median of each figure in each scenario."""
+    """What a later run is compared with: each figure of each case, as the median of a steady load's windows."""
     report, values = run.report(), {}
     for line in report["measurements"]:
+        case = line["scenario"] if line["scenario"] == "messages" else f"{line['scenario']}, {line['target']}"
         for name in NOISE:
             if (value := figure(line, name)) is not None:
-                values.setdefault(f"{line['scenario']}: {name}", []).append(value)
+                values.setdefault(f"{case}: {name}", []).append(value)
     figures = {key: statistics.median(found) for key, found in values.items()}
     return {"machine": report["machine"], "command": run.command, "figures": figures}
 
@@ -222,6 +227,6 @@ class NoRegression(BenchCheck):
         within, beyond = [], []
         for key, before in self.baseline["figures"].items():
             (scenario, name), value = key.rsplit(": ", 1), now["figures"][key]
-            is_worse = value - before > max(before * self.margin / 100, NOISE[name])
-            (beyond if is_worse else within).append(f"{scenario}, {NAMES[name]}: {show(before)} → {show(value)}")
+            is_within = value - before <= max(before * self.margin / 100, NOISE[name])
+            (within if is_within else beyond).append(f"{scenario}, {NAMES[name]}: {show(before)} → {show(value)}")
         return not beyond, "\n".join(beyond or within)

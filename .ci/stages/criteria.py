@@ -83,7 +83,8 @@ LOAD = [
     ),
     Criterion(
         "Neither the p99 nor memory drifts in a soak of at least ten minutes",
-        *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RSS MiB")),
+        *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RSS MiB", "worst node")),
+        Succeeds(SOAK),
         phase="phase3",
     ),
     Criterion("Clusters of 2, 4 and 8 nodes carry their profiles", *map(Succeeds, [SOAK, *PROFILES]), phase="phase2"),

@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[5]
 sys.path.insert(0, str(ROOT / ".ci/stages"))
 import checks  # noqa: E402
 from checks import FAILED, PASSED, UNCHECKED  # noqa: E402
-from criteria import STAGES, STEADY  # noqa: E402
+from criteria import PHASES, STAGES, STEADY  # noqa: E402
 from evidence import Run  # noqa: E402
 
 
@@ -82,8 +82,20 @@ class Checks(unittest.TestCase):
         for other in (None, baseline | {"command": "bench --clients 1"}):
             self.expect(checks.NoRegression(STEADY, other, 20), UNCHECKED, report(same))
 
+    def test_a_baseline_notices_one_slow_node_and_more_memory(self) -> None:
+        def nodes(p95: float = 5, memory: int = 100 << 20) -> str:
+            lines = [line(5, scenario="broadcast", target=name, residentBytes=memory) for name in ("n1", "n2")]
+            return report(*lines, line(p95, scenario="broadcast", target="n3"))
+
+        def against(baseline: str) -> checks.Check:
+            return checks.NoRegression(STEADY, checks.summarize(Run("bench", 0, [], baseline)), 20)
+
+        self.expect(against(nodes()), PASSED, nodes())
+        self.expect(against(nodes()), FAILED, nodes(p95=450), nodes(memory=200 << 20))
+        self.expect(against(nodes(p95=float("nan"))), FAILED, nodes())
+
     def test_criteria_name_existing_tests_and_ignore_no_breach(self) -> None:
-        for stage in STAGES.values():
+        for stage in (STAGES | PHASES).values():
             listed = [check for criterion in stage for check in criterion.checks]
             for check in listed:
                 if isinstance(check, checks.BenchCheck):
