@@ -1,11 +1,18 @@
 // One connection in the Centrifugo protocol, which lasts as long as the load shape says.
 import { sleep } from "k6";
 import execution from "k6/execution";
-import { Counter } from "k6/metrics";
+import { Counter, Trend } from "k6/metrics";
 import ws from "k6/ws";
 import { planFor, timeoutMs } from "./load.js";
 
 const completed = new Counter("clients_completed");
+const handshake = new Trend("handshake_latency", true);
+
+/** @type {(url: string, use: (socket: import("k6/ws").Socket) => void) => import("k6/ws").Response} */
+export function openWebSocket(url, use) {
+  const headers = __ENV.TOKEN ? { Authorization: `Bearer ${__ENV.TOKEN}` } : {};
+  return ws.connect(`${url.replace(/^http/, "ws")}/connection/websocket`, { headers }, use);
+}
 
 /**
  * @typedef {object} Scenario
@@ -31,11 +38,15 @@ export class Client {
   run(start) {
     completed.add(0);
     sleep(this.plan.delaySeconds);
-    const url = `${this.plan.url.replace(/^http/, "ws")}/connection/websocket`;
-    const headers = __ENV.TOKEN ? { Authorization: `Bearer ${__ENV.TOKEN}` } : {};
-    const response = ws.connect(url, { headers }, (socket) => {
+    const dialledAt = Date.now();
+    const response = openWebSocket(this.plan.url, (socket) => {
       this.socket = socket;
-      socket.on("open", () => this.call("connect", {}, (result) => (this.#scenario = start(this, result))));
+      socket.on("open", () =>
+        this.call("connect", {}, (result) => {
+          handshake.add(Date.now() - dialledAt);
+          this.#scenario = start(this, result);
+        }),
+      );
       socket.on("message", (frame) => frame.split("\n").forEach((line) => this.#receive(line)));
       socket.on("close", (code) => {
         // k6 deadlocks if a socket is closed from its own close handler.

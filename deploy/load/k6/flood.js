@@ -5,6 +5,8 @@ import { Client } from "./client.js";
 import { messageP95, optionsWith, timeoutMs } from "./load.js";
 import { Member } from "./member.js";
 
+export { setup } from "./cluster.js";
+
 const latency = new Trend("message_latency", true);
 const lateness = new Trend("reminder_lateness", true);
 

@@ -23,8 +23,10 @@ const shape = __ENV.SHAPE || "plateau";
 if (!shapes[shape]) throw new Error(`SHAPE must be one of ${Object.keys(shapes).join(", ")}`);
 const clients = parameter("CLIENTS", 100);
 const duration = parameter("DURATION", shape === "soak" ? 3600 : 60);
-const urls = (__ENV.URLS || "http://127.0.0.1:8000").split(",");
+export const urls = (__ENV.URLS || "http://127.0.0.1:8000").split(",");
 const roomSize = parameter("ROOM_SIZE", 10);
+const errorRatio = Number(__ENV.ERROR_RATIO || 0.001);
+if (!(errorRatio >= 0 && errorRatio < 1)) throw new Error("ERROR_RATIO must be at least 0 and less than 1");
 export const timeoutMs = parameter("TIMEOUT_MS", 10000);
 export const messageP95 = `p(95)<=${parameter("MESSAGE_P95_MS", 500)}`;
 
@@ -43,13 +45,13 @@ export function planFor(index) {
 export function optionsWith(thresholds) {
   const maxDuration = `${Math.ceil(duration + timeoutMs / 1000) + 60}s`;
   // Successes are counted, because k6 passes a threshold on failures when clients hang or a script throws.
-  const required = Math.ceil(clients * (1 - Number(__ENV.ERROR_RATIO || 0.001)));
+  const required = Math.ceil(clients * (1 - errorRatio));
   return {
     scenarios: { [shape]: { executor: "per-vu-iterations", vus: clients, iterations: 1, maxDuration } },
     summaryTrendStats: ["min", "avg", "p(95)", "p(99)", "max", "count"],
     thresholds: {
       clients_completed: [`count>=${required}`],
-      ws_connecting: [`p(95)<=${parameter("HANDSHAKE_P95_MS", 250)}`],
+      handshake_latency: [`p(95)<=${parameter("HANDSHAKE_P95_MS", 250)}`],
       ...thresholds,
     },
   };

@@ -48,9 +48,14 @@ export class Member {
   }
 
   startPublishing() {
+    const start = Date.now();
     this.#client.every(intervalMs, () => {
-      const data = { from: this.id, number: ++this.#sent, at: Date.now(), padding };
-      this.#client.call("publish", { channel: this.#client.plan.room, data }, () => this.#acknowledged++);
+      // k6 drops the ticks of a busy client, so each tick sends whatever has fallen due.
+      const due = Math.round((Date.now() - start) / intervalMs) + 1;
+      while (this.#sent < due) {
+        const data = { from: this.id, number: ++this.#sent, at: Date.now(), padding };
+        this.#client.call("publish", { channel: this.#client.plan.room, data }, () => this.#acknowledged++);
+      }
     });
   }
 
@@ -63,6 +68,7 @@ export class Member {
     if (pub.data.from !== this.id) return;
     const { number } = pub.data;
     if (number && number !== ++this.#received) return this.fault(`got message ${number} instead of ${this.#received}`);
+    if (number && pub.data.padding !== padding) return this.fault(`message ${number} was altered`);
     this.#onOwnMessage(pub.data);
   }
 

@@ -4,6 +4,8 @@ import { Client } from "./client.js";
 import { messageP95, optionsWith } from "./load.js";
 import { Member } from "./member.js";
 
+export { setup } from "./cluster.js";
+
 const latency = new Trend("resubscribe_latency", true);
 
 export const options = optionsWith({ delivery_faults: ["count==0"], resubscribe_latency: [messageP95] });

@@ -20,6 +20,7 @@ from local_node import OPEN_ROOMS, local_node  # noqa: E402
 
 VENCEJO, TOOL = sys.argv[1:]
 IS_K6 = Path(TOOL).name == "k6"
+CONFIGURATION = f'namespace = [{{ {OPEN_ROOMS} }}]\nheartbeat.standard.ping_interval = "1s"'
 LENIENT = {"CLIENTS": "4", "DURATION": "3"} | {f"{name}_P95_MS": "9000" for name in ("HANDSHAKE", "PING", "MESSAGE")}
 SHAPES = {
     "ramp-up": "flood", "plateau": "connections", "ramp-down": "resubscribe", "spike": "flood", "soak": "resubscribe",
@@ -34,6 +35,8 @@ FAULTS = [
     ("flood", "no reminders", "reminder never" if IS_K6 else "timed out"),
     ("resubscribe", "reorder", "got offset"),
 ]
+if IS_K6:
+    FAULTS.append(("flood", "alter", "was altered"))
 
 
 class Proxy:
@@ -67,6 +70,8 @@ class Proxy:
                 fault = self.fault if "push" in reply and pushes == 3 else ""
                 if fault == "delay":
                     await asyncio.sleep(1.5)
+                if self.fault == "alter" and "push" in reply:
+                    reply["push"]["pub"]["data"]["padding"] = "y"
                 if self.fault == "reorder":
                     reply.get("subscribe", {}).get("publications", []).reverse()
                 for _ in range({"lose": 0, "repeat": 2}.get(fault, 1)):
@@ -105,7 +110,12 @@ async def main(node_port: int) -> None:
             print(f"{scenario} fails on: {proxy.fault}", flush=True)
         await runner.cleanup()
     assert run("connections", port).returncode != 0, "passed without a server"
+    if IS_K6:
+        assert run("connections", port, ERROR_RATIO="1").returncode != 0, "passed although no client has completed"
+        with local_node(VENCEJO, CONFIGURATION) as stranger:
+            result = run("flood", node_port, URLS=f"http://127.0.0.1:{node_port},http://127.0.0.1:{stranger.port}")
+        assert result.returncode != 0 and "different clusters" in result.stderr, result
 
 
-with local_node(VENCEJO, f'namespace = [{{ {OPEN_ROOMS} }}]\nheartbeat.standard.ping_interval = "1s"') as node:
+with local_node(VENCEJO, CONFIGURATION) as node:
     asyncio.run(main(node.port))
