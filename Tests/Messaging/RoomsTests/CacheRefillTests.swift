@@ -70,6 +70,19 @@ import Testing
         #expect(cached.map(\.offset) == [8, 9, 10])
     }
 
+    @Test("the cache holds what its rooms retain, not everything that fits")
+    func followsRetention() throws {
+        var policy = NamespacePolicy()
+        policy.retentionMilliseconds = 100_000
+        var partition = try Partition(namespaces: [policy], tail: 4 << 20)
+        for _ in 0..<1000 {
+            partition.now += 1000
+            try partition.publish("a1", [String(repeating: "x", count: 1000)])
+        }
+        #expect((100_000..<250_000).contains(partition.state.tailBytes))
+        #expect(try scan(partition) == nil, "the retained messages are still cached")
+    }
+
     @Test("messages that were cleared during a read do not come back")
     func cleared() throws {
         var partition = try evicted()

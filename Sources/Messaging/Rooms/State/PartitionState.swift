@@ -178,6 +178,7 @@ package struct PartitionState: Sendable {
         }
         try outcome.get()
         tails.trim { [rooms] in hasReaders(rooms[$0].name) }
+        tails.evictExpired { [rooms] in rooms[$0].first }
     }
 
     /// Marks entries without commands (no-ops, membership changes) up to `index` as applied.

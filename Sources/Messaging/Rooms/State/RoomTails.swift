@@ -16,6 +16,8 @@ struct RoomTails: Sendable {
         private var rows: Deque<Row> = []
         private(set) var bytes = 0
 
+        var oldest: Row? { rows.first }
+
         mutating func append(_ row: Row) {
             rows.append(row)
             bytes += Int(row.bytes)
@@ -112,6 +114,17 @@ struct RoomTails: Sendable {
             }
         }
         evict()
+    }
+
+    /// Drops the oldest messages for as long as their rooms no longer retain them, so that a short retention does not
+    /// slowly fill the cache with messages that nobody can read.
+    mutating func evictExpired(firstOffset: (_ slot: Int) -> UInt64) {
+        while let row = kept.oldest, case let slot = Int(row.slot),
+            row.offset < firstOffset(slot) || tails[slot].position(of: row.offset) == nil
+        {
+            _ = kept.pop(ifAbove: 0)
+            tails[slot].remove(through: row.offset)
+        }
     }
 
     private mutating func evict() {
