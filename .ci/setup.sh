@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Functions that install Debian packages and build the project, for the scripts beside this file.
+# Functions that install Debian packages, build the project and run its tests, for the scripts beside this file.
 
 is_installed() {
     [[ $(dpkg-query -W -f '${Status}' "$1" 2>/dev/null || true) == "install ok installed" ]]
@@ -62,4 +62,13 @@ compile() {
     ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
     env "${allocator[@]}" swift build -debug-info-format none --disable-index-store \
         -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify "$@"
+}
+
+# Runs a command in a network namespace of its own where that is permitted, so that parallel tests share no ports.
+apart() {
+    if unshare --net ip link set lo up 2>/dev/null; then
+        unshare --net bash -c 'ip link set lo up && exec "$@"' apart "$@"
+    else
+        "$@"
+    fi
 }
