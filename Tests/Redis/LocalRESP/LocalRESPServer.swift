@@ -105,6 +105,12 @@ package final class LocalRESPServer: Sendable {
         }.get()
     }
 
+    /// Calls `body` at each tick of the first shard from now on.
+    package func atEveryTick(_ body: @escaping @Sendable (LocalRESPBroker) -> Void) async throws {
+        let shard = shards[0]
+        try await onLoop { broker, _ in shard.atEveryTick { _, _ in body(broker) } }
+    }
+
     package func stop() async {
         for listener in listeners { await listener.close() }
         _ = try? await onLoop { _, edge in edge.stop() }

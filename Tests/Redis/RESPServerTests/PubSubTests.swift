@@ -1,5 +1,6 @@
 import Hubs
 import LocalRESP
+import Locks
 import OwnThread
 import Primitives
 import RESPServer
@@ -65,14 +66,17 @@ struct PubSubTests {
         let names = (1...5000).map { "c\($0)" }
         client.send("SUBSCRIBE " + names.joined(separator: " "))
         for _ in names { _ = client.reply() }
+        let counts = Lock<Set<Int>>([])
+        try await server.atEveryTick { broker in
+            let count = broker.subscriptionCount
+            _ = counts.withLock { $0.insert(count) }
+        }
         client.send(byReset ? "RESET" : "UNSUBSCRIBE")
         client.send("PING")
-        var counts: Set<Int> = []
-        while !counts.contains(0) { counts.insert(try await server.onLoop { broker, _ in broker.subscriptionCount }) }
-        #expect(!counts.isSubset(of: [0, 5000]), "the loop has served others in between")
         let wanted = byReset ? ["RESET"] : names.enumerated().map { "[unsubscribe \($1) :\(4999 - $0)]" }
         #expect(wanted.map { _ in client.reply() } == wanted)
         #expect(client.reply() == "PONG")
+        #expect(!counts.withLock { $0 }.isSubset(of: [0, 5000]), "the loop has served others in between")
         #expect(try await server.onLoop { _, edge in edge.metrics.subscribers } == 0)
         await server.stop()
     }

@@ -10,29 +10,24 @@ import sys
 import websockets
 
 
-async def receive(socket, content):
-    while True:
-        message = json.loads(await asyncio.wait_for(socket.recv(), 20))
-        if message.get("content") == content:
-            return message
+async def deliver(sender, receiver, content, user):
+    """Retries, because each client joins the broadcast room in the background, and the room is best effort."""
+    for _ in range(100):
+        await sender.send(json.dumps({"content": content, "user": user}))
+        try:
+            while (message := json.loads(await asyncio.wait_for(receiver.recv(), 0.2))).get("content") != content:
+                pass
+        except asyncio.TimeoutError:
+            continue
+        assert message == {"type": "message", "content": content, "user": user}, message
+        return
+    sys.exit(f"{content} never came")
 
 
 async def main():
     async with websockets.connect(sys.argv[1]) as one, websockets.connect(sys.argv[2]) as two:
-        # The broadcast room is joined in the background, so retry until the other client receives a message.
-        for attempt in range(100):
-            await one.send(json.dumps({"content": f"hello {attempt}", "user": "ana"}))
-            try:
-                message = json.loads(await asyncio.wait_for(two.recv(), 0.2))
-                break
-            except asyncio.TimeoutError:
-                continue
-        else:
-            sys.exit("nothing came")
-        assert set(message) == {"type", "content", "user"}, message
-        await two.send(json.dumps({"content": "answer", "user": "eva"}))
-        message = await receive(one, "answer")
-        assert message == {"type": "message", "content": "answer", "user": "eva"}, message
+        await deliver(one, two, "hello", "ana")
+        await deliver(two, one, "answer", "eva")
         await one.ping()
     print("good", flush=True)
 

@@ -359,6 +359,10 @@ final class ProcessCluster: Sendable {
         if !isReady { throw ClusterFailure("not ready within \(seconds) s: \(reasons)") }
     }
 
+    /// For `Options.sections`: a starved node keeps its partitions. One that is killed still loses them at once.
+    static let patientFailover =
+        "[raft]\nelection_ms = 5000\ncontrol_election_ms = 5000\n[liveness]\nsuspect_ms = 4000\n"
+
     /// Waits until ownership has stopped moving. The first elections may be won by others than the preferred owners.
     func awaitPreferredOwners() async throws {
         let isSettled = try await eventually(within: 60) {

@@ -362,8 +362,10 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func cut() async throws {
-            try await ProcessCluster.run(redisClients()) { cluster in
+            try await ProcessCluster.run(redisClients(sections: ProcessCluster.patientFailover)) { cluster in
                 try await cluster.startAndAwaitReady()
+                // Any other change of owner could lose a best-effort message.
+                try await cluster.awaitPreferredOwners()
                 // The first node hosts the subscriber that gets disconnected. Only that node's process dies.
                 let lonely = try await cluster.client(0, alone: true)
                 let other = try await cluster.client(1, alone: true)

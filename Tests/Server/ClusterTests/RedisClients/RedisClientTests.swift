@@ -122,8 +122,10 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func exporter() async throws {
-            try await ProcessCluster.run(redisClients()) { cluster in
+            try await ProcessCluster.run(redisClients(sections: ProcessCluster.patientFailover)) { cluster in
                 try await cluster.startAndAwaitReady()
+                // Only the keys' owner counts hits and misses.
+                try await cluster.awaitPreferredOwners()
                 let socket = try await RedisSocket.connect(cluster.nodes[0].resp)
                 for number in 0..<7 { try await socket.call("SET", "key:\(number)", "v") }
                 for _ in 0..<3 { try await socket.call("GET", "key:0") }
