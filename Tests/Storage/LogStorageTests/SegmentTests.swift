@@ -78,6 +78,27 @@ struct SegmentTests {
         #expect(try store.readAll(group(1), maxBytes: 50_000) == sampleEntries(group(1), 1...1200))
     }
 
+    @Test("merging segments whose last entries were replaced leaves no hole for the next start")
+    func mergingAfterReplacement() throws {
+        let disk = SimulatedDisk()
+        let (store, _) = try openStore(disk)
+        for first in stride(from: LogIndex(1), to: 20, by: 4) {
+            try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), first...(first + 3)))])
+            try store.beginFile()
+        }
+        while store.sealedFiles > 0 { _ = try store.flushStep() }
+        try #require(store.statistics.segmentFiles == 5 && store.statistics.merges == 0)
+        let replacement = sampleEntries(group(1), 15...15, term: 2)
+        try store.append([LogItem(group: group(1), hardState: HardState(term: 2), entries: replacement)])
+        try store.sync()
+        try store.settle()
+        try #require(store.statistics.merges == 1)
+        try store.close()
+        let (again, recovery) = try openStore(disk, seed: 2)
+        #expect(recovery.report.damages.isEmpty)
+        #expect(try again.readAll(group(1)) == sampleEntries(group(1), 1...14) + replacement)
+    }
+
     @Test("a later leader's entries replace what segments hold")
     func replacement() throws {
         let disk = SimulatedDisk()

@@ -240,15 +240,18 @@ extension LogStore {
                 names + state.groups[slot].dropSnapshots()
             )
         }
-        if !replaced.isEmpty {
-            // Remove segments with replaced entries first, and durably. Example: a new leader has replaced the entries
-            // from 80 on, and the log is dropped below 92. A segment that still has the old entries from 111 on would
-            // be mistaken for the rest of the log at the next start.
-            try remove(replaced, in: folder)
-            try maintain { () throws(DiskError) in try disk.synchronizeDirectory(folder) }
-        }
+        // Remove segments with replaced entries first. Example: a new leader has replaced the entries from 80 on, and
+        // the log is dropped below 92. A segment that still has the old entries from 111 on would be mistaken for the
+        // rest of the log at the next start.
+        try removeDurably(replaced, in: folder)
         // Oldest first, so that the remaining segments are contiguous after a crash.
         try remove(names, in: folder)
+    }
+
+    func removeDurably(_ names: [String], in folder: String) throws(StorageError) {
+        guard !names.isEmpty else { return }
+        try remove(names, in: folder)
+        try maintain { () throws(DiskError) in try disk.synchronizeDirectory(folder) }
     }
 
     private func remove(_ names: [String], in folder: String) throws(StorageError) {

@@ -34,7 +34,7 @@ extension LogStore {
         case .none: return []
         case .flush(let parts): return try write(parts)
         case .retire(let file): try retire(file)
-        case .merge(let run): try merge(run)
+        case .merge(let run, let replaced): try merge(run, after: replaced)
         }
         return []
     }
@@ -144,8 +144,10 @@ extension LogStore {
 
     // MARK: - Merge
 
-    private func merge(_ run: MergeRun) throws(StorageError) {
+    private func merge(_ run: MergeRun, after replaced: [String]) throws(StorageError) {
         let folder = directory.group(run.group, run.incarnation)
+        // A merge leaves out replaced entries, so a segment that has the following ones would come after a hole.
+        try removeDurably(replaced, in: folder)
         let lastSegment = run.segments[run.segments.count - 1]
         var builder = SegmentBuilder(
             group: run.group,
@@ -277,7 +279,8 @@ enum FlushWork: Sendable {
     case none
     case flush([FlushPart])
     case retire(SealedFile)
-    case merge(MergeRun)
+    /// `replaced` names the group's obsolete segments.
+    case merge(MergeRun, replaced: [String])
 }
 
 extension LogState {
@@ -294,9 +297,9 @@ extension LogState {
             if active != nil, replacementsAreDurable { return .retire(file) }
         }
         guard replacementsAreDurable else { return .none }
-        if mayCut, let run = cutRun(settings) { return .merge(run) }
+        if mayCut, let run = cutRun(settings) { return .merge(run, replaced: takeObsolete(run.slot)) }
         mayCut = false
-        if mayMerge, let run = mergeRun(settings) { return .merge(run) }
+        if mayMerge, let run = mergeRun(settings) { return .merge(run, replaced: takeObsolete(run.slot)) }
         mayMerge = false
         return .none
     }
