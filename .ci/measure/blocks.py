@@ -47,7 +47,8 @@ def peers(*reports: Report) -> Parts:
     bars = [peer_bar(row) for row in rows if float(row["ratio"] or 0) > 0]
     floors = [row for report in reports for row in detail(report, "A bare send loop")]
     quorum = [row for report in reports for row in detail(report, "A bare quorum write")]
-    threads = merge_pools([row for report in reports for row in detail(report, "CPU per thread")])
+    threads = [row for report in reports for row in detail(report, "CPU per thread")]
+    threads = merge_pools([row for row in threads if any(float(row[node]) for node in ("n1", "n2", "n3"))])
     return [
         Plot("Vencejo compared with the best peer (logarithmic scale)", bars, are_ratios=True),
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
