@@ -66,7 +66,7 @@ struct NodeStorage: Sendable {
 
     private static func openLog(_ setup: NodeSetup) throws -> (LogStore<PosixDisk>, Recovery) {
         try LogStore<PosixDisk>.open(
-            disk: PosixDisk(),
+            disk: PosixDisk(minFreeBytes: setup.configuration.log.minFreeDisk),
             directory: setup.own.dataDirectory,
             settings: LogSettings(setup.configuration),
             seed: SecureRandom.number()

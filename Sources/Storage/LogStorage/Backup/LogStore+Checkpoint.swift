@@ -169,7 +169,7 @@ extension Disk {
             // The path is a file, or does not exist.
             guard error.code == ENOTDIR || error.code == ENOENT else { throw error }
             do throws(DiskError) {
-                return try remove(path)
+                return try removeGradually(path)
             } catch {
                 guard error.code == ENOENT else { throw error }
                 return

@@ -67,6 +67,9 @@ package protocol Disk: Sendable {
     func truncate(_ file: DiskFile, to length: Int) throws(DiskError)
     func rename(_ path: String, to target: String) throws(DiskError)
     func remove(_ path: String) throws(DiskError)
+    /// Like `remove`, but a large file's space may come back later, so that freeing it delays no sync. This may sync
+    /// the file's directory, and fail as that does.
+    func removeGradually(_ path: String) throws(DiskError)
     /// Creates a hard link, like link(2).
     func link(_ path: String, to target: String) throws(DiskError)
     /// fsync(2) of a directory: all names that were created, renamed or removed in it are durable on return.
@@ -75,4 +78,5 @@ package protocol Disk: Sendable {
 
 extension Disk {
     package func startWriting(_ file: DiskFile) {}
+    package func removeGradually(_ path: String) throws(DiskError) { try remove(path) }
 }

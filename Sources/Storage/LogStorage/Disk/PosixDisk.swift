@@ -6,8 +6,12 @@ import Locks
 package final class PosixDisk: Disk {
     /// Descriptors of the `LOCK` files that this object holds, by directory.
     private let locks = Lock<[String: Int32]>([:])
+    private let reclaimer: SpaceReclaimer
 
-    package init() {}
+    /// - Parameter minFreeBytes: the free space at which the disk counts as full.
+    package convenience init(minFreeBytes: Int = 0) { self.init(reclaimer: SpaceReclaimer(minFreeBytes: minFreeBytes)) }
+
+    init(reclaimer: SpaceReclaimer) { self.reclaimer = reclaimer }
 
     deinit {
         locks.withLock { held in
@@ -114,6 +118,23 @@ package final class PosixDisk: Disk {
         guard unlink(path) == 0 else { throw DiskError(.remove, path, errno) }
     }
 
+    package func removeGradually(_ path: String) throws(DiskError) {
+        let folder = path.utf8.lastIndex(of: UInt8(ascii: "/")).map { String(path[..<$0]) + "/" } ?? "."
+        // Both are opened first, because a lack of descriptors must not count as a failed sync.
+        let directory = vencejo_open(folder, O_RDONLY | O_DIRECTORY, 0)
+        guard directory >= 0 else { return try remove(path) }
+        defer { _ = Glibc.close(directory) }
+        guard let file = reclaimer.hold(path, in: folder) else { return try remove(path) }
+        do throws(DiskError) {
+            try remove(path)
+            try synchronizeDirectory(directory, path: folder)
+        } catch {
+            _ = Glibc.close(file)
+            throw error
+        }
+        reclaimer.reclaim(file)
+    }
+
     package func link(_ path: String, to target: String) throws(DiskError) {
         guard Glibc.link(path, target) == 0 else { throw DiskError(.link, target, errno) }
     }
@@ -122,6 +143,10 @@ package final class PosixDisk: Disk {
         let descriptor = vencejo_open(path, O_RDONLY | O_DIRECTORY, 0)
         guard descriptor >= 0 else { throw DiskError(.synchronizeDirectory, path, errno) }
         defer { _ = Glibc.close(descriptor) }
+        try synchronizeDirectory(descriptor, path: path)
+    }
+
+    private func synchronizeDirectory(_ descriptor: Int32, path: String) throws(DiskError) {
         // Some network and overlay file systems cannot sync a directory and return one of these errors. There is
         // nothing more that can be done for durability there.
         guard fsync(descriptor) == 0 || [EINVAL, EBADF, EOPNOTSUPP].contains(errno) else {

@@ -258,7 +258,7 @@ extension LogStore {
         for name in names {
             try maintain { () throws(DiskError) in
                 do throws(DiskError) {
-                    try disk.remove("\(folder)/\(name)")
+                    try disk.removeGradually("\(folder)/\(name)")
                 } catch  where error.code == ENOENT {}
             }
         }

@@ -122,7 +122,7 @@ extension LogStore {
         let path = "\(directory.wal)/\(file.name)"
         if file.mustErase {
             try maintain { () throws(DiskError) in
-                do throws(DiskError) { try disk.remove(directory.spare) } catch  where error.code == ENOENT {}
+                do throws(DiskError) { try disk.removeGradually(directory.spare) } catch  where error.code == ENOENT {}
             }
         }
         try maintain { () throws(DiskError) in
@@ -132,7 +132,7 @@ extension LogStore {
                 } else if !file.mustErase, settings.spareFiles > 0, try !disk.exists("spare", in: directory.wal) {
                     try disk.rename(path, to: directory.spare)
                 } else {
-                    try disk.remove(path)
+                    try disk.removeGradually(path)
                 }
             } catch  where error.code == ENOENT {}
             try disk.synchronizeDirectory(directory.wal)
@@ -249,7 +249,7 @@ extension LogStore {
 
     /// Removes files that are no longer needed. If that fails, the next start recognizes them as replaced.
     func removeFiles(_ names: [String], in folder: String) {
-        for name in names { try? disk.remove("\(folder)/\(name)") }
+        for name in names { try? maintain { () throws(DiskError) in try disk.removeGradually("\(folder)/\(name)") } }
     }
 }
 
