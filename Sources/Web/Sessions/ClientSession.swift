@@ -277,6 +277,7 @@ class ClientSession {
     /// Queues a frame with one message.
     final func send(expecting bytes: Int = 120, _ body: (inout [UInt8]) -> Void) {
         send(reply: form.frame(expecting: bytes, body))
+        edge.dispatcher.noteReply(to: id.slot)
     }
 
     /// Queues a reply that may be large, of which there is at most one per request. It may exceed the queue's limit
@@ -285,6 +286,7 @@ class ClientSession {
         var frame = OutboundFrame(reply: form.frame(expecting: bytes, body))
         frame.isRequested = true
         if !hasEnded { enqueue(frame) }
+        edge.dispatcher.noteReply(to: id.slot)
     }
 
     /// If this is false, the session is resumed when the client has read some of its replies.

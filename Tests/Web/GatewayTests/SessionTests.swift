@@ -107,7 +107,9 @@ import WebSocket
         }
 
         /// Runs a turn in which these messages arrive.
-        func broadcast(_ texts: String...) {
+        func broadcast(_ texts: String...) { broadcast(texts) }
+
+        func broadcast(_ texts: [String]) {
             for text in texts {
                 broker.append(RoomName("ws_broadcast"), MessageBody(payload: Array(text.utf8)[...]).encoded()[...])
             }
@@ -231,13 +233,40 @@ import WebSocket
         let streams = node.crowd(512)
         for _ in 0..<8 { node.broadcast("a", "b", "c") }
         let restEnd = node.loop.flushTime ?? .zero
-        #expect(restEnd == node.loop.now + .microseconds(isCritical ? 0 : 5120))
+        #expect(restEnd == node.loop.now + .microseconds(isCritical ? 0 : 10240))
         let flushes = node.edge.metrics.flushes
         node.broadcast("final")
         #expect((node.edge.metrics.flushes > flushes) == isCritical)
         node.loop.now = max(node.loop.now, restEnd)
         for _ in 0..<10 { node.settle() }
         #expect(streams.allSatisfy { String(decoding: $0.last, as: UTF8.self).contains("final") })
+    }
+
+    @Test(
+        "a shard's part of a busy room rests for twice its round, within limits",
+        arguments: [(127, 8, 0), (256, 1, 0), (256, 2, 5120), (1024, 1, 12_000)]
+    )
+    func restLength(clients: Int, messagesPerTurn: Int, microseconds: UInt64) {
+        let node = Node()
+        let streams = node.crowd(clients)
+        // A turn writes to 64 of them.
+        for _ in stride(from: 0, to: clients, by: 64) {
+            node.broadcast(Array(repeating: "a", count: messagesPerTurn))
+        }
+        #expect(streams.allSatisfy { !$0.last.isEmpty })
+        #expect(node.loop.flushTime ?? node.loop.now == node.loop.now + .microseconds(microseconds))
+    }
+
+    @Test("a reply neither waits for a rest nor ends it", arguments: [7, 8])
+    func replyDuringRest(turnsBefore: Int) {
+        let node = Node()
+        let streams = node.crowd(512)
+        // The rest begins at the end of the eighth turn.
+        for _ in 0..<turnsBefore { node.broadcast("a", "b", "c") }
+        streams[0].receive(SessionTests.frame(.text, #"{"id":9,"publish":{"channel":"news","data":1}}"#))
+        node.broadcast("final")
+        #expect(String(decoding: streams[0].last, as: UTF8.self).contains(#"{"id":9,"publish""#))
+        #expect(!String(decoding: streams[1].last, as: UTF8.self).contains("final"))
     }
 
     @Test("a connect reply that finds the queue full of other replies ends its session, and no other")

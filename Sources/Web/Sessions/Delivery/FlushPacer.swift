@@ -16,12 +16,13 @@ struct FlushPacer {
         var isUrgent = false
 
         /// Many connections get small messages much faster than they can be written one by one. Left alone, the shard
-        /// would spend all its time on such rounds, whatever the rate.
-        var isStreaming: Bool { writes >= 512 && frames >= 8 * writes && bytes < writes * (8 << 10) && !isUrgent }
+        /// would spend all its time on such rounds, whatever the rate. The thresholds are low because a room is spread
+        /// over the shards, and shorter rounds gather fewer messages.
+        var isStreaming: Bool { writes >= 128 && frames >= 4 * writes && bytes < writes * (8 << 10) && !isUrgent }
     }
 
     private static let shortestSlice = Interval.microseconds(500)
-    private static let longestRest = Interval.milliseconds(8)
+    private static let longestRest = Interval.milliseconds(12)
     private static let writesPerClockRead = 32
     /// From this size in bytes, a write gains nothing from further messages.
     private static let largeWrite = 32 << 10
@@ -30,7 +31,7 @@ struct FlushPacer {
     private var sliceEnd = Instant.zero
     /// When the last slice ended, if it left output behind.
     private var interrupted: Instant?
-    /// Nothing is written before this time, so that the next round's writes are larger.
+    /// The next round waits until this time, so that its writes are larger.
     private(set) var restEnd: Instant?
 
     /// A message must not wait for a rest.
@@ -64,7 +65,7 @@ struct FlushPacer {
 
     private mutating func endRound(waiting: Int, at now: Instant) -> Bool {
         if round.isStreaming, waiting > round.size / 2, now > round.start {
-            restEnd = now + min(now - round.start, FlushPacer.longestRest)
+            restEnd = now + min((now - round.start) * 2, FlushPacer.longestRest)
         }
         round = Round(size: waiting, start: now)
         return restEnd == nil

@@ -21,6 +21,10 @@ final class PublicationDispatcher {
     private var shedder = FanOutShedder()
     /// The connections with a critical message in this turn, which are written ahead of the others that wait.
     private var urgent: [UInt32] = []
+    /// The connections with replies, which do not wait for a rest: a publisher may need them before it sends more.
+    private var replied: [UInt32] = []
+    /// Further replies go out with the next round.
+    private static let maxReplied = 32
     private var messageIDs: MessageIDs
     /// The last message that was sent to a single connection. Other connections may get the same one, for example with
     /// acknowledgements.
@@ -38,7 +42,11 @@ final class PublicationDispatcher {
     private var tracer: DeliveryTracer? { context.diagnostics.deliveries }
 
     /// True if `endTurn` has something to write now.
-    var needsFlush: Bool { delivery.hasOutput && pacer.restEnd == nil }
+    var needsFlush: Bool { delivery.hasOutput && (pacer.restEnd == nil || !replied.isEmpty) }
+
+    func noteReply(to slot: UInt32) {
+        if replied.count < PublicationDispatcher.maxReplied, replied.last != slot { replied.append(slot) }
+    }
 
     private func writeSlice() {
         guard delivery.hasOutput, pacer.beginSlice(waiting: delivery.waiting, at: context.loop.now) else { return }
@@ -68,9 +76,20 @@ final class PublicationDispatcher {
         }
     }
 
+    private func writeRepliesIfResting() {
+        if pacer.restEnd != nil {
+            urgent += replied
+            replied.removeAll(keepingCapacity: true)
+            writeUrgent()
+        } else if delivery.waiting == 0 {
+            replied.removeAll(keepingCapacity: true)
+        }
+    }
+
     func endTurn() {
         if !urgent.isEmpty { writeUrgent() }
         writeSlice()
+        if !replied.isEmpty { writeRepliesIfResting() }
         delivery.endTurn()
         lastDelivered = nil
         turn += 1
