@@ -59,7 +59,7 @@ struct CapacityPhase {
     static func resources(of phases: [CapacityPhase]) -> BenchmarkReport.Detail {
         let columns = [
             "scenario", "step", "node cores", "busiest node", "busiest thread", "generator cores", "machine cores",
-            "fds %", "commit p95 ms", "ping p95 ms", "closed",
+            "fds %", "commit p95 ms", "ping p95 ms", "closed", "stolen cores",
         ]
         let rows: [[String]] = phases.map { phase in
             let (use, tally) = (phase.use, phase.tally)
@@ -67,7 +67,7 @@ struct CapacityPhase {
                 use.nodeCores, use.nodes.max() ?? 0, use.busiestThread, use.generators.reduce(0, +), use.machine,
                 use.descriptors * 100, tally.acknowledgements.summary.p95, tally.pings.summary.p95,
             ]
-            return [phase.kind.rawValue, phase.label] + figures.map(format) + ["\(tally.closed)"]
+            return [phase.kind.rawValue, phase.label] + figures.map(format) + ["\(tally.closed)", format(use.stolen)]
         }
         return .init(title: "Resources", columns: columns, rows: rows)
     }

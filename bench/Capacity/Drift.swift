@@ -8,6 +8,7 @@ struct Drift {
 
         /// Nodes that have died show no latency and no memory.
         var isMissed: Bool { after > limit || after == 0 }
+        var excess: Double { after == 0 ? .infinity : after - limit }
     }
 
     private let figures: [Figure]
@@ -30,7 +31,7 @@ struct Drift {
             [
                 figure("p99 ms", limit: { 1.5 * $0 + 5 }) { $0.tally.messages.summary.p99 },
                 figure("RSS MiB", limit: { 1.1 * $0 }) { Double($0.use.residentBytes) / mebibyte },
-            ] + nodes.sorted { $0.after - $0.limit < $1.after - $1.limit }.suffix(1)
+            ] + nodes.sorted { $0.excess < $1.excess }.suffix(1)
     }
 
     var missed: [String] {

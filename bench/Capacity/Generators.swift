@@ -7,8 +7,11 @@ private struct Mailbox<Value: Codable> {
     let path: String
 
     func put(_ value: Value) throws {
-        try JSONEncoder().encode(value).write(to: URL(fileURLWithPath: path + ".new"))
-        // Foundation's atomic write would sync, and so stall the load.
+        // `Data.write` would sync, and so stall the load.
+        let descriptor = open(path + ".new", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+        guard descriptor >= 0 else { throw BenchError("cannot create \(path).new: \(lastError())") }
+        defer { close(descriptor) }
+        try FileHandle(fileDescriptor: descriptor).write(contentsOf: JSONEncoder().encode(value))
         guard rename(path + ".new", path) == 0 else { throw BenchError("cannot write \(path): \(lastError())") }
     }
 

@@ -11,6 +11,8 @@ struct Utilization {
     /// The share of `nodes` that was spent in the kernel.
     var kernelShare: Double?
     var machine = 0.0
+    /// What a hypervisor has withheld from this machine.
+    var stolen = 0.0
     var machineCores = Double(sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     /// The fullest node's share of its limit of open files.
     var descriptors = 0.0
@@ -18,6 +20,7 @@ struct Utilization {
     var memory: [UInt64] = []
 
     private static let saturation = 0.85
+    private static let tolerableSteal = 0.05
 
     var nodeCores: Double { nodes.reduce(0, +) }
     var residentBytes: UInt64 { memory.reduce(0, +) }
@@ -43,6 +46,9 @@ struct Utilization {
             return "this machine's CPU: nodes use \(format(nodeCores)) cores, generators \(format(load)), "
                 + "other work \(format(max(0, machine - nodeCores - load)))"
         }
+        if stolen > Self.tolerableSteal * machineCores {
+            return "the hypervisor, which has withheld \(format(stolen)) cores: repeat the run on a quieter host"
+        }
         return commitsAreSlow ? "the log: disk syncs or replication" : "unknown: no resource was saturated on average"
     }
 }
@@ -57,6 +63,7 @@ struct UtilizationMeter {
     private let split: ProcessorMeter
     /// All in microseconds.
     private let machineTime = Processors.busyTicks() * 10_000
+    private let stolenTime = Processors.stolenTicks() * 10_000
     private let nodeTimes: [UInt64]
     private let generatorTimes: [UInt64]
     private let threadTimes: [[String: (name: String, microseconds: UInt64)]]
@@ -87,6 +94,7 @@ struct UtilizationMeter {
             use.threads.append(Dictionary(threads, uniquingKeysWith: +))
         }
         use.machine = cores(machineTime, end.machineTime)
+        use.stolen = cores(stolenTime, end.stolenTime)
         use.descriptors = Double(nodes.map { $0.descriptorCount() }.max() ?? 0) / Double(Self.descriptorLimit)
         use.memory = nodes.map { $0.residentBytes() }
         return use

@@ -167,8 +167,9 @@ struct PeerRun {
     /// Takes one long reading, because a median of short ones would hide periodic work.
     private mutating func idle() throws {
         let cpu = PeerFigure("CPU per node of an idle cluster of 3", "%", .absolute(.atMost(0.3)))
-        var cases = try ([scene.vencejo(nodes: 3)] + scene.nats()).map { (cpu, $0) }
-        cases.append((PeerFigure("CPU of an idle node with 64 shards", "%", nil), try scene.vencejo(threads: 64)))
+        var cases = try ([scene.vencejo(nodes: 3, speaksRedis: true)] + scene.nats()).map { (cpu, $0) }
+        let large = try scene.vencejo(threads: 64, speaksRedis: true)
+        cases.append((PeerFigure("CPU of an idle node with 64 shards", "%", nil), large))
         // In its first minute, a cluster balances its leaderships and compares all replicas.
         Clock.sleep(milliseconds: UInt32(scaled(65_000)))
         let meters = cases.map { ProcessorMeter($1.deployment.servers) }
@@ -182,6 +183,12 @@ struct PeerRun {
             guard servers.allSatisfy(\.isRunning) else { throw BenchError("\(contender.name) has exited") }
             let percent = meter.microseconds / 1e4 / seconds / Double(servers.count)
             table.add(figure, percent, of: contender.name, kernel: meter.kernelShare)
+        }
+        // Frozen nodes would be the most frugal of all.
+        for (_, contender) in cases where contender.name == PeerTable.own {
+            for node in contender.deployment.ports.indices {
+                _ = try QuorumRound(contender.deployment, node: node, count: 64, inFlight: 64)
+            }
         }
     }
 

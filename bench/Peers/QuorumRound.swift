@@ -34,8 +34,8 @@ struct QuorumRound {
             return latencies.count == count || failure != nil
         }
         guard latencies.count == count else {
-            let reason = failure ?? "timed out"
-            throw BenchError("\(target.servers[0].name) acknowledged \(latencies.count) of \(count): \(reason)")
+            let (server, reason) = (target.servers[node % target.ports.count], failure ?? "timed out")
+            throw BenchError("\(server.name) acknowledged \(latencies.count) of \(count): \(reason)")
         }
         rate = Double(count) * 1e9 / Double(Clock.now() - start)
         (cpuMicroseconds, kernelShare) = (meter.microseconds / Double(count), meter.kernelShare)

@@ -17,12 +17,16 @@ enum Processors {
 
     /// Returns the time that all processors have spent on processes and interrupts since boot, in ticks of 10 ms
     /// (`/proc/stat`: user, nice, system, irq, softirq).
-    static func busyTicks() -> UInt64 {
+    static func busyTicks() -> UInt64 { ticks(inFields: [0, 1, 2, 5, 6]) }
+
+    /// The same for the time in which a hypervisor has kept them waiting.
+    static func stolenTicks() -> UInt64 { ticks(inFields: [7]) }
+
+    private static func ticks(inFields wanted: [Int]) -> UInt64 {
         guard let text = try? String(contentsOfFile: "/proc/stat", encoding: .utf8),
             let line = text.split(separator: "\n").first
         else { return 0 }
         let fields = line.split(separator: " ").dropFirst().map { UInt64($0) ?? 0 }
-        guard fields.count > 6 else { return 0 }
-        return fields[0] + fields[1] + fields[2] + fields[5] + fields[6]
+        return wanted.filter(fields.indices.contains).reduce(0) { $0 + fields[$1] }
     }
 }

@@ -58,6 +58,8 @@ import Testing
             (Utilization(generators: [0.1, 1]), "a load generator"),
             (Utilization(busiestThread: 1), "an event loop"),
             (Utilization(machine: 2, machineCores: 2), "this machine"),
+            (Utilization(machine: 1, stolen: 0.2, machineCores: 2), "the hypervisor"),
+            (Utilization(machine: 1, stolen: 0.2, machineCores: 8), "the log"),
             (Utilization(), "the log"),
         ]
         for (use, name) in cases { #expect(use.bottleneck(commitsAreSlow: true).hasPrefix(name)) }
@@ -75,6 +77,8 @@ import Testing
         for index in windows.indices { windows[index].use.memory = Array(repeating: 100 << 20, count: 8) }
         windows[2].use.memory[3] = 150 << 20
         #expect(Drift(windows)?.missed == ["worst node's RSS MiB drifts from 100 to 150"])
+        windows[2].use.memory[3] = 0
+        #expect(Drift(windows)?.missed == ["worst node's RSS MiB drifts from 100 to 0"])
         windows[2].use.memory = Array(repeating: 0, count: 8)
         #expect(Drift(windows)?.missed.contains("RSS MiB drifts from 800 to 0") == true)
     }
