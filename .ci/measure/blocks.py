@@ -47,6 +47,7 @@ def peers(*reports: Report) -> Parts:
     bars = [peer_bar(row) for row in rows if float(row["ratio"] or 0) > 0]
     floors = [row for report in reports for row in detail(report, "A bare send loop")]
     quorum = [row for report in reports for row in detail(report, "A bare quorum write")]
+    crowd = [row for report in reports for row in detail(report, "A bare crowd")]
     threads = [row for report in reports for row in detail(report, "CPU per thread")]
     threads = merge_pools([row for row in threads if any(float(row[node]) for node in ("n1", "n2", "n3"))])
     return [
@@ -54,6 +55,7 @@ def peers(*reports: Report) -> Parts:
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
         table(floors, "messages per write", "us per delivery=CPU per delivery of a bare `send` loop, µs"),
         table(quorum, "latency=a bare quorum write: the same round trips and syncs without a server", "ms"),
+        table(crowd, "latency=a bare crowd: the same round trips, syncs and deliveries without a server", "ms"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
 

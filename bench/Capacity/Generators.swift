@@ -53,7 +53,7 @@ struct Generator: ParsableCommand {
 
     /// Real clients have their own machines. A generator that takes a node's core at each packet would interrupt every
     /// fan-out. It keeps its share of the CPU, and the time that it waits counts as latency.
-    private static func stopPreempting() {
+    static func stopPreempting() {
         // SCHED_BATCH, which the C library only defines as an extension.
         let batch: Int32 = 3
         var parameters = sched_param()

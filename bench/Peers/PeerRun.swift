@@ -215,10 +215,18 @@ struct PeerRun {
     }
 
     private mutating func crowd() throws {
-        let run = try scene.crowd(connections: scaled(49_500), roomSize: 50)
         let name = "\(scaled(49_500)) connections, \(scaled(1000)) publishes/s, p95"
+        let figure = PeerFigure(name, "ms", .absolute(.atMost(10)))
+        // One process holds both ends of these connections. They go first, because even an idle cluster would compete.
+        let bare = BareCrowd(connections: scaled(4950), roomSize: 50, publishes: scaled(3000), rate: 1000 * scale)
+        for _ in 0..<rounds {
+            rest()
+            table.addBare(figure, LatencySummary(nanoseconds: try bare.measure(directory: scene.directory)).p95)
+        }
+        let rows = [["p95", format(table.bare(figure) ?? 0)]]
+        details.append(.init(title: "A bare crowd", columns: ["latency", "ms"], rows: rows))
+        let run = try scene.crowd(connections: scaled(49_500), roomSize: 50)
         for phase in try publish(in: run, seconds: 3 * scale) {
-            let figure = PeerFigure(name, "ms", .absolute(.atMost(10)))
             table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare)
         }
     }

@@ -59,6 +59,45 @@ import Testing
         #expect(table.bare(figure) == bare)
     }
 
+    @Test("an absolute latency goal is compared with the median of the bare rounds, however they pair up")
+    func absoluteBareLatency() {
+        let figure = PeerFigure("p95", "ms", .absolute(.atMost(10)))
+        var table = PeerTable()
+        for (own, bare) in [(20.0, 9.0), (40, 2), (60, 30)] {
+            table.add(figure, own)
+            table.addBare(figure, bare)
+        }
+        #expect(table.judge().detail.rows[0][7] == "not met")
+        table.addBare(figure, 15)
+        #expect(table.judge().detail.rows[0][7] == "not met, kernel-bound (12.0 ms)")
+    }
+
+    @Test("a bare crowd delivers each record to a whole room")
+    func bareCrowd() throws {
+        let crowd = BareCrowd(connections: 20, roomSize: 5, publishes: 18, rate: 1000)
+        #expect(try crowd.measure(directory: FileManager.default.temporaryDirectory.path).count == 90)
+    }
+
+    @Test("a bare node has a record delivered at its second sync, and only then", arguments: 1...3)
+    func bareCommit(syncs: Int) throws {
+        let pairs = try connectedPairs(count: 5)
+        defer { for pair in pairs { _ = (close(pair.near), close(pair.far)) } }
+        var follower = BareLink(pairs[0].far)
+        for _ in 0..<syncs { follower.add(.synced, 1) }
+        follower.flush()
+        shutdown(follower.socket, Int32(SHUT_WR))
+        BareNode(
+            number: 0,
+            peers: [pairs[0].near, pairs[1].near],
+            log: pairs[2].near,
+            publisher: pairs[3].near,
+            subscribers: [pairs[4].near],
+            deliveriesPerRecord: 1
+        ).serve()
+        shutdown(pairs[0].near, Int32(SHUT_WR))
+        #expect(follower.receive()?.map(\.step) == (syncs == 1 ? nil : [.deliver]))
+    }
+
     @Test("a bare quorum write times its records, and reports a directory that it cannot write to")
     func bareQuorum() throws {
         let directory = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
