@@ -55,7 +55,7 @@ def peers(*reports: Report) -> Parts:
         table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio", "goal", "verdict", "kernel %"),
         table(floors, "messages per write", "us per delivery=CPU per delivery of a bare `send` loop, µs"),
         table(quorum, "latency=a bare quorum write: the same round trips and syncs without a server", "ms"),
-        table(crowd, "latency=a bare crowd: the same round trips, syncs and deliveries without a server", "ms"),
+        table(crowd, "round=round of a bare crowd: the same publishes without a server", "p95 ms"),
         table(threads, "thread=CPU per thread with 8 shards, % of a core", "n1", "n2", "n3"),
     ]
 

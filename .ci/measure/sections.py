@@ -23,7 +23,7 @@ BRIEFLY = "--seconds 0.2 --rounds 1"
 SECTIONS = [
     Section("sockets", 60, "peers --workloads connections,fan-out", TINY_PEERS),
     Section("storage", 120, "peers --workloads publish,commands", TINY_PEERS),
-    Section("cluster", 135, "peers --workloads idle,shards,crowd", TINY_PEERS),
+    Section("cluster", 160, "peers --workloads idle,shards,crowd", TINY_PEERS),
     hold("100k", 85, "--publish-rate 100 --seconds 15"),
     Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
     Section("regions", 80, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),

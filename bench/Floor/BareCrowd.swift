@@ -28,6 +28,8 @@ struct BareCrowd {
         let logs = try nodes.flatMap { _ in kept([try Self.localPair()]) }
         let members = try nodes.map { kept(try connectedPairs(count: share(of: max(connections, roomSize), at: $0))) }
 
+        let stopAll: @Sendable () -> Void = { [sockets] in for socket in sockets { shutdown(socket, Int32(SHUT_RDWR)) }
+        }
         let servers = nodes.flatMap { number in
             let node = BareNode(
                 number: number,
@@ -37,7 +39,10 @@ struct BareCrowd {
                 subscribers: members[number].map(\.far),
                 deliveriesPerRecord: share(of: roomSize, at: number)
             )
-            let log = BackgroundTask { try BareNode.writeLog(files[number], for: logs[number].far) }
+            let log = BackgroundTask {
+                defer { stopAll() }
+                try BareNode.writeLog(files[number], for: logs[number].far)
+            }
             return [log, BackgroundTask { node.serve() }]
         }
         // Starting the threads is not timed.
@@ -49,7 +54,7 @@ struct BareCrowd {
         Clock.sleep(milliseconds: UInt32(Double(publishes) / rate * 1000))
         let latencies = clients.map { thread in Result { try thread.wait() } }
         // All threads exit before their sockets are closed.
-        for socket in sockets { shutdown(socket, Int32(SHUT_RDWR)) }
+        stopAll()
         for outcome in servers.map({ thread in Result { try thread.wait() } }) { try outcome.get() }
         return try latencies.flatMap { try $0.get() }
     }

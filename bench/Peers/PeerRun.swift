@@ -217,18 +217,27 @@ struct PeerRun {
     private mutating func crowd() throws {
         let name = "\(scaled(49_500)) connections, \(scaled(1000)) publishes/s, p95"
         let figure = PeerFigure(name, "ms", .absolute(.atMost(10)))
-        // One process holds both ends of these connections. They go first, because even an idle cluster would compete.
-        let bare = BareCrowd(connections: scaled(4950), roomSize: 50, publishes: scaled(3000), rate: 1000 * scale)
-        for _ in 0..<rounds {
-            rest()
-            table.addBare(figure, LatencySummary(nanoseconds: try bare.measure(directory: scene.directory)).p95)
-        }
-        let rows = [["p95", format(table.bare(figure) ?? 0)]]
-        details.append(.init(title: "A bare crowd", columns: ["latency", "ms"], rows: rows))
+        // This goes first, because even an idle cluster would compete with it.
+        try bareCrowd(seconds: 3 * scale)
         let run = try scene.crowd(connections: scaled(49_500), roomSize: 50)
         for phase in try publish(in: run, seconds: 3 * scale) {
             table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare)
         }
+    }
+
+    /// Does not affect the verdict: its rounds are not paired with the cluster's, and a node can batch more.
+    private mutating func bareCrowd(seconds: Double) throws {
+        // One process holds both ends of each connection.
+        let (connections, rate) = (min(scaled(4950), UtilizationMeter.descriptorLimit / 3), 1000 * scale)
+        let crowd = BareCrowd(connections: connections, roomSize: 50, publishes: Int(ceil(rate * seconds)), rate: rate)
+        let values: [Double] = try (0..<rounds).map { _ in
+            rest()
+            return LatencySummary(nanoseconds: try crowd.measure(directory: scene.directory)).p95
+        }
+        let rows = [("fastest", values.min()), ("median", median(values)), ("slowest", values.max())]
+        details.append(
+            .init(title: "A bare crowd", columns: ["round", "p95 ms"], rows: rows.map { [$0, format($1 ?? 0)] })
+        )
     }
 
     /// Returns a phase for each round. Throws unless every client has received every message.

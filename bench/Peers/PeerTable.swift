@@ -45,10 +45,6 @@ struct PeerTable {
         var kernelShare: Double? {
             guard let own = servers[PeerTable.own] else { return nil }
             if figure.isProcessorTime { return median(own.kernelShares) }
-            // An absolute goal is compared with the bare latency itself.
-            if case .absolute = figure.goal, let floor = median(bare), let value = own.middle {
-                return min(floor / value, 1)
-            }
             return medianRatio(bare, own.values).map { min($0, 1) }
         }
     }

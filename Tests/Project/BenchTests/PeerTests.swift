@@ -59,19 +59,6 @@ import Testing
         #expect(table.bare(figure) == bare)
     }
 
-    @Test("an absolute latency goal is compared with the median of the bare rounds, however they pair up")
-    func absoluteBareLatency() {
-        let figure = PeerFigure("p95", "ms", .absolute(.atMost(10)))
-        var table = PeerTable()
-        for (own, bare) in [(20.0, 9.0), (40, 2), (60, 30)] {
-            table.add(figure, own)
-            table.addBare(figure, bare)
-        }
-        #expect(table.judge().detail.rows[0][7] == "not met")
-        table.addBare(figure, 15)
-        #expect(table.judge().detail.rows[0][7] == "not met, kernel-bound (12.0 ms)")
-    }
-
     @Test("a bare crowd delivers each record to a whole room")
     func bareCrowd() throws {
         let crowd = BareCrowd(connections: 20, roomSize: 5, publishes: 18, rate: 1000)
