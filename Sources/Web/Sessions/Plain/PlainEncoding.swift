@@ -24,6 +24,7 @@ struct PlainEncoding: PushEncoding {
             out += #","room":"#.utf8
             JSONWriter.append(text: loss.room, to: &out)
         }
+        if case .dropped = loss.extent { out += #","reason":"\#(loss.reason)""#.utf8 }
         out.append(UInt8(ascii: "}"))
     }
 }

@@ -74,6 +74,20 @@ import Testing
         await node.stop()
     }
 
+    @Test("a plain client is told that overload is why it has missed messages")
+    func plainNotice() async throws {
+        let (node, _) = try await start(loop: .severe)
+        let client = try RawClient(port: node.port)
+        #expect(client.upgrade("/ws?room=live:low") == 101)
+        #expect(client.text()?.contains("joined") == true)
+        await node.onLoop { broker, _ in
+            for _ in 0..<4100 { broker.append(RoomName("live:low"), MessageBody(payload: [49]).encoded()[...]) }
+        }
+        let notices = try (0..<4097).map { _ in try #require(client.text()) }.filter { $0.contains("dropped") }
+        #expect(notices == [#"{"type":"dropped","count":4,"room":"live:low","reason":"overload"}"#])
+        await node.stop()
+    }
+
     @Test("only a saturated loop defers a burst of low-priority subscribes", arguments: [Pressure.calm, .mild])
     func subscribes(pressure: Pressure) async throws {
         let (node, client) = try await start(loop: pressure)
