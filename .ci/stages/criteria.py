@@ -83,7 +83,7 @@ LOAD = [
     ),
     Criterion(
         "Neither the p99 nor memory drifts in a soak of at least ten minutes",
-        *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RSS MiB", "worst node")),
+        *(Column(SOAK, "Drift", "last third", "limit", row=row) for row in ("p99 ms", "RssAnon", "worst node")),
         Succeeds(SOAK),
         phase="phase3",
     ),

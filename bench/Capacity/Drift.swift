@@ -1,4 +1,6 @@
 /// Compares the last third of a soak with the middle one. The first is left for caches and retention to fill.
+///
+/// Only anonymous memory counts. The kernel reclaims unused code pages, which would hide a leak of the same size.
 struct Drift {
     private struct Figure {
         let name: String
@@ -24,13 +26,13 @@ struct Drift {
         }
         let mebibyte = 1_048_576.0
         // In the sum, seven steady nodes would hide a leak in the eighth.
-        let nodes = windows[0].use.memory.indices.map { node in
-            figure("worst node's RSS MiB", limit: { 1.25 * $0 }) { Double($0.use.memory[node]) / mebibyte }
+        let nodes = windows[0].use.anonymousMemory.indices.map { node in
+            figure("worst node's RssAnon MiB", limit: { 1.25 * $0 }) { Double($0.use.anonymousMemory[node]) / mebibyte }
         }
         figures =
             [
                 figure("p99 ms", limit: { 1.5 * $0 + 5 }) { $0.tally.messages.summary.p99 },
-                figure("RSS MiB", limit: { 1.1 * $0 }) { Double($0.use.residentBytes) / mebibyte },
+                figure("RssAnon MiB", limit: { 1.1 * $0 }) { Double($0.use.anonymousMemory.reduce(0, +)) / mebibyte },
             ] + nodes.sorted { $0.excess < $1.excess }.suffix(1)
     }
 

@@ -18,6 +18,8 @@ struct Utilization {
     var descriptors = 0.0
     /// Each node's resident bytes.
     var memory: [UInt64] = []
+    /// The part of `memory` that is not backed by files: heap and stacks.
+    var anonymousMemory: [UInt64] = []
 
     private static let saturation = 0.85
     private static let tolerableSteal = 0.05
@@ -97,6 +99,7 @@ struct UtilizationMeter {
         use.stolen = cores(stolenTime, end.stolenTime)
         use.descriptors = Double(nodes.map { $0.descriptorCount() }.max() ?? 0) / Double(Self.descriptorLimit)
         use.memory = nodes.map { $0.residentBytes() }
+        use.anonymousMemory = nodes.map { $0.ownBytes() }
         return use
     }
 }

@@ -11,6 +11,7 @@ import Testing
         phase.tally.pings.record(1_000_000)
         (phase.tally.published, phase.tally.delivery.delivered, phase.tally.bytes) = (1, 100, 250_000)
         phase.use = Utilization(nodes: [0.5, 0.5], memory: [gibibytes << 29, gibibytes << 29])
+        phase.use.anonymousMemory = phase.use.memory
         return phase
     }
 
@@ -71,16 +72,16 @@ import Testing
         #expect(series.map { Drift($0.map { phase(gibibytes: $0) })?.missed.count } == [0, 1])
     }
 
-    @Test("a leak in one of many nodes, or a cluster that has died, counts as drift")
+    @Test("a leak in one of many nodes, or a cluster that has died, counts as drift although RSS is level")
     func hiddenDrift() {
         var windows = [phase(), phase(), phase()]
-        for index in windows.indices { windows[index].use.memory = Array(repeating: 100 << 20, count: 8) }
-        windows[2].use.memory[3] = 150 << 20
-        #expect(Drift(windows)?.missed == ["worst node's RSS MiB drifts from 100 to 150"])
-        windows[2].use.memory[3] = 0
-        #expect(Drift(windows)?.missed == ["worst node's RSS MiB drifts from 100 to 0"])
-        windows[2].use.memory = Array(repeating: 0, count: 8)
-        #expect(Drift(windows)?.missed.contains("RSS MiB drifts from 800 to 0") == true)
+        for index in windows.indices { windows[index].use.anonymousMemory = Array(repeating: 100 << 20, count: 8) }
+        windows[2].use.anonymousMemory[3] = 150 << 20
+        #expect(Drift(windows)?.missed == ["worst node's RssAnon MiB drifts from 100 to 150"])
+        windows[2].use.anonymousMemory[3] = 0
+        #expect(Drift(windows)?.missed == ["worst node's RssAnon MiB drifts from 100 to 0"])
+        windows[2].use.anonymousMemory = Array(repeating: 0, count: 8)
+        #expect(Drift(windows)?.missed.contains("RssAnon MiB drifts from 800 to 0") == true)
     }
 
     @Test("a message of another length is not whole", arguments: [1, 128])
