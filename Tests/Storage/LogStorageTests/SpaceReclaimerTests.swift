@@ -147,4 +147,23 @@ struct SpaceReclaimerTests {
         while store.needsFlush { _ = try store.flushStep() }
         #expect(scene.held.count == 4)
     }
+
+    @Test("a large file is removed however few descriptors are free")
+    func fewDescriptors() async {
+        // The limit applies to the whole process.
+        await #expect(processExitsWith: .success) {
+            let count = try PosixDisk().list("/proc/self/fd").count + 32
+            var limit = rlimit(rlim_cur: rlim_t(count), rlim_max: rlim_t(count))
+            try #require(setrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) == 0)
+            for free in 0...2 {
+                let scene = try Scene()
+                let path = try scene.makeFile()
+                let taken = (0..<count).map { _ in open("/dev/null", O_RDONLY) }.filter { $0 >= 0 }
+                for descriptor in taken.prefix(free) { close(descriptor) }
+                defer { for descriptor in taken.dropFirst(free) { close(descriptor) } }
+                try scene.disk.removeGradually(path)
+                #expect(access(path, F_OK) != 0)
+            }
+        }
+    }
 }
