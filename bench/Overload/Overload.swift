@@ -79,6 +79,9 @@ struct Overload: ParsableCommand {
                 goal("seconds until all publishers may resume", recovery, atMost: patience),
                 goal("publishes rejected after that, %", rejected, atMost: 1),
             ]
+            if unprotected.alerts.lost == 0, unprotected.alerts.latency.p99 <= criticalP99 {
+                report.goals[0].remarks = "inconclusive: also met without priorities, so raise --factor or --fan-out"
+            }
             report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
             return report
         }
