@@ -104,8 +104,8 @@ extension ClusterConfiguration.Limits {
             \.publishesPerAddress,
             0...1_000_000,
             """
-            Rate limit on each node: WebSocket publishes per second from one address. Backends with the API key are \
-            exempt. 0: unlimited.
+            Rate limit on each node: WebSocket and HTTP publishes per second from one address. Backends with the API \
+            key are exempt. 0: unlimited.
             """
         ),
         .integer(
