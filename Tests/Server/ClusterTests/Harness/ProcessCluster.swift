@@ -365,9 +365,9 @@ final class ProcessCluster: Sendable {
 
     /// Waits until ownership has stopped moving. The first elections may be won by others than the preferred owners.
     func awaitPreferredOwners() async throws {
-        let isSettled = try await eventually(within: 60) {
+        let isSettled = try await eventually(within: 120 * Executable.slowdown) {
             for index in nodes.indices {
-                let partitions = try await status(index).partitions
+                guard let partitions = try? await status(index).partitions else { return false }
                 if partitions.contains(where: { $0.owner != $0.replicas.first }) { return false }
             }
             return true

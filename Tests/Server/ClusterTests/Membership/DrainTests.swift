@@ -240,6 +240,7 @@ extension RealProcesses {
         func survivors() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let room = "best:rc"
                 let owner = try #require(await cluster.owner(of: room))
                 let others = cluster.nodes.indices.filter { $0 != owner }
@@ -280,6 +281,7 @@ extension RealProcesses {
             options.nodes = 5
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady(within: 120)
+                try await cluster.awaitPreferredOwners()
                 let room = "batch:room"
                 // One is the room's owner and the other has no replica, because three replicas tolerate only one
                 // failure.

@@ -19,6 +19,7 @@ extension RealProcesses {
             options.clusterKeys = "threads = 2\nhot_rate = 20\nhot_after = \"2s\""
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let room = "match:final"
                 var ended: [Task<Void, Never>] = []
                 for index in cluster.nodes.indices {

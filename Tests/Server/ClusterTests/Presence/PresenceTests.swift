@@ -17,6 +17,7 @@ extension RealProcesses {
             options.sections = "[[namespace]]\nprefix = \"hall:\"\npresence = true\njoin_leave = true\n"
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let room = "hall:python"
                 let owner = try #require(await cluster.owner(of: room))
                 let gateways = [1, 2, 0].map { "127.0.0.1:\(cluster.nodes[(owner + $0) % 3].gateway)" }

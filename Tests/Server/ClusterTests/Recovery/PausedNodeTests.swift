@@ -15,6 +15,7 @@ extension RealProcesses {
         func pausedOwner() async throws {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let room = "fence:room"
                 let recorder = Recorder()
                 let owner = try #require(await cluster.owner(of: room))

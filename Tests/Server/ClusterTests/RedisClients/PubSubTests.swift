@@ -37,6 +37,7 @@ extension RealProcesses {
         func broadcast(_ channel: String) async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 var subscribers: [RedisSocket] = []
                 for index in 0..<12 {
                     let socket = try await RedisSocket.connect(cluster.nodes[index % 3].resp)
@@ -81,6 +82,7 @@ extension RealProcesses {
         func patterns() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let subscriber = try await RedisSocket.connect(cluster.nodes[0].resp)
                 let patterns = ["best:news.*", "best:*.a", "best:n?ws.[ab]", "best:weather.*"]
                 try await subscriber.call("SUBSCRIBE", "best:news.a")
@@ -260,6 +262,7 @@ extension RealProcesses {
         func sharded() async throws {
             try await ProcessCluster.run(redisClients(keyPartitions: 4)) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let channels = (0..<8).map { "best:orders:\($0)" }
                 // Three subscribers per channel. Those of plain channels may be on any node. A catch-all pattern
                 // subscriber is on another node, and must not match any shard channel.

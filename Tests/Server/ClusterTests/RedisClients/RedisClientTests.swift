@@ -52,6 +52,7 @@ extension RealProcesses {
         func caching() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let result = try await Python.run("redis_caching.py", cluster.nodes.map { String($0.resp) })
                 #expect(result.exit == .code(0) && result.lines.last == "good", "\(result.lines)")
             }

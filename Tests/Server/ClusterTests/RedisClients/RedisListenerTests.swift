@@ -30,6 +30,7 @@ extension RealProcesses {
         func increments(_ client: Client) async throws {
             try await ProcessCluster.run(redisClients(keyPartitions: client == .cluster ? 4 : 1)) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let first = cluster.options.partitions
                 let partition = try #require(try await cluster.status(0).partitions.first { $0.id == first })
                 let owner = try #require(cluster.nodes.firstIndex { $0.id == partition.owner })
@@ -71,8 +72,9 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func sentinel() async throws {
-            try await ProcessCluster.run(redisClients()) { cluster in
+            try await ProcessCluster.run(redisClients(sections: ProcessCluster.patientFailover)) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 try await Python.with("redis_sentinel.py", cluster.nodes.map { String($0.sentinel) }) { child, lines in
                     #expect(try await eventually(within: 60) { lines.contains("following ") }, "\(lines.all)")
                     let port = try #require(lines.all.last?.split(separator: " ").last.flatMap { Int($0) })
@@ -107,11 +109,11 @@ extension RealProcesses {
         func waitAndFailover() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 func owner() async throws -> Int? {
                     let name = try await cluster.status(0).partitions.last?.owner
                     return cluster.nodes.firstIndex { $0.id == name }
                 }
-                #expect(try await eventually(within: 30) { try await owner() != nil })
                 for node in cluster.nodes {
                     let client = try await RedisSocket.connect(node.resp)
                     defer { client.close() }
@@ -142,6 +144,7 @@ extension RealProcesses {
         func discovery() async throws {
             try await ProcessCluster.run(redisClients(keyPartitions: 4)) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let first = cluster.options.partitions
                 /// By key partition: the owner's cluster port, as one node's admin port and CLUSTER SLOTS say.
                 func said(by index: Int) async throws -> (admin: [Int], slots: [Int], master: Int) {
@@ -215,6 +218,7 @@ extension RealProcesses {
         func adapterOverShim() async throws {
             try await ProcessCluster.run(redisClients()) { base in
                 try await base.startAndAwaitReady()
+                try await base.awaitPreferredOwners()
                 var options = ProcessCluster.Options()
                 options.mode = "redis"
                 options.nodes = 2

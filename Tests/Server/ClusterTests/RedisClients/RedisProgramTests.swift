@@ -69,6 +69,7 @@ extension RealProcesses {
             let arguments = ["for_seconds"] + programs
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let first = cluster.options.partitions
                 let partition = try #require(try await cluster.status(0).partitions.first { $0.id == first })
                 let owner = try #require(cluster.nodes.firstIndex { $0.id == partition.owner })

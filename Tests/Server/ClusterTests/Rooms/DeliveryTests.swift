@@ -116,6 +116,7 @@ extension RealProcesses {
             try await ProcessCluster.run { cluster in
                 try await cluster.startAndAwaitReady()
                 for round in 1...3 {
+                    try await cluster.awaitPreferredOwners()
                     let room = "ack:\(round)"
                     let owner = try #require(await cluster.owner(of: room))
                     let client = try await cluster.client((owner + 1) % 3, alone: true)

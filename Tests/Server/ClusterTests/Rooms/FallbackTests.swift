@@ -38,6 +38,7 @@ extension RealProcesses {
                 var killed = 0
                 if mode == .cluster {
                     try await cluster.awaitNewestLevel()
+                    try await cluster.awaitPreferredOwners()
                     killed = try #require(await cluster.owner(of: "one"))
                 }
                 let ports = try (0..<3).map { cluster.nodes[(killed + $0) % 3].gateway } + FreePorts.take(2)

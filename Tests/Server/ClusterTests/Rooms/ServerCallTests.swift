@@ -112,6 +112,7 @@ extension RealProcesses {
                 """
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let owner = try #require(await cluster.owner(of: "jobs:a"))
                 let gateway = "127.0.0.1:\(cluster.nodes[(owner + 1) % 3].gateway)"
                 try await Python.with("redelivery.py", [gateway]) { python, lines in

@@ -22,6 +22,7 @@ extension RealProcesses {
             ]
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 try await cluster.awaitNewestLevel()
                 let owner = try #require(await cluster.owner(of: room))
                 let nodes = [1, 2, 0].map { cluster.nodes[(owner + $0) % 3] }
