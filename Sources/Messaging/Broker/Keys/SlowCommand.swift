@@ -60,7 +60,7 @@ package final class SlowCommand: @unchecked Sendable {
 package final class Garbage: @unchecked Sendable {
     private var content: (any Sendable)?
 
-    init(_ content: consuming any Sendable) { self.content = content }
+    package init(_ content: consuming any Sendable) { self.content = content }
 
     package func free() { content = nil }
 }

@@ -21,7 +21,8 @@ import Sessions
 
 /// Runs one shard: gives its broker the clock, the disk, the mesh and the client connections. It makes no decisions.
 ///
-/// Confined to the shard's loop, except for `post`, which can be called from any thread. It lives as long as its loop.
+/// Confined to the shard's loop, except for `post` and `release`, which any thread can call. It lives as long as its
+/// loop.
 final class ShardRuntime: @unchecked Sendable {
     enum Message: Sendable {
         case peerUp(NodeID)
@@ -311,9 +312,15 @@ final class ShardRuntime: @unchecked Sendable {
             }
         case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
-            writer.runAtLowPriority({ state.encoded() }) { [self] bytes in post(.stateEncoded(group, index, bytes)) }
+            writer.runAtLowPriority({ state.encoded() }) { [self] bytes in
+                release(state)
+                post(.stateEncoded(group, index, bytes))
+            }
         case .digestState(let group, let index, let state):
-            writer.runAtLowPriority({ state.digest }) { [self] digest in post(.stateDigested(group, index, digest)) }
+            writer.runAtLowPriority({ state.digest }) { [self] digest in
+                release(state)
+                post(.stateDigested(group, index, digest))
+            }
         case .decodeState(let group, let index, let decode):
             writer.runAtLowPriority(decode) { [self] state in post(.stateDecoded(group, index, state)) }
         case .runSlowCommand(let command):
@@ -356,8 +363,17 @@ final class ShardRuntime: @unchecked Sendable {
             if case .failure(let error) = result {
                 node.logger.error("\(group) was not saved", metadata: ["reason": "\(error)"])
             }
+            release(state)
             post(.snapshotSaved(group, descriptor.index, bytes: try? result.map { bytes.withLock { $0 } }.get()))
         }
+    }
+
+    /// Frees a copy of the state that another thread has finished reading. Once it is gone, the shard writes in place
+    /// to the storage that they shared. Passing it through the inbox orders those writes after the reads in a way that
+    /// the thread sanitizer can check, unlike reference counts.
+    private func release(_ state: SnapshotState) {
+        let garbage = Garbage(state)
+        post(.call { $0.store(.free(garbage)) })
     }
 
     /// Writes a single Redis key entry without the lists and completions of `submit`, which take longer than the write.
