@@ -65,14 +65,16 @@ def command_lines(page):
 
 @example("getting-started/quick-start.md")
 def quick_start(page):
+    def run(block):
+        # The alias names a build directory, and the subscriber would never exit.
+        block = re.sub(r"(?m)^(alias|vencejo subscribe) .*", "", block)
+        # The status is unhealthy for a moment whenever a partition of a new cluster moves to its preferred owner.
+        return page.shell(re.sub(r"(?m)^vencejo status[^#\n]*", r"until \g<0>; do sleep 0.1; done ", block))
+
     page.serve(nodes=3)
     for source in (page, page.enter_context(Page("../README.md"))):
-        # The alias names a build directory, and the subscriber would never exit.
-        page.shell(re.sub(r"(?m)^(alias|vencejo subscribe) .*", "", source.block("sh", "vencejo publish")))
-    # The block ends with `vencejo status`, which can fail for a moment while a new cluster settles.
-    block = page.block("sh", "vencejo history")
-    until(lambda: "all-succeeded" in page.shell(block + "echo all-succeeded", check=False))
-    history = page.shell(block, check=False)
+        run(source.block("sh", "vencejo publish"))
+    history = run(page.block("sh", "vencejo history"))
     assert [history.count(word) for word in ('"world"', '"curl"', '"redis"')] == [2, 2, 2], history
 
 
