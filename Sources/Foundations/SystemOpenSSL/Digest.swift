@@ -25,7 +25,10 @@ package enum Digest {
 
     package static func hexDigits(of digest: [UInt8]) -> [UInt8] {
         let digits = Array("0123456789abcdef".utf8)
-        return digest.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
+        return (0..<2 * digest.count).map { index in
+            let byte = Int(digest[index / 2])
+            return digits[index.isMultiple(of: 2) ? byte >> 4 : byte & 15]
+        }
     }
 
     /// 32 bytes (RFC 2104). Any key length, empty included.

@@ -73,6 +73,8 @@ package final class AuditLog: @unchecked Sendable {
     private var last: String
     /// The file is full, and could not be rotated.
     private var keepsFullFile = false
+    /// The start of the latest line. Formatting a time is slow, so the lines of one second share it.
+    private var opening = (second: -Double.infinity, text: [UInt8]())
 
     private struct Waiting {
         var entries: [(entry: Entry, time: Date)] = []
@@ -166,7 +168,8 @@ package final class AuditLog: @unchecked Sendable {
             while let (entry, time) = rest.first, text.isEmpty || size + text.count < archive.sizeMax {
                 let line = line(entry, at: time, after: digest)
                 digest = AuditLog.digest(line)
-                text += line + [UInt8(ascii: "\n")]
+                text += line
+                text.append(UInt8(ascii: "\n"))
                 count += 1
                 rest.removeFirst()
             }
@@ -187,17 +190,35 @@ package final class AuditLog: @unchecked Sendable {
     }
 
     private func line(_ entry: Entry, at time: Date, after last: String) -> [UInt8] {
-        var members = [
-            ("time", time.formatted(.iso8601)), ("node", node), ("event", entry.subject.rawValue), ("what", entry.what),
-        ]
-        members += [
-            ("user", entry.user), ("unproven_user", entry.unprovenUser), ("client", entry.client), ("via", entry.via),
-            ("request", entry.request), ("refused", entry.refusal),
-        ]
-        var text = members.filter { !$0.1.isEmpty }.map { "\"\($0.0)\":\(JSONText.quote($0.1))" }.joined(separator: ",")
-        if entry.count > 1 { text += ",\"count\":\(entry.count)" }
-        if entry.status > 0 { text += ",\"status\":\(entry.status)" }
-        return Array("{\(text),\"previous\":\"\(last)\"}".utf8)
+        let second = time.timeIntervalSince1970.rounded(.down)
+        if second != opening.second {
+            let formatted = Date(timeIntervalSince1970: second).formatted(.iso8601)
+            opening = (second, Array("{\"time\":\"\(formatted)\"".utf8))
+        }
+        var line: [UInt8] = []
+        line.reserveCapacity(256)
+        line += opening.text
+        func add(_ name: String, _ value: String, evenIfEmpty: Bool = false) {
+            guard evenIfEmpty || !value.isEmpty else { return }
+            line.append(UInt8(ascii: ","))
+            JSONText.append(quoting: name, to: &line)
+            line.append(UInt8(ascii: ":"))
+            JSONText.append(quoting: value, to: &line)
+        }
+        add("node", node)
+        add("event", entry.subject.rawValue)
+        add("what", entry.what)
+        add("user", entry.user)
+        add("unproven_user", entry.unprovenUser)
+        add("client", entry.client)
+        add("via", entry.via)
+        add("request", entry.request)
+        add("refused", entry.refusal)
+        if entry.count > 1 { line += ",\"count\":\(entry.count)".utf8 }
+        if entry.status > 0 { line += ",\"status\":\(entry.status)".utf8 }
+        add("previous", last, evenIfEmpty: true)
+        line.append(UInt8(ascii: "}"))
+        return line
     }
 
     /// Lines expire even if no new ones are written.

@@ -2,23 +2,24 @@
 enum JSONText {
     /// A JSON string with its quotes (RFC 8259, section 7).
     static func quote(_ text: String) -> String {
-        var quoted = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": quoted += "\\\""
-            case "\\": quoted += "\\\\"
-            case "\n": quoted += "\\n"
-            case "\r": quoted += "\\r"
-            case "\t": quoted += "\\t"
-            default:
-                if scalar.value < 0x20 {
-                    let hex = String(scalar.value, radix: 16)
-                    quoted += "\\u" + String(repeating: "0", count: 4 - hex.count) + hex
-                } else {
-                    quoted.unicodeScalars.append(scalar)
-                }
+        var quoted: [UInt8] = []
+        append(quoting: text, to: &quoted)
+        return String(decoding: quoted, as: UTF8.self)
+    }
+
+    static func append(quoting text: String, to output: inout [UInt8]) {
+        output.append(UInt8(ascii: "\""))
+        for byte in text.utf8 {
+            switch Unicode.Scalar(byte) {
+            case "\"": output += #"\""#.utf8
+            case "\\": output += #"\\"#.utf8
+            case "\n": output += #"\n"#.utf8
+            case "\r": output += #"\r"#.utf8
+            case "\t": output += #"\t"#.utf8
+            case ..<" ": output += "\\u00\(byte >> 4)\(String(byte & 15, radix: 16))".utf8
+            default: output.append(byte)
             }
         }
-        return quoted + "\""
+        output.append(UInt8(ascii: "\""))
     }
 }

@@ -57,6 +57,23 @@ extension AuditLog {
         #expect(left == kept && count == failures)
     }
 
+    @Test func `each line has its own time, and any text reads back unchanged`() async throws {
+        let files = try Files()
+        let log = try files.log()
+        let text = String(decoding: 0...127, as: UTF8.self) + "ñ\u{2028}🐦"
+        for pause in [0, 1] {
+            try await Task.sleep(for: .seconds(pause))
+            let before = Date()
+            log.write(AuditLog.Entry(.publish, what: text, client: ""))
+            log.flush()
+            let last = try #require(files.text().utf8.split(separator: UInt8(ascii: "\n")).last)
+            let line = try JSONDecoder().decode([String: String].self, from: Data(last))
+            let time = try Date(line["time"] ?? "", strategy: .iso8601)
+            #expect(line["what"] == text)
+            #expect(time > before - 1 && time <= Date())
+        }
+    }
+
     @Test func `a line says what was done, by whom and from where`() throws {
         let files = try Files()
         let log = try files.log()
