@@ -139,6 +139,17 @@ enum SampleFile {
         #expect(shipped.redis == initial.redis)
     }
 
+    @Test("shedding without different priorities is reported", arguments: [false, true], [false, true])
+    func ineffectiveShedding(sheds: Bool, hasPriorities: Bool) throws {
+        let text = try SampleFile.text()
+        let configuration = try ClusterConfiguration.load(
+            text: hasPriorities ? text : text.replacingOccurrences(of: "\npriority =", with: "\n# priority ="),
+            path: "cluster.toml",
+            environment: sheds ? ["VENCEJO_LIMITS_OVERLOAD_DELAY": "25ms"] : [:]
+        )
+        #expect(configuration.warnings.joined().contains("overload_delay has no effect") == (sheds && !hasPriorities))
+    }
+
     @Test("an origin that can never match is reported at startup")
     func origins() throws {
         func warnings(_ origins: String) throws -> [String] {

@@ -407,6 +407,12 @@ extension ClusterConfiguration {
                     + "nodes about each other's load"
             )
         }
+        if limits.overloadDelay > .zero, Set(namespaces.map(\.priority)).count == 1 {
+            warnings.append(
+                "limits.overload_delay has no effect, because all namespaces have the same priority: give those that "
+                    + "may be shed a lower one"
+            )
+        }
         for pattern in auth.origins where !Auth.isOriginPattern(pattern) {
             warnings.append(
                 "auth.origins has \(SettingText.quote(pattern)), which can never match: an origin is a scheme, a "
