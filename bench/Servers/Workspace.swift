@@ -4,24 +4,21 @@ import Glibc
 /// A temporary directory for configuration, data and logs. It is removed at the end, unless it is to be kept.
 final class Workspace {
     let path: String
-    private let isKept: Bool
+    private var remover: DirectoryRemover?
 
     init(keep: Bool) throws {
-        isKept = keep
         let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
         var template = Array("\(base)/vencejo-bench-XXXXXX".utf8CString)
         guard let made = mkdtemp(&template) else { throw BenchError("cannot create a directory in \(base)") }
         path = String(cString: made)
+        if !keep { remover = try DirectoryRemover(path) }
     }
 
     /// Uses an existing directory, which its creator removes.
     init(existing path: String) throws {
-        isKept = true
         guard access(path, W_OK) == 0 else { throw BenchError("cannot write to \(path)") }
         self.path = path
     }
-
-    deinit { if !isKept { try? FileManager.default.removeItem(atPath: path) } }
 
     func subdirectory(_ name: String) throws -> String {
         let directory = "\(path)/\(name)"
