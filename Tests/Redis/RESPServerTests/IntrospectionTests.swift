@@ -20,7 +20,10 @@ struct IntrospectionTests {
             let reply = client(line)
             #expect(reply.contains(part), "\(line)")
         }
-        for _ in 0..<600 where client("CLIENT KILL MAXAGE 1") == ":0" { try await Task.sleep(for: .milliseconds(50)) }
+        for _ in 0..<600 {
+            if client("CLIENT KILL MAXAGE 1") != ":0" { break }
+            try await Task.sleep(for: .milliseconds(50))
+        }
         #expect(other.reply() == "end")
         await server.stop()
     }

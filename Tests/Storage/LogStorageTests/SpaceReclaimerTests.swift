@@ -56,7 +56,8 @@ struct SpaceReclaimerTests {
 
         func finish() {
             steps.with { ($0.allowed = .max, true) }
-            for _ in 0..<3000 where !held.isEmpty { usleep(10_000) }
+            let deadline = monotonicNow() + .seconds(60)
+            while !held.isEmpty, monotonicNow() < deadline { usleep(10_000) }
         }
     }
 
