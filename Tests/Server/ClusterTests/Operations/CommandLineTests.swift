@@ -64,7 +64,13 @@ extension RealProcesses {
                 )
                 #expect(resumed.lines.count == 2 && resumed.lines[0].contains(#""offset":3"#), "\(resumed.lines)")
 
-                let status = try await Executable.run(["status", "--events"] + config)
+                var status = try await Executable.run(["status", "--events"] + config)
+                // The cluster is unhealthy for a moment whenever a partition moves to its preferred owner.
+                _ = try await eventually(within: 60) {
+                    if status.exit == .code(0) { return true }
+                    status = try await Executable.run(["status", "--events"] + config)
+                    return false
+                }
                 #expect(status.exit == .code(0), "\(status.lines)")
                 #expect(status.lines.contains { $0.contains("9 of 9 partitions") })
                 for node in cluster.nodes {

@@ -24,6 +24,7 @@ extension RealProcesses {
                 """
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                if mode == .cluster { try await cluster.awaitPreferredOwners() }
                 let arguments = [try Executable.vencejo(), cluster.configurationPath]
                 let result = try await Python.run("diagnostics.py", arguments, within: 240)
                 try #require(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")

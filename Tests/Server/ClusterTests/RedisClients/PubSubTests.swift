@@ -171,6 +171,7 @@ extension RealProcesses {
             let options = redisClients(sections: "[resp]\nsubscriber_buffer = \"1MiB\"")
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
+                try await cluster.awaitPreferredOwners()
                 let healthy = try await RedisSocket.connect(cluster.nodes[0].resp)
                 try await healthy.call("SUBSCRIBE", "best:slow")
                 let slow = try await RedisSocket.connect(cluster.nodes[0].resp, receiveBuffer: 16 << 10)

@@ -24,6 +24,7 @@ extension RealProcesses {
                 let first = try await Self.firstAcknowledged(cluster)
                 print("three nodes, start to first acknowledged publish: \(clock.now - began)")
                 try await cluster.awaitReady()
+                if mode == .cluster { try await cluster.awaitPreferredOwners() }
                 #expect(first.position?.offset == 1)
 
                 let received = Shared<[String: [ReceivedMessage]]>([:])

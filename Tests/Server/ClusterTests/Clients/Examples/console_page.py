@@ -88,8 +88,14 @@ def publish(starter, room):
     urllib.request.urlopen(request, timeout=60).close()
 
 
+def misplaced_partitions(starter):
+    partitions = json.loads(starter.await_url("http://localhost:9000/status", starter.nodes[0]))["partitions"]
+    return [row for row in partitions if row.get("owner") != row["replicas"][0]]
+
+
 def failover(starter):
     starter.serve(nodes=3, cluster_partitions=4, auth_token_secret=SECRET, auth_api_key=API_KEY)
+    until(lambda: misplaced_partitions(starter), [])
     client = join(starter, MARKUP, MARKUP, 8010)
     publish(starter, MARKUP)
     page = Console(starter)
