@@ -76,10 +76,21 @@ package final class AuditLog: @unchecked Sendable {
     /// The start of the latest line. Formatting a time is slow, so the lines of one second share it.
     private var opening = (second: -Double.infinity, text: [UInt8]())
 
+    /// Tells entries apart byte for byte. Strings compare by Unicode equivalence, which would merge different names.
+    private struct RepeatKey: Hashable {
+        let entry: Entry
+        let names: [[UInt8]]
+
+        init(_ entry: Entry) {
+            self.entry = entry
+            names = [entry.what, entry.user, entry.unprovenUser].map { Array($0.utf8) }
+        }
+    }
+
     private struct Waiting {
         var entries: [(entry: Entry, time: Date)] = []
         /// The rows of `entries`, if repeats are counted.
-        var rows: [Entry: Int] = [:]
+        var rows: [RepeatKey: Int] = [:]
         /// Entries dropped because the queue was full.
         var left: UInt64 = 0
         var isScheduled = false
@@ -125,8 +136,9 @@ package final class AuditLog: @unchecked Sendable {
     /// Returns immediately. The line is written in the background.
     package func write(_ entry: Entry) {
         let time = Date()
+        let key = countsRepeats ? RepeatKey(entry) : nil
         let mustSchedule = waiting.withLock { waiting in
-            if let row = waiting.rows[entry] {
+            if let key, let row = waiting.rows[key] {
                 waiting.entries[row].entry.count += 1
                 return false
             }
@@ -134,7 +146,7 @@ package final class AuditLog: @unchecked Sendable {
                 waiting.left += 1
                 return false
             }
-            if countsRepeats { waiting.rows[entry] = waiting.entries.count }
+            if let key { waiting.rows[key] = waiting.entries.count }
             waiting.entries.append((entry, time))
             defer { waiting.isScheduled = true }
             return !waiting.isScheduled

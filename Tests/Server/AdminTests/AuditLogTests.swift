@@ -74,6 +74,23 @@ extension AuditLog {
         }
     }
 
+    @Test func `names that only look alike are not counted as repeats`() throws {
+        let files = try Files()
+        let log = try AuditLog(path: files.path(), node: "n1", sizeMax: 1 << 20, filesMax: 1, countsRepeats: true) {
+            Issue.record("\($0)")
+        }
+        for field in [\AuditLog.Entry.what, \.user, \.unprovenUser] {
+            for name in ["Kim", "\u{212A}im"] {
+                var entry = AuditLog.Entry(.publish, what: "", client: "")
+                entry[keyPath: field] = name
+                log.write(entry)
+            }
+        }
+        log.flush()
+        let lines = try files.text().split(separator: "\n")
+        #expect(lines.count == 6)
+    }
+
     @Test func `a line says what was done, by whom and from where`() throws {
         let files = try Files()
         let log = try files.log()
