@@ -150,6 +150,12 @@ enum SampleFile {
         #expect(configuration.warnings.joined().contains("overload_delay has no effect") == (sheds && !hasPriorities))
     }
 
+    @Test("shedding in Redis mode is reported")
+    func sheddingInRedisMode() throws {
+        let environment = ["VENCEJO_CLUSTER_BACKPLANE": "redis", "VENCEJO_LIMITS_OVERLOAD_DELAY": "25ms"]
+        #expect(try SampleFile.load(environment).warnings.joined().contains("overload_delay has no effect in Redis"))
+    }
+
     @Test("an origin that can never match is reported at startup")
     func origins() throws {
         func warnings(_ origins: String) throws -> [String] {

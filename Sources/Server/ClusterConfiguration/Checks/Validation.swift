@@ -407,7 +407,9 @@ extension ClusterConfiguration {
                     + "nodes about each other's load"
             )
         }
-        if limits.overloadDelay > .zero, Set(namespaces.map(\.priority)).count == 1 {
+        if limits.overloadDelay > .zero, mode == .redis {
+            warnings.append("limits.overload_delay has no effect in Redis mode: limit publish rates instead")
+        } else if limits.overloadDelay > .zero, Set(namespaces.map(\.priority)).count == 1 {
             warnings.append(
                 "limits.overload_delay has no effect, because all namespaces have the same priority: give those that "
                     + "may be shed a lower one"
