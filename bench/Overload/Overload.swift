@@ -79,10 +79,15 @@ struct Overload: ParsableCommand {
                 goal("seconds until all publishers may resume", recovery, atMost: patience),
                 goal("publishes rejected after that, %", rejected, atMost: 1),
             ]
-            if unprotected.alerts.lost == 0, unprotected.alerts.latency.p99 <= criticalP99 {
-                report.goals[0].remarks = "inconclusive: also met without priorities, so raise --factor or --fan-out"
+            if report.goals[0].isMet == true, unprotected.alerts.lost == 0,
+                unprotected.alerts.latency.p99 <= criticalP99
+            {
+                report.goals[0].remarks = "also met without priorities: raise --factor or --fan-out to compare"
             }
             report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
+            if during.flood.rejected == 0, during.flood.heldBack == 0 {
+                report.breaches.append("inconclusive: the flood did not overload the cluster, so raise --factor")
+            }
             return report
         }
         try output.write(report)
