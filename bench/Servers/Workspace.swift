@@ -8,6 +8,10 @@ final class Workspace {
 
     init(keep: Bool) throws {
         let base = ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+        // The path goes into the configuration files of several servers, each with its own syntax.
+        guard !base.utf8.contains(where: "\"\\\n".utf8.contains) else {
+            throw BenchError("TMPDIR contains a double quote, a backslash or a line break: use another directory")
+        }
         var template = Array("\(base)/vencejo-bench-XXXXXX".utf8CString)
         guard let made = mkdtemp(&template) else { throw BenchError("cannot create a directory in \(base)") }
         path = String(cString: made)
