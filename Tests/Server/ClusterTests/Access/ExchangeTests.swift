@@ -96,7 +96,8 @@ extension RealProcesses {
                     #expect(try await eventually(within: 30) { load.exit != nil })
                     let outcome = try JSONDecoder().decode(Outcome.self, from: Data((lines.all.last ?? "").utf8))
                     #expect(outcome.ended == [])
-                    #expect(outcome.heard > 50 && outcome.written > 50, "\(outcome)")
+                    let enough = Int(50 / Executable.slowdown)
+                    #expect(outcome.heard > enough && outcome.written > enough, "\(outcome)")
                 }
             }
         }

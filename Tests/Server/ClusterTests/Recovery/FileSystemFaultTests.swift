@@ -40,7 +40,9 @@ extension RealProcesses {
                 let build = try await Executable.run("/usr/bin/env", command)
                 try #require(build.exit == .code(0), "\(build.lines)")
                 if let fault { try set(fault, true, cluster) }
-                try cluster.start(0, environment: ["LD_PRELOAD": library])
+                // The thread sanitizer's run preloads a library of its own.
+                let preloaded = Executable.environment()["LD_PRELOAD"] ?? ""
+                try cluster.start(0, environment: ["LD_PRELOAD": "\(library) \(preloaded)"])
                 try await cluster.awaitReady()
                 try await body(cluster)
             }

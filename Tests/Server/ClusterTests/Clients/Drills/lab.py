@@ -118,7 +118,8 @@ class Lab(ExitStack):
         if fault:
             compiler = shutil.which("cc") or "clang"
             subprocess.run([compiler, "-shared", "-fPIC", "-o", "faults.so", HERE / "faults.c", "-ldl"], check=True)
-            environment |= {"LD_PRELOAD": os.path.abspath("faults.so"), "DRILL_FAULT": fault}
+            libraries = os.path.abspath("faults.so") + " " + os.environ.get("LD_PRELOAD", "")
+            environment |= {"LD_PRELOAD": libraries, "DRILL_FAULT": fault}
         command = [self.vencejo, "serve", "--node", f"n{node}"]
         self.nodes[node] = self.spawn(f"n{node}", command, env=os.environ | environment)
 
