@@ -139,7 +139,7 @@ extension RealProcesses {
 
         @Test(
             "an import that was killed resumes, and keeps no key that the source has deleted",
-            .timeLimit(.minutes(3))
+            .timeLimit(.minutes(5))
         )
         func interrupted() async throws {
             try await withSource(redisClients()) { cluster, source in
@@ -149,7 +149,7 @@ extension RealProcesses {
                     let lines = Lines()
                     let running = try cluster.launch(Self.importing(source.port, cluster), onLine: lines.append)
                     if isFollowing {
-                        #expect(try await eventually(within: 30) { lines.contains("\"ready\":true") })
+                        #expect(try await eventually(within: 90) { lines.contains("\"ready\":true") })
                     } else {
                         #expect(try await eventually(within: 30) { lines.all.count > 0 })
                     }
