@@ -149,7 +149,8 @@ extension RealProcesses {
                     let lines = Lines()
                     let running = try cluster.launch(Self.importing(source.port, cluster), onLine: lines.append)
                     if isFollowing {
-                        #expect(try await eventually(within: 90) { lines.contains("\"ready\":true") })
+                        let timeout = 30 * Executable.slowdown
+                        #expect(try await eventually(within: timeout) { lines.contains("\"ready\":true") })
                     } else {
                         #expect(try await eventually(within: 30) { lines.all.count > 0 })
                     }
