@@ -79,11 +79,20 @@ package final class AuditLog: @unchecked Sendable {
     /// Tells entries apart byte for byte. Strings compare by Unicode equivalence, which would merge different names.
     private struct RepeatKey: Hashable {
         let entry: Entry
-        let names: [[UInt8]]
 
-        init(_ entry: Entry) {
-            self.entry = entry
-            names = [entry.what, entry.user, entry.unprovenUser].map { Array($0.utf8) }
+        static func == (left: Self, right: Self) -> Bool {
+            let (left, right) = (left.entry, right.entry)
+            return left == right && left.what.utf8.elementsEqual(right.what.utf8)
+                && left.user.utf8.elementsEqual(right.user.utf8)
+                && left.unprovenUser.utf8.elementsEqual(right.unprovenUser.utf8)
+        }
+
+        func hash(into hasher: inout Hasher) {
+            hasher.combine(entry)
+            // Otherwise, all spellings of a name would collide.
+            for var name in [entry.what, entry.user, entry.unprovenUser] {
+                name.withUTF8 { hasher.combine(bytes: UnsafeRawBufferPointer($0)) }
+            }
         }
     }
 
@@ -136,7 +145,7 @@ package final class AuditLog: @unchecked Sendable {
     /// Returns immediately. The line is written in the background.
     package func write(_ entry: Entry) {
         let time = Date()
-        let key = countsRepeats ? RepeatKey(entry) : nil
+        let key = countsRepeats ? RepeatKey(entry: entry) : nil
         let mustSchedule = waiting.withLock { waiting in
             if let key, let row = waiting.rows[key] {
                 waiting.entries[row].entry.count += 1
