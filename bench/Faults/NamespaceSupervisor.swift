@@ -20,17 +20,7 @@ struct NamespaceSupervisor {
         var arguments = [unshare, "--net", "--mount", "--propagation", "private", own]
         if let setpriv = findExecutable("setpriv") { arguments = [setpriv, "--pdeathsig", "KILL"] + arguments }
         arguments += CommandLine.arguments.dropFirst() + ["--inside", workspace.path]
-        let pointers: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
-        defer { for pointer in pointers { free(pointer) } }
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // In its own process group, the child does not get the terminal's interrupts. This process forwards them as
-        // SIGTERM.
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
-        posix_spawnattr_setpgroup(&attributes, 0)
-        let error = posix_spawn(&Self.child, arguments[0], nil, &attributes, pointers, environ)
-        guard error == 0 else { throw BenchError("cannot start \(arguments[0]): \(String(cString: strerror(error)))") }
+        Self.child = try Spawner(inheritsOtherDescriptors: true).start(arguments)
         for number in [SIGINT, SIGTERM, SIGHUP] {
             signal(number) { _ in _ = Glibc.kill(NamespaceSupervisor.child, SIGTERM) }
         }

@@ -1,10 +1,7 @@
-import CPosixShims
 import Foundation
 import Glibc
 
 /// Runs system programs that cause faults, such as ip, nft and mount.
-///
-/// Foundation's `Process` is not used, because its run loop needs a working loopback device.
 enum SystemTool {
     /// Runs a program to completion, and returns its output.
     @discardableResult
@@ -16,20 +13,12 @@ enum SystemTool {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { throw BenchError("no pipe: \(lastError())") }
         defer { close(ends[0]) }
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO)
-        posix_spawn_file_actions_adddup2(&actions, ends[1], STDERR_FILENO)
-        vencejo_spawn_close_from(&actions, STDERR_FILENO + 1)
-        let pointers: [UnsafeMutablePointer<CChar>?] = arguments.map { strdup($0) } + [nil]
-        defer { for pointer in pointers { free(pointer) } }
-        var child: pid_t = 0
-        let error = posix_spawn(&child, program, &actions, nil, pointers, environ)
-        close(ends[1])
-        guard error == 0 else {
-            throw BenchError("\(arguments[0]) failed to start: \(String(cString: strerror(error)))")
+        let writer = Spawner.Stream.descriptor(ends[1])
+        let spawner = Spawner(input: .null, output: writer, error: writer, startsProcessGroup: false)
+        let child: pid_t
+        do {
+            defer { close(ends[1]) }
+            child = try spawner.start([program] + arguments.dropFirst())
         }
         let text = output(ends[0])
         var status: Int32 = 0

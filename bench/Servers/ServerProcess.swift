@@ -1,4 +1,3 @@
-import CPosixShims
 import Foundation
 import Glibc
 
@@ -30,30 +29,9 @@ final class ServerProcess {
     func start(adding additions: [String] = []) throws {
         kill()
         ChildProcesses.installCleanUp()
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, logPath, O_WRONLY | O_CREAT | O_APPEND, 0o644)
-        posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO)
-        vencejo_spawn_close_from(&actions, STDERR_FILENO + 1)
-        // In its own process group, the server does not get the terminal's interrupts. The clean-up below kills it
-        // instead.
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
-        posix_spawnattr_setpgroup(&attributes, 0)
-
-        let pointers: [UnsafeMutablePointer<CChar>?] = (arguments + additions).map { strdup($0) } + [nil]
-        defer { for pointer in pointers { free(pointer) } }
-        var child: pid_t = 0
-        let error = posix_spawn(&child, arguments[0], &actions, &attributes, pointers, environ)
-        guard error == 0 else {
-            throw BenchError("cannot start \(arguments[0]): \(String(cString: strerror(error)))")
-        }
-        pid = child
-        ChildProcesses.add(child)
+        let spawner = Spawner(input: .null, output: .appending(to: logPath), error: .descriptor(STDOUT_FILENO))
+        pid = try spawner.start(arguments + additions)
+        ChildProcesses.add(pid)
     }
 
     /// Returns when the server accepts connections.

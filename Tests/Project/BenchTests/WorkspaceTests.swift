@@ -15,12 +15,13 @@ struct WorkspaceTests {
         #expect(FileManager.default.fileExists(atPath: path) == keep)
     }
 
-    @Test("a workspace is removed when bench is killed")
+    @Test("a workspace is removed when bench's process group is killed")
     func killed() async throws {
         let result = try await #require(processExitsWith: .signal(SIGKILL), observing: [\.standardOutputContent]) {
+            try #require(setpgid(0, 0) == 0)
             let workspace = try Workspace(keep: false)
             FileHandle.standardOutput.write(Data(try workspace.write("", to: "log").utf8))
-            withExtendedLifetime(workspace) { _ = raise(SIGKILL) }
+            withExtendedLifetime(workspace) { _ = kill(-getpid(), SIGKILL) }
         }
         // The remover shares the output, so it has finished when the output ends.
         let file = String(decoding: result.standardOutputContent, as: UTF8.self)
