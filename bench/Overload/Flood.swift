@@ -19,6 +19,8 @@ final class Flood {
     private var publishers: [Connection] = []
     private var unanswered: [Int]
     private var subscribed = 0
+    /// The subscribers whose request was shed. Their own burst can overload a node.
+    private var shed: [Connection] = []
     private var tally = Tally()
     /// The publishers that were rejected, and have not been told to resume.
     private var awaitingNotice: Set<Int> = []
@@ -35,22 +37,31 @@ final class Flood {
         loop.onClose = { [unowned self] _ in failures += 1 }
         loop.onReady = { [unowned self] in if $0.tag >= 0 { loop.subscribe($0, room: Flood.rooms[$0.tag]) } }
         loop.onMessage = { [unowned self] connection, bytes in
-            guard connection.tag < 0 else { return receive(bytes, in: connection.tag) }
+            guard connection.tag < 0 else { return receive(bytes, on: connection) }
             Scan.forEachLine(bytes) { receiveReply($0, to: ~connection.tag) }
         }
         publishers = try (0..<count).map { try loop.openWebSocket(port: ports[$0 % ports.count], tag: ~$0) }
         let subscribers = fanOut * Flood.rooms.count
         for row in 0..<subscribers { _ = try loop.openWebSocket(port: ports[row % ports.count], tag: row / fanOut) }
-        guard loop.turn(seconds: 30, until: { subscribed == subscribers && loop.opening == 0 }) else {
-            throw BenchError("only \(subscribed) of \(subscribers) subscribers have joined")
+        let deadline = Clock.now() + 30_000_000_000
+        while !loop.turn(seconds: 0.2, until: { subscribed == subscribers && loop.opening == 0 }) {
+            guard Clock.now() < deadline else {
+                throw BenchError("only \(subscribed) of \(subscribers) subscribers have joined")
+            }
+            for connection in shed.suffix(500) { loop.subscribe(connection, room: Flood.rooms[connection.tag]) }
+            shed.removeLast(min(500, shed.count))
         }
     }
 
-    private func receive(_ bytes: UnsafeRawBufferPointer, in room: Int) {
+    private func receive(_ bytes: UnsafeRawBufferPointer, on connection: Connection) {
         // Replies begin with {"id", and pushes with {"push".
-        guard bytes[2] != UInt8(ascii: "i") else { return subscribed += Scan.contains("\"error\"", in: bytes) ? 0 : 1 }
+        guard bytes[2] != UInt8(ascii: "i") else {
+            if !Scan.contains("\"error\"", in: bytes) { subscribed += 1 }
+            if Scan.contains("\"code\":111", in: bytes) { shed.append(connection) }
+            return
+        }
         var position = 0
-        while room % 2 == 0, Payload.next(in: bytes, &position) != nil { undelivered -= 1 }
+        while connection.tag % 2 == 0, Payload.next(in: bytes, &position) != nil { undelivered -= 1 }
     }
 
     private func receiveReply(_ line: UnsafeRawBufferPointer, to publisher: Int) {

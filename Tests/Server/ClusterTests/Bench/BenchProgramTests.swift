@@ -10,6 +10,27 @@ extension RealProcesses {
     @Suite struct BenchProgramTests {
         private static let cli = "/usr/bin/redis-cli"
 
+        @Test("a TMPDIR that would break the servers' configuration files is refused", arguments: ["\"", "\\", "\n"])
+        func unusableDirectory(character: String) async throws {
+            let result = try await Executable.run(
+                BenchProgram.path(),
+                ["overload"],
+                environment: Executable.environment(["TMPDIR": "/tmp/a\(character)b"])
+            )
+            #expect(result.exit != .code(0))
+            #expect(result.lines.contains { $0.contains("TMPDIR contains a double quote") }, "\(result.lines)")
+        }
+
+        @Test("a flood that overloads nothing fails as inconclusive", .thorough, .timeLimit(.minutes(3)))
+        func weakFlood() async throws {
+            let result = try await BenchProgram.run(
+                ["overload", "--nodes", "1", "--factor", "0.1", "--seconds", "4", "--publishers", "100"],
+                within: 170
+            )
+            #expect(result.exit == .code(1))
+            #expect(result.report.breaches.contains { $0.hasPrefix("inconclusive") }, "\(result.lines)")
+        }
+
         @Test(
             "one command puts cluster mode, redis mode and Redis side by side",
             .thorough,
