@@ -66,7 +66,7 @@ struct Overload: ParsableCommand {
             let during = phase("flood at low priority", capacity * factor, seconds, flood, probe)
             let recovery = flood.settle(within: patience, meanwhile: probe.poll)
             let after = phase("after the flood", capacity / 20, short, flood, probe)
-            _ = flood.settle(within: patience, meanwhile: probe.poll)
+            let isSettled = flood.settle(within: patience, meanwhile: probe.poll) != nil
             var report = makeReport([unprotected, before, during, after], capacity: capacity)
             let lost = [before, during, after].reduce(0) { $0 + $1.alerts.lost }
             let answered = after.flood.rejected + after.flood.accepted
@@ -83,6 +83,9 @@ struct Overload: ParsableCommand {
                 unprotected.alerts.latency.p99 <= criticalP99
             {
                 report.goals[0].remarks = "also met without priorities: raise --factor or --fan-out to compare"
+            }
+            if !isSettled, flood.undelivered != 0 {
+                report.goals[2].remarks = "includes deliveries still in flight: raise --patience to rule them out"
             }
             report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
             if during.flood.rejected == 0, during.flood.heldBack == 0 {
