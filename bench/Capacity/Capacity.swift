@@ -64,12 +64,6 @@ struct CapacityOptions: ParsableArguments {
     }
 }
 
-func requireOption<Value>(_ name: String, _ value: Value, in range: ClosedRange<Value>) throws {
-    guard range.contains(value) else {
-        throw ValidationError("--\(name) must be \(range.lowerBound) to \(range.upperBound)")
-    }
-}
-
 struct Ramp: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Raises connections and then the publish rate until an objective breaks, and names the bottleneck."
@@ -116,7 +110,13 @@ struct Surge: ParsableCommand {
     @OptionGroup var servers: ServerOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try requireOption("connect-rate", load.connectRate, in: 1...Double(load.clients)) }
+    func validate() throws {
+        guard load.connectRate <= Double(load.clients) else {
+            throw ValidationError(
+                "the first surge exceeds --connections: lower --connect-rate to \(load.clients) or less"
+            )
+        }
+    }
 
     func run() throws {
         let run = try CapacityRun(load, servers)

@@ -51,11 +51,14 @@ struct Compare: ParsableCommand {
 
     func validate() throws {
         let size = amount
-        guard (1...100).contains(size.rounds), (0.1...3600).contains(size.seconds),
-            (1...19_000).contains(size.subscribers), (1...1000).contains(size.publishers),
-            (1...19_000).contains(size.storm.clients),
-            (0...1000).contains(size.kills), (0...100).contains(size.redisKills), (1...60_000).contains(self.size)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("rounds", size.rounds, in: 1...100)
+        try requireOption("seconds", size.seconds, in: 0.1...3600)
+        try requireOption("subscribers", size.subscribers, in: 1...19_000)
+        try requireOption("publishers", size.publishers, in: 1...1000)
+        try requireOption("clients", size.storm.clients, in: 1...19_000)
+        try requireOption("kills", size.kills, in: 0...1000)
+        try requireOption("redis-kills", size.redisKills, in: 0...100)
+        try requireOption("size", self.size, in: 1...60_000)
         _ = try chosenWorkloads()
     }
 

@@ -35,9 +35,13 @@ struct Failover: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (2...9).contains(nodes), (1...10_000).contains(kills), (1...5000).contains(rooms), interval >= 0.1,
-            (1...60_000).contains(size), settle >= 0, restartAfter >= 0
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("nodes", nodes, in: 2...9)
+        try requireOption("kills", kills, in: 1...10_000)
+        try requireOption("rooms", rooms, in: 1...5000)
+        try requireOption("interval-ms", interval, atLeast: 0.1)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("settle", settle, atLeast: 0)
+        try requireOption("restart-after", restartAfter, atLeast: 0)
     }
 
     func run() throws {

@@ -29,9 +29,11 @@ struct Encodings: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (1...19_000).contains(subscribers), (64...60_000).contains(size), (1...1024).contains(inFlight),
-            seconds > 0, rounds > 0
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("subscribers", subscribers, in: 1...19_000)
+        try requireOption("size", size, in: 64...60_000)
+        try requireOption("in-flight", inFlight, in: 1...1024)
+        try requireOption("seconds", seconds, above: 0)
+        try requireOption("rounds", rounds, above: 0)
         _ = try chosen()
     }
 

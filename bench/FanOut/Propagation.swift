@@ -33,9 +33,10 @@ struct Propagation: ParsableCommand {
         guard (nodes...19_000).contains(subscribers), subscribers % nodes == 0 else {
             throw ValidationError("--subscribers must be a multiple of --nodes, at most 19000")
         }
-        guard (1...60_000).contains(size), (1...1024).contains(inFlight), rounds > 0, seconds > 0 else {
-            throw ValidationError("a number is out of range")
-        }
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("in-flight", inFlight, in: 1...1024)
+        try requireOption("rounds", rounds, above: 0)
+        try requireOption("seconds", seconds, above: 0)
     }
 
     func run() throws {

@@ -39,9 +39,11 @@ struct Faults: ParsableCommand {
 
     func validate() throws {
         let size = amount
-        guard (3...9).contains(nodes), (1...1000).contains(size.rounds), (1...1000).contains(size.interval),
-            (1...32).contains(burst), (1...60_000).contains(self.size)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("nodes", nodes, in: 3...9)
+        try requireOption("rounds", size.rounds, in: 1...1000)
+        try requireOption("interval-ms", size.interval, in: 1...1000)
+        try requireOption("burst", burst, in: 1...32)
+        try requireOption("size", self.size, in: 1...60_000)
         _ = try chosen()
     }
 

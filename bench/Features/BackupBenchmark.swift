@@ -34,9 +34,13 @@ struct BackupBenchmark: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (0...65_536).contains(fill), (1...1024).contains(connections), (1...1024).contains(window),
-            (1...60_000).contains(size), (1...100).contains(rounds), seconds > 0, (1...86_400).contains(patience)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("fill", fill, in: 0...65_536)
+        try requireOption("connections", connections, in: 1...1024)
+        try requireOption("window", window, in: 1...1024)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("rounds", rounds, in: 1...100)
+        try requireOption("seconds", seconds, above: 0)
+        try requireOption("patience", patience, in: 1...86_400)
     }
 
     private struct Round {

@@ -27,9 +27,11 @@ struct Rooms: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (10...1_000_000_000).contains(rooms), (1...100_000).contains(rate), (1...86_400).contains(retention),
-            (1...60_000).contains(size), (1...9).contains(nodes)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("rooms", rooms, in: 10...1_000_000_000)
+        try requireOption("rate", rate, in: 1...100_000)
+        try requireOption("retention", retention, in: 1...86_400)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("nodes", nodes, in: 1...9)
     }
 
     private struct Sample {

@@ -17,7 +17,8 @@ struct Table: ParsableCommand {
     private static let plain = "plain{t}"
 
     func validate() throws {
-        guard (1000...1_000_000).contains(keys), rounds > 0 else { throw ValidationError("a number is out of range") }
+        try requireOption("keys", keys, in: 1000...1_000_000)
+        try requireOption("rounds", rounds, above: 0)
     }
 
     /// Keys come in random order, as those of users or devices do.

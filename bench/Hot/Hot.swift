@@ -34,9 +34,12 @@ struct Hot: ParsableCommand {
     private static let nodes = 3
 
     func validate() throws {
-        guard (2...16).contains(rooms), (0.1...1000).contains(interval), (1...60_000).contains(size),
-            processor == 0 || (0.05...1).contains(processor), seconds > 0, patience > 0
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("rooms", rooms, in: 2...16)
+        try requireOption("interval-ms", interval, in: 0.1...1000)
+        try requireOption("size", size, in: 1...60_000)
+        if processor != 0 { try requireOption("processor", processor, in: 0.05...1) }
+        try requireOption("seconds", seconds, above: 0)
+        try requireOption("patience", patience, above: 0)
     }
 
     func run() throws {

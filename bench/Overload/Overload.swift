@@ -44,11 +44,16 @@ struct Overload: ParsableCommand {
     }
 
     func validate() throws {
-        guard (1...9).contains(nodes), (1...64).contains(threads), (0.1...100).contains(factor),
-            (1...3600).contains(seconds), (1...2000).contains(publishers), (1...1000).contains(fanOut),
-            (1...60_000).contains(size), (4...10_000).contains(alertRate), criticalP99 > 0,
-            (1...3600).contains(patience)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("nodes", nodes, in: 1...9)
+        try requireOption("threads", threads, in: 1...64)
+        try requireOption("factor", factor, in: 0.1...100)
+        try requireOption("seconds", seconds, in: 1...3600)
+        try requireOption("publishers", publishers, in: 1...2000)
+        try requireOption("fan-out", fanOut, in: 1...1000)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("alert-rate", alertRate, in: 4...10_000)
+        try requireOption("critical-p99", criticalP99, above: 0)
+        try requireOption("patience", patience, in: 1...3600)
     }
 
     func run() throws {

@@ -27,9 +27,12 @@ struct Publish: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (1...1024).contains(connections), (1...1024).contains(window), (1...60_000).contains(size),
-            (1...9).contains(nodes), (1...65_536).contains(rooms), seconds > 0
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("connections", connections, in: 1...1024)
+        try requireOption("window", window, in: 1...1024)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("nodes", nodes, in: 1...9)
+        try requireOption("rooms", rooms, in: 1...65_536)
+        try requireOption("seconds", seconds, above: 0)
     }
 
     func run() throws {

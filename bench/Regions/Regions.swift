@@ -34,10 +34,14 @@ struct Regions: ParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func validate() throws {
-        guard (1...9).contains(nodes), (1...128).contains(partitions), (10...100_000).contains(rate),
-            (1...60_000).contains(size), (0...2000).contains(roundTrip), (0...20).contains(loss),
-            (0.1...15).contains(seconds), (1...100).contains(rounds)
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("nodes", nodes, in: 1...9)
+        try requireOption("partitions", partitions, in: 1...128)
+        try requireOption("rate", rate, in: 10...100_000)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("round-trip-ms", roundTrip, in: 0...2000)
+        try requireOption("loss", loss, in: 0...20)
+        try requireOption("seconds", seconds, in: 0.1...15)
+        try requireOption("rounds", rounds, in: 1...100)
     }
 
     func load(to source: VencejoCluster, watching copy: VencejoCluster?) throws -> RegionLoad {

@@ -32,10 +32,14 @@ struct Scale: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (3...10_000).contains(clients), (1...1000).contains(rooms), rooms <= clients,
-            (1...1000).contains(missed), (1...1000).contains(publishers), (1...60_000).contains(size), seconds > 0,
-            rounds > 0
-        else { throw ValidationError("a number is out of range") }
+        try requireOption("clients", clients, in: 3...10_000)
+        try requireOption("rooms", rooms, in: 1...1000)
+        guard rooms <= clients else { throw ValidationError("--rooms must not exceed --clients") }
+        try requireOption("missed", missed, in: 1...1000)
+        try requireOption("publishers", publishers, in: 1...1000)
+        try requireOption("size", size, in: 1...60_000)
+        try requireOption("seconds", seconds, above: 0)
+        try requireOption("rounds", rounds, above: 0)
     }
 
     func run() throws {
