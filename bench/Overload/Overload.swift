@@ -92,8 +92,13 @@ struct Overload: ParsableCommand {
             if !isSettled, flood.undelivered != 0 {
                 report.goals[2].remarks = "includes deliveries still in flight: raise --patience to rule them out"
             }
+            if recovery == nil {
+                report.goals[4].remarks = "timed out: raise --patience to measure it"
+                report.goals[5].remarks = "includes late replies to the flood"
+            }
             report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
-            if during.flood.rejected == 0, during.flood.heldBack == 0 {
+            // Rejections prove nothing: a busy machine causes them too, and a short flood may only be queued.
+            if factor <= 1 || Double(during.flood.accepted) > 0.9 * during.rate * seconds {
                 report.breaches.append("inconclusive: the flood did not overload the cluster, so raise --factor")
             }
             return report
