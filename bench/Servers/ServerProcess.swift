@@ -7,6 +7,8 @@ final class ServerProcess {
     let logPath: String
     private(set) var pid: pid_t
     private let arguments: [String]
+    /// The wait status, if `isRunning` has found that the server exited.
+    private var exitStatus: Int32?
 
     /// Starts `arguments[0]`, and appends its standard output and error to `logPath`.
     init(name: String, arguments: [String], logPath: String) throws {
@@ -28,6 +30,7 @@ final class ServerProcess {
     /// this start only.
     func start(adding additions: [String] = []) throws {
         kill()
+        exitStatus = nil
         ChildProcesses.installCleanUp()
         let spawner = Spawner(input: .null, output: .appending(to: logPath), error: .descriptor(STDOUT_FILENO))
         pid = try spawner.start(arguments + additions)
@@ -76,15 +79,21 @@ final class ServerProcess {
         guard pid > 0 else { return false }
         var status: Int32 = 0
         guard waitpid(pid, &status, WNOHANG) == pid else { return true }
+        exitStatus = status
         ChildProcesses.remove(pid)
         pid = 0
         return false
     }
 
-    /// Returns the end of the log, for error messages.
+    /// Returns the end of the log, and how the server has exited, for error messages.
     func logTail(lines: Int = 15) -> String {
-        guard let text = try? String(contentsOfFile: logPath, encoding: .utf8) else { return "(no log)" }
-        return text.split(separator: "\n").suffix(lines).joined(separator: "\n")
+        let text = (try? String(contentsOfFile: logPath, encoding: .utf8)) ?? "(no log)"
+        var tail = text.split(separator: "\n").suffix(lines)
+        if !isRunning, let exitStatus {
+            let signal = exitStatus & 0x7f
+            tail.append(signal == 0 ? "(exit code \(exitStatus >> 8 & 0xff))" : "(killed by signal \(signal))")
+        }
+        return tail.joined(separator: "\n")
     }
 
     /// Returns the user and system time of all threads so far, in microseconds.

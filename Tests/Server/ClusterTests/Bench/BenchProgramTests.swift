@@ -21,6 +21,21 @@ extension RealProcesses {
             #expect(result.lines.contains { $0.contains("TMPDIR contains a double quote") }, "\(result.lines)")
         }
 
+        @Test(
+            "an error names the wrong option, or how a node exited",
+            arguments: [
+                ("overload --alert-rate 1", "--alert-rate must be 4 to 10000"),
+                ("publish --seconds 0", "--seconds must be more than 0"),
+                ("failover --interval-ms 0", "--interval-ms must be at least 0.1"),
+                ("overload --vencejo /bin/false", "(exit code 1)"),
+            ]
+        )
+        func errors(command: String, expected: String) async throws {
+            let result = try await Executable.run(BenchProgram.path(), command.components(separatedBy: " "))
+            #expect(result.exit != .code(0))
+            #expect(result.lines.contains { $0.contains(expected) }, "\(result.lines)")
+        }
+
         @Test("a flood that overloads nothing fails as inconclusive", .thorough, .timeLimit(.minutes(3)))
         func weakFlood() async throws {
             let result = try await BenchProgram.run(
