@@ -53,7 +53,8 @@ package enum RESPProtocolError: Error, Equatable, Sendable {
 /// Finds commands in the input of a client: arrays of bulk strings, or inline lines.
 ///
 /// The parser does not keep bytes. `parse` gets all input that is not consumed yet. If a command is incomplete, the
-/// parser notes how many bytes it needs, so that a large argument is not parsed again for each packet.
+/// parser notes how far it got and how many bytes it needs, so that each argument is parsed once, however many packets
+/// the command takes.
 package struct RESPRequestParser: Sendable {
     /// The arguments of the command that `parse` has found, as ranges of its input.
     package private(set) var arguments: [Range<Int>] = []
@@ -63,6 +64,8 @@ package struct RESPRequestParser: Sendable {
     package private(set) var isInline = false
     /// The number of bytes that are needed before parsing again makes sense.
     private var needed = 0
+    /// Where an incomplete command continues, after the ranges in `arguments`. 0 between commands.
+    private var resumeAt = 0
 
     package init() {}
 
@@ -78,7 +81,8 @@ package struct RESPRequestParser: Sendable {
         isAuthenticated: Bool = true
     ) throws(RESPProtocolError) -> Outcome {
         guard bytes.count >= needed, !bytes.isEmpty else { return .incomplete }
-        needed = 0
+        let resumed = resumeAt
+        (needed, resumeAt) = (0, 0)
         isInline = bytes[0] != UInt8(ascii: "*")
         if isInline { return try parseInline(bytes, limits) }
         // The last command's ranges are overwritten, because the next one usually has as many.
@@ -96,12 +100,13 @@ package struct RESPRequestParser: Sendable {
         }
         var position = head.next
         if count <= 0 { return .command(consumed: position) }
-        for _ in 0..<count {
-            guard position < bytes.count else { return .incomplete }
+        if resumed > 0 { (found, position) = (arguments.count, resumed) }
+        while found < count {
+            guard position < bytes.count else { return suspend(at: position) }
             guard bytes[position] == UInt8(ascii: "$") else { throw .expectedDollar(bytes[position]) }
             guard let line = RESPRequestParser.number(bytes, from: position + 1, limits.line) else {
                 if bytes.count - position > limits.line + 1 { throw .invalidBulkLength }
-                return .incomplete
+                return suspend(at: position)
             }
             guard let length = line.value, length >= 0, length <= limits.bulk else {
                 if !isAuthenticated { throw .unauthenticatedBulk }
@@ -111,13 +116,18 @@ package struct RESPRequestParser: Sendable {
             let stop = start + Int(length)
             guard stop + 2 <= bytes.count else {
                 needed = stop + 2
-                return .incomplete
+                return suspend(at: position)
             }
             if found < arguments.count { arguments[found] = start..<stop } else { arguments.append(start..<stop) }
             found += 1
             position = stop + 2
         }
         return .command(consumed: position)
+    }
+
+    private mutating func suspend(at position: Int) -> Outcome {
+        resumeAt = position
+        return .incomplete
     }
 
     /// Reads a line with a number. `value` is nil if it is not a valid one, and `next` is where the next line begins.

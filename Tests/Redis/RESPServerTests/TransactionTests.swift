@@ -134,6 +134,19 @@ struct TransactionTests {
         await server.stop()
     }
 
+    @Test("A key can be watched again after its watch has ended", arguments: ["UNWATCH", "EXEC", "DISCARD", "RESET"])
+    func watchAgain(end: String) async throws {
+        let server = try await LocalRESPServer.start()
+        let (client, other) = (try RESPClient(server), try RESPClient(server))
+        #expect(client("WATCH x") == "OK")
+        if end != "UNWATCH" { #expect(client("MULTI") == "OK") }
+        #expect(!client(end).hasPrefix("-"))
+        #expect(client("WATCH x") == "OK")
+        #expect(other("SET x 1") == "OK")
+        #expect(["MULTI", "PING", "EXEC"].map { client($0) } == ["OK", "QUEUED", "nil"])
+        await server.stop()
+    }
+
     @Test("Watching 100,000 keys is fast, and so is refusing as many over the limit")
     func manyWatchedKeys() async throws {
         var settings = RESPSettings()

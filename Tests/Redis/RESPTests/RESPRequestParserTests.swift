@@ -68,6 +68,17 @@ import Testing
         #expect(commands("*0\r\n*-10\r\n*1\r\n$4\r\nPING\r\n") == [["PING"]])
     }
 
+    @Test("an argument is parsed once, wherever the input pauses after it", arguments: 13..<20)
+    func resumes(cut: Int) throws {
+        var parser = RESPRequestParser()
+        var bytes = Array("*2\r\n$3\r\nGET\r\n$1\r\na\r\n".utf8)
+        #expect(try parse(&parser, Array(bytes[..<cut]), RESPLimits(), true) == .incomplete)
+        // A second look at the first argument would fail.
+        bytes[4] = UInt8(ascii: "?")
+        #expect(try parse(&parser, bytes, RESPLimits(), true) == .command(consumed: 20))
+        #expect(parser.arguments == [8..<11, 17..<18])
+    }
+
     @Test("inline commands with redis-cli's quoting")
     func inline() {
         #expect(commands("PING\r\nPING\n\r\n\n") == [["PING"], ["PING"]])

@@ -90,7 +90,7 @@ extension RESPConnection {
         guard !transaction.isOpen else { return fail("ERR WATCH inside MULTI is not allowed") }
         var wanted: [WatchedKey] = []
         let database = client.database
-        var known = Set(transaction.watches.lazy.filter { $0.watch.database == database }.map(\.watch.key))
+        var seen: Set<[UInt8]> = []
         for key in arguments.dropFirst() {
             let slot = HashSlot.slot(of: key)
             let home = listenerRole.partition(ofSlot: slot)
@@ -100,7 +100,7 @@ extension RESPConnection {
                 }
                 if case .refused(let text) = listenerRole.route(of: slot, mayReadReplica: false) { return fail(text) }
             }
-            guard known.insert(key).inserted else { continue }
+            guard !transaction.isWatching(key, in: database), seen.insert(key).inserted else { continue }
             guard transaction.watches.count + wanted.count < settings.watchedKeys else {
                 return fail("ERR too many watched keys: at most \(settings.watchedKeys)")
             }

@@ -27,6 +27,8 @@ struct Transaction {
     /// The size of the queue.
     private(set) var bytes = 0
     private(set) var watches: [WatchedKey] = []
+    /// The keys in `watches`, by database.
+    private var watchedKeys: [Int: Set<[UInt8]>] = [:]
     private var hasRefusal = false
     /// True from the first part of a long command until it is queued, which never happens if a part is refused.
     private var lacksLongCommand = false
@@ -36,8 +38,14 @@ struct Transaction {
 
     static func size(of arguments: [[UInt8]]) -> Int { arguments.reduce(0) { $0 + $1.count + 16 } }
 
-    mutating func watch(_ keys: [WatchedKey]) { watches += keys }
-    mutating func unwatch() { watches = [] }
+    func isWatching(_ key: [UInt8], in database: Int) -> Bool { watchedKeys[database]?.contains(key) ?? false }
+
+    mutating func watch(_ keys: [WatchedKey]) {
+        watches += keys
+        for key in keys { watchedKeys[key.watch.database, default: []].insert(key.watch.key) }
+    }
+
+    mutating func unwatch() { (watches, watchedKeys) = ([], [:]) }
 
     mutating func open() {
         assert(!isOpen && queue.isEmpty, "transactions are not nested")
