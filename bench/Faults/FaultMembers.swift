@@ -127,10 +127,15 @@ extension NodeStatus {
 
     /// Returns true if all nodes have the same placement and exactly the replicas that it gives them. With `isMember`,
     /// the node `name` must be a member with replicas, and otherwise it must be gone.
-    static func isSettled(_ statuses: [NodeStatus], _ name: String, isMember: Bool) -> Bool {
-        statuses.allSatisfy { status in
+    ///
+    /// Reads no further than the first status that is missing or unsettled.
+    static func isSettled(_ statuses: some Sequence<NodeStatus?>, _ name: String, isMember: Bool) -> Bool {
+        var previous: NodeStatus?
+        return statuses.allSatisfy { status in
+            guard let status else { return false }
+            defer { previous = status }
             let isPlaced = status.partitions.contains { $0.replicas.contains(name) }
-            return status.placementEpoch == statuses.first?.placementEpoch && !status.partitions.isEmpty
+            return status.placementEpoch == (previous ?? status).placementEpoch && !status.partitions.isEmpty
                 && isPlaced == isMember && status.nodes.contains { $0.name == name } == isMember
                 && status.partitions.allSatisfy {
                     $0.owner != nil && $0.replicas.contains(status.node) == ($0.role != "none")
@@ -173,10 +178,15 @@ enum MemberCommand {
         _ load: FailoverLoad?
     ) throws -> Bool {
         let look = BackgroundTask {
-            wait(FaultScene.timeout) { () -> Bool? in
-                let statuses = nodes.compactMap(NodeStatus.ask)
-                let isSettled = NodeStatus.isSettled(statuses, name, isMember: isMember)
-                return statuses.count == nodes.count && isSettled ? true : nil
+            // A status costs milliseconds of CPU on both sides, which would show in the latency under test. So each
+            // poll starts with the node at which the last one stopped, and usually asks no other.
+            var lagging = 0
+            return wait(FaultScene.timeout) { () -> Bool? in
+                let statuses = (lagging..<lagging + nodes.count).lazy.map { position in
+                    lagging = position % nodes.count
+                    return NodeStatus.ask(nodes[lagging])
+                }
+                return NodeStatus.isSettled(statuses, name, isMember: isMember) ? true : nil
             } ?? false
         }
         if let load { return try look.wait(load, seconds: 2 * FaultScene.timeout) }

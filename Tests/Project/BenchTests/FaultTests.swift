@@ -105,6 +105,15 @@ struct FaultTests {
         #expect(!NodeStatus.isSettled([first, empty], "n2", isMember: true))
         let surplus = try status("n3", names: both, replicas: both, role: "follower")
         #expect(!NodeStatus.isSettled([first, second, surplus], "n2", isMember: true))
+        #expect(!NodeStatus.isSettled([first, nil], "n2", isMember: true))
+        let ahead = try status("n2", epoch: 9, names: both, replicas: both, role: "follower")
+        var asked = 0
+        let statuses = [first, ahead, second].lazy.map { status -> NodeStatus? in
+            asked += 1
+            return status
+        }
+        #expect(!NodeStatus.isSettled(statuses, "n2", isMember: true))
+        #expect(asked == 2)
 
         let change = PlacementChange(from: old, to: first, seconds: 1)
         #expect(change.moved == 1 && change.replicas == 2 && change.share == 0.5 && change.mostToMean == 1)
