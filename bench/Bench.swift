@@ -61,7 +61,8 @@ struct ServerOptions: ParsableArguments {
     /// Returns the path of the vencejo program. Throws if there is none.
     func findVencejo() throws -> String {
         guard let binary = VencejoCluster.findBinary(vencejo) else {
-            throw BenchError("no vencejo binary\(vencejo.map { " at \($0)" } ?? " next to this one")")
+            guard let vencejo else { throw BenchError("no vencejo binary next to this one: give --vencejo") }
+            throw BenchError("no vencejo binary at \(vencejo): --vencejo must name an executable file")
         }
         return binary
     }

@@ -1,3 +1,5 @@
+import Foundation
+
 /// The `[slo]` of the nodes under test.
 struct Objectives {
     /// More than 99.95 % of handshakes must succeed. `[slo]` has no setting for this.
@@ -56,7 +58,11 @@ struct Objectives {
             }
         let missed: [String] = figures.compactMap { name, value in
             guard let value else { return "\(name) was not measured" }
-            return value > self[name] ? "\(name) \(format(value)) > \(self[name])" : nil
+            let limit = self[name]
+            guard value > limit else { return nil }
+            // Rounding must not hide a near miss.
+            let shown = [format(value), String(format: "%g", value)].first { (Double($0) ?? limit) > limit }
+            return "\(name) \(shown ?? String(value)) > \(limit)"
         }
         return missed + phase.shortfalls
     }

@@ -29,7 +29,7 @@ struct Propagation: ParsableCommand {
     @OptionGroup var limits: ThresholdOptions
 
     func validate() throws {
-        guard (2...9).contains(nodes) else { throw ValidationError("--nodes must be 2 to 9") }
+        try requireOption("nodes", nodes, in: 2...9)
         guard (nodes...19_000).contains(subscribers), subscribers % nodes == 0 else {
             throw ValidationError("--subscribers must be a multiple of --nodes, at most 19000")
         }

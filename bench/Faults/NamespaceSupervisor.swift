@@ -22,11 +22,11 @@ struct NamespaceSupervisor {
         arguments += CommandLine.arguments.dropFirst() + ["--inside", workspace.path]
         Self.child = try Spawner(inheritsOtherDescriptors: true).start(arguments)
         for number in [SIGINT, SIGTERM, SIGHUP] {
-            signal(number) { _ in _ = Glibc.kill(NamespaceSupervisor.child, SIGTERM) }
+            signal(number) { _ = Glibc.kill(NamespaceSupervisor.child, $0) }
         }
         var status: Int32 = 0
         while waitpid(Self.child, &status, 0) < 0, errno == EINTR {}
         FaultDisks.removeGroup(of: Self.child)
-        return status & 0x7f == 0 ? status >> 8 & 0xff : 128 + status & 0x7f
+        return ExitStatus(waitStatus: status).shellCode
     }
 }

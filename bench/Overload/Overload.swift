@@ -73,34 +73,20 @@ struct Overload: ParsableCommand {
             let after = phase("after the flood", capacity / 20, short, flood, probe)
             let isSettled = flood.settle(within: patience, meanwhile: probe.poll) != nil
             var report = makeReport([unprotected, before, during, after], capacity: capacity)
-            let lost = [before, during, after].reduce(0) { $0 + $1.alerts.lost }
-            let answered = after.flood.rejected + after.flood.accepted
-            let rejected = answered > 0 ? 100 * Double(after.flood.rejected) / Double(answered) : nil
-            report.goals = [
-                goal("critical p99 during the flood, ms", during.alerts.latency.p99, atMost: criticalP99),
-                goal("critical deliveries lost or repeated", Double(lost), atMost: 0),
-                goal("stored low-priority deliveries lost or repeated", Double(abs(flood.undelivered)), atMost: 0),
-                goal("disconnects and other errors", Double(flood.failures), atMost: 0),
-                goal("seconds until all publishers may resume", recovery, atMost: patience),
-                goal("publishes rejected after that, %", rejected, atMost: 1),
-            ]
-            if report.goals[0].isMet == true, unprotected.alerts.lost == 0,
-                unprotected.alerts.latency.p99 <= criticalP99
-            {
-                report.goals[0].remarks = "also met without priorities: raise --factor or --fan-out to compare"
-            }
-            if !isSettled, flood.undelivered != 0 {
-                report.goals[2].remarks = "includes deliveries still in flight: raise --patience to rule them out"
-            }
-            if recovery == nil {
-                report.goals[4].remarks = "timed out: raise --patience to measure it"
-                report.goals[5].remarks = "includes late replies to the flood"
-            }
-            report.breaches = report.goals.filter { $0.isMet != true }.map { "target missed: \($0.name)" }
-            // Rejections prove nothing: a busy machine causes them too, and a short flood may only be queued.
-            if factor <= 1 || Double(during.flood.accepted) > 0.9 * during.rate * seconds {
-                report.breaches.append("inconclusive: the flood did not overload the cluster, so raise --factor")
-            }
+            let verdict = OverloadVerdict(
+                factor: factor,
+                acceptedShare: Double(during.flood.accepted) / (during.rate * seconds),
+                criticalP99: during.alerts.latency.p99,
+                unprotectedP99: unprotected.alerts.lost == 0 ? unprotected.alerts.latency.p99 : .infinity,
+                criticalLost: [before, during, after].reduce(0) { $0 + $1.alerts.lost },
+                undelivered: flood.undelivered,
+                isSettled: isSettled,
+                failures: flood.failures,
+                recovery: recovery,
+                afterRecovery: after.flood,
+                limits: (criticalP99, patience)
+            )
+            (report.goals, report.breaches) = (verdict.goals, verdict.breaches)
             return report
         }
         try output.write(report)
@@ -152,17 +138,6 @@ struct Overload: ParsableCommand {
         let tally = flood.offer(rate: rate, seconds: seconds)
         while done.wait(timeout: .now()) == .timedOut { flood.poll() }
         return Phase(name: name, seconds: seconds, rate: rate, flood: tally, alerts: alerts)
-    }
-
-    private func goal(_ name: String, _ value: Double?, atMost limit: Double) -> Goal {
-        Goal(
-            name: name,
-            required: "at most \(format(limit))",
-            limit: limit,
-            isMinimum: false,
-            measured: value,
-            remarks: ""
-        )
     }
 
     private func makeReport(_ phases: [Phase], capacity: Double) -> BenchmarkReport {

@@ -8,7 +8,7 @@ final class ServerProcess {
     private(set) var pid: pid_t
     private let arguments: [String]
     /// The wait status, if `isRunning` has found that the server exited.
-    private var exitStatus: Int32?
+    private var exitStatus: ExitStatus?
 
     /// Starts `arguments[0]`, and appends its standard output and error to `logPath`.
     init(name: String, arguments: [String], logPath: String) throws {
@@ -79,7 +79,7 @@ final class ServerProcess {
         guard pid > 0 else { return false }
         var status: Int32 = 0
         guard waitpid(pid, &status, WNOHANG) == pid else { return true }
-        exitStatus = status
+        exitStatus = ExitStatus(waitStatus: status)
         ChildProcesses.remove(pid)
         pid = 0
         return false
@@ -89,10 +89,7 @@ final class ServerProcess {
     func logTail(lines: Int = 15) -> String {
         let text = (try? String(contentsOfFile: logPath, encoding: .utf8)) ?? "(no log)"
         var tail = text.split(separator: "\n").suffix(lines)
-        if !isRunning, let exitStatus {
-            let signal = exitStatus & 0x7f
-            tail.append(signal == 0 ? "(exit code \(exitStatus >> 8 & 0xff))" : "(killed by signal \(signal))")
-        }
+        if !isRunning, let exitStatus { tail.append("(\(exitStatus))") }
         return tail.joined(separator: "\n")
     }
 
@@ -161,13 +158,19 @@ struct BenchError: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
+/// Unlike `access` alone, this is false for directories.
+func isExecutableFile(_ path: String) -> Bool {
+    var status = stat()
+    return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG && access(path, X_OK) == 0
+}
+
 /// Returns the path of a program on the PATH.
 func findExecutable(_ name: String) -> String? {
-    if name.contains("/") { return access(name, X_OK) == 0 ? name : nil }
+    if name.contains("/") { return isExecutableFile(name) ? name : nil }
     let path = ProcessInfo.processInfo.environment["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
     for directory in path.split(separator: ":") {
         let candidate = "\(directory)/\(name)"
-        if access(candidate, X_OK) == 0 { return candidate }
+        if isExecutableFile(candidate) { return candidate }
     }
     return nil
 }

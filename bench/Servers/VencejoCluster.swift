@@ -10,14 +10,14 @@ final class VencejoCluster {
 
     /// Returns the named program, or by default the one in the directory of this program. Returns nil if there is none.
     static func findBinary(_ named: String?) -> String? {
-        if let named { return access(named, X_OK) == 0 ? named : nil }
+        if let named { return isExecutableFile(named) ? named : nil }
         var buffer = [CChar](repeating: 0, count: 4096)
         let length = readlink("/proc/self/exe", &buffer, buffer.count - 1)
         guard length > 0 else { return nil }
         let own = String(decoding: buffer.prefix(length).map { UInt8(bitPattern: $0) }, as: UTF8.self)
         guard let slash = own.lastIndex(of: "/") else { return nil }
         let candidate = own[..<slash] + "/vencejo"
-        return access(String(candidate), X_OK) == 0 ? String(candidate) : nil
+        return isExecutableFile(String(candidate)) ? String(candidate) : nil
     }
 
     /// Where a node runs.

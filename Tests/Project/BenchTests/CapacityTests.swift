@@ -35,6 +35,8 @@ import Testing
         #expect(objectives.missed(by: surge) == [])
         surge.seconds = 2
         #expect(objectives.missed(by: surge) == ["seconds to subscribe 2.00 > 1.5"])
+        surge.seconds = 1.50123456
+        #expect(objectives.missed(by: surge) == ["seconds to subscribe 1.50123 > 1.5"])
 
         var joining = CapacityPhase(kind: .handshakes, label: "step", connections: 1, seconds: 1, tally: surge.tally)
         joining.tally.subscribes.record(1_000_000)

@@ -28,6 +28,7 @@ extension RealProcesses {
                 ("publish --seconds 0", "--seconds must be more than 0"),
                 ("failover --interval-ms 0", "--interval-ms must be at least 0.1"),
                 ("overload --vencejo /bin/false", "(exit code 1)"),
+                ("overload --vencejo /bin", "--vencejo must name an executable file"),
             ]
         )
         func errors(command: String, expected: String) async throws {
