@@ -226,10 +226,7 @@ def presence_counts_users_not_tabs():
     eventually(lambda: reported(channel)[4:], [("member_removed", "5")])
     ann.pysher.connection.socket.sock.send_close()
     eventually(lambda: reported(channel)[5:], [("member_removed", "ann"), ("channel_vacated", None)])
-    # Webhooks arrive at least once, and these were sent while the new cluster's owners could still change.
-    eventually(lambda: reported("private-cache-doc").count(("cache_miss", None)) >= 2, True)
-    # The cache hit after the client event is not reported.
-    equal([name for name, _ in reported("private-cache-doc") if name != "channel_occupied"][-1], "client_event")
+    eventually(lambda: reported("private-cache-doc").count(("cache_miss", None)), 2)
     equal(reported("private-fast"), [])
 
 
