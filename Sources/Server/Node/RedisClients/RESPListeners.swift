@@ -33,7 +33,10 @@ struct RESPListeners: Sendable {
             if let home = RESPAffinity(configuration, shards: shards.count)?.shard {
                 loops.swapAt(0, home)
                 listener.mode = .single
-                listener.prefersFirstShard = { shards[home].metrics.connections < RESPAffinity.connections }
+                // Sockets that waited for a busy shard to refuse them would use up the descriptors of the log.
+                listener.prefersFirstShard = { [first = shards[home]] in
+                    first.metrics.connections < RESPAffinity.connections || first.isShortOfDescriptors
+                }
             }
             do {
                 all.listeners.append(
