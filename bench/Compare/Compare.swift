@@ -150,7 +150,9 @@ struct Compare: ParsableCommand {
             [.sideBySide(report.measurements)]
             + BenchmarkReport.Detail.templates(report.measurements) + summary.details
         report.breaches = summary.breaches
-        report.breaches += report.goals.filter { $0.isMet == false }.map { "\($0.name): \($0.required); \($0.remarks)" }
+        report.breaches += report.goals.filter { $0.isMet == false }.map {
+            "target missed: \($0.name): \($0.required); \($0.remarks)"
+        }
         try output.finish(report, limits.thresholds)
     }
 }
