@@ -65,10 +65,12 @@ struct NodeStorage: Sendable {
     }
 
     private static func openLog(_ setup: NodeSetup) throws -> (LogStore<PosixDisk>, Recovery) {
-        try LogStore<PosixDisk>.open(
+        var settings = LogSettings(setup.configuration)
+        settings.flushStepFiles = DescriptorWatch.flushFiles(limit: setup.descriptorLimit)
+        return try LogStore<PosixDisk>.open(
             disk: PosixDisk(minFreeBytes: setup.configuration.log.minFreeDisk),
             directory: setup.own.dataDirectory,
-            settings: LogSettings(setup.configuration),
+            settings: settings,
             seed: SecureRandom.number()
         )
     }

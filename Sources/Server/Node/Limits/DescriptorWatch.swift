@@ -11,11 +11,16 @@ struct DescriptorWatch {
     private var wasShort = false
 
     init(limit: UInt64, logger: Logger) {
-        let kept = min(256, limit / 8)
+        let kept = Self.reserve(of: limit)
         ceiling = Int32(clamping: limit - kept)
         last = Int32(clamping: limit - kept / 2)
         self.logger = logger
     }
+
+    /// The files that a flush of the log may hold open: half of the descriptors that clients never get.
+    static func flushFiles(limit: UInt64) -> Int { max(1, Int(reserve(of: limit) / 4)) }
+
+    private static func reserve(of limit: UInt64) -> UInt64 { min(256, limit / 8) }
 
     /// Logs a warning when clients begin to be refused for lack of descriptors.
     mutating func check(_ gateway: GatewayShard, _ resp: RESPShard? = nil) {

@@ -79,10 +79,11 @@ extension Disk {
     /// After an error, files that were already renamed are removed, too. With several files in the list, all of them
     /// must therefore be new.
     func replace(_ files: [WholeFile]) throws(DiskError) {
-        var opened: [DiskFile] = []
-        defer { for file in opened { close(file) } }
         var renamed = 0
         do throws(DiskError) {
+            var opened: [DiskFile] = []
+            // Closing them here leaves a descriptor for the directories.
+            defer { for file in opened { close(file) } }
             for file in files {
                 let made = try open(file.temporary, creating: true)
                 opened.append(made)

@@ -140,10 +140,24 @@ package final class PosixDisk: Disk {
     }
 
     package func synchronizeDirectory(_ path: String) throws(DiskError) {
-        let descriptor = vencejo_open(path, O_RDONLY | O_DIRECTORY, 0)
-        guard descriptor >= 0 else { throw DiskError(.synchronizeDirectory, path, errno) }
+        let descriptor = try openForSync(directory: path)
         defer { _ = Glibc.close(descriptor) }
         try synchronizeDirectory(descriptor, path: path)
+    }
+
+    /// Waits up to five seconds for a free descriptor, because a failed sync stops the node.
+    private func openForSync(directory path: String) throws(DiskError) -> Int32 {
+        var retries = 500
+        while true {
+            let descriptor = vencejo_open(path, O_RDONLY | O_DIRECTORY, 0)
+            if descriptor >= 0 { return descriptor }
+            let code = errno
+            guard code == EMFILE || code == ENFILE, retries > 0 else {
+                throw DiskError(.synchronizeDirectory, path, code)
+            }
+            retries -= 1
+            usleep(10_000)
+        }
     }
 
     private func synchronizeDirectory(_ descriptor: Int32, path: String) throws(DiskError) {

@@ -1,0 +1,42 @@
+import Foundation
+import Glibc
+import Testing
+
+@testable import LogStorage
+
+/// Each test has its own process, because the limit applies to all threads.
+@Suite struct DescriptorShortageTests {
+    private static func takeAllDescriptors() throws -> [Int32] {
+        let count = try PosixDisk().list("/proc/self/fd").count + 32
+        var limit = rlimit(rlim_cur: rlim_t(count), rlim_max: rlim_t(count))
+        try #require(setrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) == 0)
+        return (0..<count).map { _ in open("/dev/null", O_RDONLY) }.filter { $0 >= 0 }
+    }
+
+    @Test("replacing files needs no more descriptors than there are files")
+    func replacing() async {
+        await #expect(processExitsWith: .success) {
+            let (disk, directory) = (PosixDisk(), try TemporaryDirectory())
+            let names = ["a", "b", "c"]
+            let files = names.map { WholeFile(path: "\(directory.path)/\($0)", directory: directory.path, bytes: [1]) }
+            for descriptor in try DescriptorShortageTests.takeAllDescriptors().prefix(files.count) { close(descriptor) }
+            try disk.replace(files)
+            #expect(try disk.list(directory.path) == names)
+        }
+    }
+
+    @Test("a directory sync waits for a descriptor, but not forever")
+    func waiting() async {
+        await #expect(processExitsWith: .success) {
+            let taken = try DescriptorShortageTests.takeAllDescriptors()
+            #expect(throws: DiskError(.synchronizeDirectory, "/tmp", EMFILE)) {
+                try PosixDisk().synchronizeDirectory("/tmp")
+            }
+            Thread.detachNewThread {
+                usleep(100_000)
+                for descriptor in taken { close(descriptor) }
+            }
+            try PosixDisk().synchronizeDirectory("/tmp")
+        }
+    }
+}
