@@ -18,6 +18,16 @@ extension RealProcesses {
             return options
         }
 
+        private static func start(_ cluster: ProcessCluster, descriptors: Int, log: Lines) throws -> ChildProcess {
+            let command = """
+                ulimit -n \(descriptors); exec '\(try Executable.vencejo())' serve --node n1 \
+                --config '\(cluster.configurationPath)' --stop-with-input
+                """
+            return try ChildProcess.start("/bin/sh", ["-c", command], environment: Executable.environment()) {
+                log.append($0)
+            }
+        }
+
         private static func descriptors(_ pid: pid_t) -> Int {
             (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count) ?? -1
         }
@@ -75,15 +85,7 @@ extension RealProcesses {
         func fewDescriptors() async throws {
             try await ProcessCluster.run(Self.standalone()) { cluster in
                 let lines = Lines()
-                let command = """
-                    ulimit -n 128; exec '\(try Executable.vencejo())' serve --node n1 \
-                    --config '\(cluster.configurationPath)' --stop-with-input
-                    """
-                let child = try ChildProcess.start(
-                    "/bin/sh",
-                    ["-c", command],
-                    environment: Executable.environment()
-                ) { lines.append($0) }
+                let child = try Self.start(cluster, descriptors: 128, log: lines)
                 defer { child.signal(SIGKILL) }
                 _ = try await eventually(within: 30) { await cluster.admin(0).unreadiness() == nil }
                 try #require(child.exit == nil, "\(lines.all.suffix(10))")
@@ -110,6 +112,62 @@ extension RealProcesses {
                 #expect(lines.contains("descriptor"), "a warning names the limit: \(lines.all)")
                 child.signal(SIGTERM)
                 #expect(await child.wait() == .code(0))
+            }
+        }
+
+        @Test(
+            "a surge of Redis clients at the descriptor limit leaves the log's reserve free",
+            .enabled(if: ProcessInfo.processInfo.activeProcessorCount == 2, "only two-core nodes hand sockets over"),
+            .timeLimit(.minutes(3))
+        )
+        func redisSurge() async throws {
+            var options = Self.standalone()
+            (options.hasRedisClients, options.clusterKeys) = (true, "")
+            try await ProcessCluster.run(options) { cluster in
+                let (limit, reserve, port) = (256, 32, cluster.nodes[0].resp)
+                let child = try Self.start(cluster, descriptors: limit, log: Lines())
+                defer { child.signal(SIGKILL) }
+                try #require(try await eventually(within: 30) { await cluster.admin(0).unreadiness() == nil })
+                let first = try await RedisSocket.connect(port)
+                let held = try (0..<limit).map { _ in try PlainSocket.dial(port) }
+                defer { for socket in held { close(socket) } }
+                // The shards share one core, so the one that accepts runs ahead of the other.
+                _ = try await Executable.run("/usr/bin/taskset", ["-a", "-c", "-p", "0", "\(child.pid)"], within: 30)
+                var most = 0
+                for _ in 0..<10 {
+                    child.signal(SIGSTOP)
+                    let surge = try (0..<500).map { _ in try PlainSocket.dial(port) }
+                    defer { for socket in surge { close(socket) } }
+                    child.signal(SIGCONT)
+                    var last = pollfd(fd: surge[499], events: Int16(POLLIN), revents: 0)
+                    repeat {
+                        try Task.checkCancellation()
+                        most = max(most, Self.descriptors(child.pid))
+                    } while poll(&last, 1, 0) == 0
+                }
+                #expect((limit - 2 * reserve..<limit - reserve / 2).contains(most))
+                #expect(try await first.call("SET", "a", "1").text == "OK")
+            }
+        }
+
+        @Test("the log is flushed while clients hold all the descriptors that they may", .timeLimit(.minutes(3)))
+        func flushAtLimit() async throws {
+            var options = Self.standalone()
+            (options.hasRedisClients, options.clusterKeys, options.partitions) = (true, "threads = 2", 64)
+            try await ProcessCluster.run(options) { cluster in
+                let child = try Self.start(cluster, descriptors: 256, log: Lines())
+                defer { child.signal(SIGKILL) }
+                try #require(try await eventually(within: 60) { await cluster.admin(0).unreadiness() == nil })
+                let client = try await RedisSocket.connect(cluster.nodes[0].resp)
+                let held = try (0..<256).map { _ in try PlainSocket.dial(cluster.nodes[0].resp) }
+                defer { for socket in held { close(socket) } }
+                let message = String(repeating: "x", count: 2000)
+                let publishes = (0..<256).map { ["PUBLISH", "room\($0)", message] }
+                let isFlushed = try await eventually(within: 60) {
+                    _ = try await client.pipeline(publishes)
+                    return try await cluster.metric("log_segment_files", of: 0) ?? 0 >= 64
+                }
+                #expect(isFlushed && child.exit == nil)
             }
         }
 
