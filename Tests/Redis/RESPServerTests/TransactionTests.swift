@@ -157,6 +157,12 @@ struct TransactionTests {
         // A search of the list for each key would take minutes, and the client gives up after 30 seconds.
         #expect(client.call([Array("WATCH".utf8)] + keys[..<100_000]) == "OK")
         #expect(client.call([Array("WATCH".utf8)] + keys[..<100_000]) == "OK", "nothing new")
+        // So would a pass over the list for each command.
+        let deadline = ContinuousClock.now + .seconds(60)
+        for key in keys[..<10_000] {
+            try #require(client.call([Array("WATCH".utf8), key]) == "OK")
+            try #require(.now < deadline)
+        }
         #expect(client.call([Array("WATCH".utf8)] + keys).hasPrefix("-ERR too many watched keys: at most 100000"))
         await server.stop()
     }
