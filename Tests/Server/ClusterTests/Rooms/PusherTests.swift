@@ -40,8 +40,12 @@ extension RealProcesses {
         }
 
         /// Starts the nodes. Returns their ports, and what a script needs to kill the third and drain the second.
-        private func start(_ cluster: ProcessCluster) async throws -> (ports: String, faults: [String]) {
+        private func start(_ cluster: ProcessCluster, in mode: RunMode) async throws -> (
+            ports: String, faults: [String]
+        ) {
             try await cluster.startAndAwaitReady()
+            // A new owner may send webhooks again, and the scripts count them exactly.
+            if mode == .cluster { try await cluster.awaitPreferredOwners() }
             let victim = try #require(cluster.child(2))
             return (
                 cluster.nodes.map { String($0.gateway) }.joined(separator: ","),
@@ -58,7 +62,7 @@ extension RealProcesses {
             let receiver = String(try FreePorts.take(1)[0])
             let url = mode == .cluster ? "http://127.0.0.1:\(receiver)/" : ""
             try await ProcessCluster.run(options(mode, webhookURL: url)) { cluster in
-                let (ports, faults) = try await start(cluster)
+                let (ports, faults) = try await start(cluster, in: mode)
                 let arguments = [ports, mode.rawValue, receiver] + faults
                 let result = try await Python.run("Pusher/scenarios.py", arguments, within: 240)
                 #expect(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")
@@ -72,7 +76,7 @@ extension RealProcesses {
         func laravel() async throws {
             let node = try #require(installed("node"))
             try await ProcessCluster.run(options(.cluster)) { cluster in
-                let (ports, faults) = try await start(cluster)
+                let (ports, faults) = try await start(cluster, in: .cluster)
                 let arguments: [String] = [Python.script("Pusher/laravel.mjs")] + Self.libraries + [ports] + faults
                 let result = try await Executable.run(node, arguments, within: 240)
                 #expect(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")
