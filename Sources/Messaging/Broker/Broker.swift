@@ -161,6 +161,15 @@ package final class Broker {
         _modify { yield &context.outbox }
     }
 
+    /// Exchanges the outbox for an empty one, which keeps the capacity of both. Returns false if there is nothing in it.
+    /// Reading `outbox` from another module would retain all of its arrays.
+    package func takeOutbox(into empty: inout Outbox) -> Bool {
+        assert(empty.isEmpty, "nothing is carried out twice")
+        guard !context.outbox.isEmpty else { return false }
+        swap(&empty, &context.outbox)
+        return true
+    }
+
     /// Advances the clock. Call it about every 10 ms, and before each batch of inputs.
     package func advance(now: Instant, wall: Timestamp) { timekeeper.advance(to: now, wall: wall) }
 
@@ -500,7 +509,11 @@ package final class Broker {
     }
 
     /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
-    package var largestKeyspace: Int { context.replicas.all.reduce(0) { max($0, $1.saver.keyFootprint) } }
+    package var largestKeyspace: Int {
+        (settings.partitions..<settings.allPartitions).reduce(0) { largest, number in
+            max(largest, context.replicas[GroupID(partition: PartitionID(UInt32(number)))]?.saver.keyFootprint ?? 0)
+        }
+    }
 
     /// Entries that this node has answered before a majority confirmed them.
     package var keyEntriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }

@@ -192,12 +192,19 @@ import Testing
         var state = try state()
         var deletions = RoomDeletions()
         let (room, audience) = (RoomName("short:a"), Audience())
-        let (commands, _) = deletions.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = deletions.next(
+            &state,
+            audience,
+            isPressing: true,
+            time: 100_000,
+            at: .zero,
+            vacancy: .seconds(60)
+        )
         #expect(commands.map(\.ending) == [[room]])
         #expect(!state.isVacant(room))
-        let mayRegister = deletions.mayRegister(room, state, audience, settings)
+        let mayRegister = deletions.mayRegister(room, state, audience)
         deletions.ended()
-        let mayRegisterLater = deletions.mayRegister(room, state, audience, settings)
+        let mayRegisterLater = deletions.mayRegister(room, state, audience)
         #expect(!mayRegister)
         #expect(mayRegisterLater)
     }
@@ -208,10 +215,17 @@ import Testing
         var deletions = RoomDeletions()
         let audience = Audience()
         func mayRegister(_ room: String) -> Bool {
-            deletions.mayRegister(RoomName(room), state, audience, settings)
+            deletions.mayRegister(RoomName(room), state, audience)
         }
         let mayRegisterBefore = mayRegister("b")
-        let (commands, _) = deletions.next(&state, audience, isPressing: true, time: 100_000, at: .zero, settings)
+        let (commands, _) = deletions.next(
+            &state,
+            audience,
+            isPressing: true,
+            time: 100_000,
+            at: .zero,
+            vacancy: .seconds(60)
+        )
         #expect(commands.map(\.told) == [[RoomName("b")]])
         let mayRegisterMeanwhile = mayRegister("c")
         deletions.ended()

@@ -39,12 +39,7 @@ struct RoomDeletions {
 
     /// Returns whether a node may register the room immediately. If not, the answer must wait, because the room may be
     /// about to be deleted.
-    mutating func mayRegister(
-        _ room: RoomName,
-        _ state: PartitionState,
-        _ audience: Audience,
-        _ settings: BrokerSettings
-    ) -> Bool {
+    mutating func mayRegister(_ room: RoomName, _ state: PartitionState, _ audience: Audience) -> Bool {
         if ending.contains(room) { return false }
         guard state.format >= PartitionState.deletionFormat, state.isVacant(room),
             state.stores(room)
@@ -77,9 +72,9 @@ struct RoomDeletions {
         isPressing: Bool,
         time: Timestamp,
         at now: Instant,
-        _ settings: BrokerSettings
+        vacancy: Interval
     ) -> (commands: [Command], visited: Int) {
-        let timeout = settings.vacancy.nanoseconds / 1_000_000
+        let timeout = vacancy.nanoseconds / 1_000_000
         let since = isPressing ? time : time - min(time, timeout)
         var names = state.vacantRooms(since: since, limit: RoomDeletions.most)
         if isPressing { names += state.overdueRooms(at: time, limit: RoomDeletions.most) }

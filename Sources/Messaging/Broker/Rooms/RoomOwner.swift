@@ -570,7 +570,7 @@ final class RoomOwner: Owner {
             isPressing: isPressing,
             time: timeOfEntry(),
             at: now,
-            context.settings
+            vacancy: context.settings.vacancy
         )
         for command in commands { gather { $0.end(command.ending, told: command.told) } }
         return visited
@@ -582,9 +582,7 @@ final class RoomOwner: Owner {
     }
 
     /// Returns false if the answer must wait, because the room may be about to be deleted.
-    private func mayRegister(_ room: RoomName) -> Bool {
-        deletions.mayRegister(room, state, audience, context.settings)
-    }
+    private func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, state, audience) }
 
     // MARK: Sweeping the log
 

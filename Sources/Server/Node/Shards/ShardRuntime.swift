@@ -73,8 +73,8 @@ final class ShardRuntime: @unchecked Sendable {
 
     private var lateness = LoopLateness()
     private var descriptors: DescriptorWatch
-    /// An empty outbox, kept to reuse the capacity of its arrays.
-    private var emptied = Outbox()
+    /// The broker's requests that `step` is carrying out. Empty at other times.
+    private var box = Outbox()
     private var outgoing: ShardInboxes.Batch
 
     /// The time between two attempts to write to a full disk.
@@ -241,12 +241,9 @@ final class ShardRuntime: @unchecked Sendable {
         if shard.index == 0, node.mesh?.gauges.isBusy == true { node.mesh?.measureLinks() }
         broker.resumeApplying()
         var rounds = 0
-        var box = Outbox()
-        swap(&box, &emptied)
         repeat {
             broker.settle()
-            guard !broker.outbox.isEmpty else { break }
-            swap(&box, &broker.outbox)
+            guard broker.takeOutbox(into: &box) else { break }
             if !box.peers.isEmpty {
                 node.mesh?.send(box.peers, from: shard.index)
                 // This thread writes Redis key entries itself, so flush first to let followers write in parallel. A
@@ -276,7 +273,6 @@ final class ShardRuntime: @unchecked Sendable {
             box.removeAll()
             rounds += 1
         } while rounds < 16
-        swap(&box, &emptied)
         if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }
         // There may be more work. It waits for the next turn, so that sockets are read in between.
         if rounds == 16 || broker.hasPostponed { shard.setNeeds(.step) }
