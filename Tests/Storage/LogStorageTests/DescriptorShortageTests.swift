@@ -6,9 +6,12 @@ import Testing
 
 /// Each test has its own process, because the limit applies to all threads.
 @Suite struct DescriptorShortageTests {
-    private static func takeAllDescriptors() throws -> [Int32] {
+    /// Lowers the limit, and opens files up to it.
+    static func takeAllDescriptors() throws -> [Int32] {
         let count = try PosixDisk().list("/proc/self/fd").count + 32
-        var limit = rlimit(rlim_cur: rlim_t(count), rlim_max: rlim_t(count))
+        var limit = rlimit()
+        try #require(getrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) == 0)
+        limit.rlim_cur = rlim_t(count)
         try #require(setrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) == 0)
         return (0..<count).map { _ in open("/dev/null", O_RDONLY) }.filter { $0 >= 0 }
     }
@@ -23,6 +26,12 @@ import Testing
             try disk.replace(files)
             #expect(try disk.list(directory.path) == names)
         }
+    }
+
+    @Test("only a lack of descriptors gets the advice to raise the limit")
+    func advice() {
+        #expect("\(StorageError.poisoned(DiskError(.synchronizeDirectory, "wal", EMFILE)))".contains("ulimit -n"))
+        #expect("\(DiskError(.write, "wal/1", EIO))" == "write wal/1: Input/output error")
     }
 
     @Test("a directory sync waits for a descriptor, but not forever")

@@ -153,13 +153,10 @@ struct SpaceReclaimerTests {
     func fewDescriptors() async {
         // The limit applies to the whole process.
         await #expect(processExitsWith: .success) {
-            let count = try PosixDisk().list("/proc/self/fd").count + 32
-            var limit = rlimit(rlim_cur: rlim_t(count), rlim_max: rlim_t(count))
-            try #require(setrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) == 0)
             for free in 0...2 {
                 let scene = try Scene()
                 let path = try scene.makeFile()
-                let taken = (0..<count).map { _ in open("/dev/null", O_RDONLY) }.filter { $0 >= 0 }
+                let taken = try DescriptorShortageTests.takeAllDescriptors()
                 for descriptor in taken.prefix(free) { close(descriptor) }
                 defer { for descriptor in taken.dropFirst(free) { close(descriptor) } }
                 try scene.disk.removeGradually(path)

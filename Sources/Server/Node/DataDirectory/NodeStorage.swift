@@ -3,6 +3,8 @@ import Broker
 import Cluster
 import ClusterConfiguration
 import EventLoops
+import Gateway
+import Locks
 import LogStorage
 import Logging
 import PeerProtocol
@@ -137,10 +139,26 @@ struct NodeStorage: Sendable {
         records = setup.showsBackup ? ClusterRecords() : try NodeStorage.records(in: store)
         agreed = try NodeStorage.agreed(in: store)
         let hold = HeldLog.load(from: store, setup.configuration)
-        writer = LogWriter(store: store, onFlush: onFlush) { logger.endProcess("fatal log error: \($0)") }
+        writer = LogWriter(
+            store: store,
+            onFlush: onFlush,
+            onFlushError: NodeStorage.flushErrorLog(logger),
+            onFailure: { logger.endProcess("fatal log error: \($0)") }
+        )
         directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
         watermarks = NodeWatermarks(start, directory: path, writer, logger)
+    }
+
+    /// Logs at most one line a minute, because a flush is retried every second.
+    private static func flushErrorLog(_ logger: Logger) -> @Sendable (StorageError) -> Void {
+        let lines = RankedLock(.registry, LogThrottle())
+        return { error in
+            guard let unwritten = lines.withLock({ $0.take(at: MonotonicClock.now()) }) else { return }
+            var metadata: Logger.Metadata = ["error": "\(error)"]
+            if unwritten > 0 { metadata["unwritten"] = "\(unwritten)" }
+            logger.error("cannot flush or merge the log's segments", metadata: metadata)
+        }
     }
 
     /// Throws if the directory's cluster is not the kind that the node was started for.

@@ -19,7 +19,9 @@ package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        "\(operation.rawValue) \(path): \(code == 0 ? "incomplete" : String(cString: strerror(code)))"
+        let reason = code == 0 ? "incomplete" : String(cString: strerror(code))
+        let advice = code == EMFILE ? " (raise the limit with ulimit -n, or systemd's LimitNOFILE=)" : ""
+        return "\(operation.rawValue) \(path): \(reason)\(advice)"
     }
 }
 

@@ -419,7 +419,7 @@ extension LogWriter {
             }
             return nil
         } catch {
-            fail(error)
+            if case .poisoned = error { fail(error) } else { onFlushError(error) }
             inbox.with { inbox in
                 inbox.maintenanceFailure = error
                 return ((), true)

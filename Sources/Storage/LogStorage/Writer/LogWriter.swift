@@ -101,6 +101,7 @@ package final class LogWriter: Sendable {
     private let threads = Lock<[WorkerThread]>([])
     private let onFailure: @Sendable (StorageError) -> Void
     let onFlush: @Sendable ([FlushedGroup]) -> Void
+    let onFlushError: @Sendable (StorageError) -> Void
     let syncTimes = Lock(SyncTimes())
     private let hasFailed = Atomic<Bool>(false)
 
@@ -115,14 +116,16 @@ package final class LogWriter: Sendable {
     }
 
     /// Takes over the store: nothing else may use it afterwards. The maintenance thread calls `onFlush` with the
-    /// entries that are now in segments.
+    /// entries that are now in segments, and `onFlushError` whenever a flush fails and the log remains usable.
     package init<D: Disk>(
         store: LogStore<D>,
         onFlush: @escaping @Sendable ([FlushedGroup]) -> Void = { _ in },
+        onFlushError: @escaping @Sendable (StorageError) -> Void = { _ in },
         onFailure: @escaping @Sendable (StorageError) -> Void
     ) {
         self.store = store
         self.onFlush = onFlush
+        self.onFlushError = onFlushError
         self.onFailure = onFailure
         threads.withLock { threads in
             threads.append(WorkerThread(name: "log writer") { self.write() })

@@ -171,6 +171,35 @@ extension RealProcesses {
             }
         }
 
+        @Test("a failing flush is logged once, and succeeds when the cause is gone", .timeLimit(.minutes(3)))
+        func failingFlush() async throws {
+            var options = Self.standalone()
+            (options.hasRedisClients, options.clusterKeys) = (true, "threads = 1")
+            try await ProcessCluster.run(options) { cluster in
+                let lines = Lines()
+                let child = try Self.start(cluster, descriptors: 1024, log: lines)
+                defer { child.signal(SIGKILL) }
+                try #require(try await eventually(within: 60) { await cluster.admin(0).unreadiness() == nil })
+                let groups = cluster.directory + "/data/n1/groups"
+                try FileManager.default.moveItem(atPath: groups, toPath: groups + ".away")
+                let client = try await RedisSocket.connect(cluster.nodes[0].resp)
+                let publishes = Array(repeating: ["PUBLISH", "room", String(repeating: "x", count: 2000)], count: 256)
+                func complaints() -> [String] { lines.all.filter { $0.contains("cannot flush") } }
+                let isLogged = try await eventually(within: 60) {
+                    _ = try await client.pipeline(publishes)
+                    return !complaints().isEmpty
+                }
+                try #require(isLogged, "\(lines.all.suffix(10))")
+                // Time for two retries.
+                try await Task.sleep(for: .milliseconds(2500))
+                #expect(complaints().count == 1 && complaints()[0].contains(groups), "\(complaints())")
+                try FileManager.default.moveItem(atPath: groups + ".away", toPath: groups)
+                #expect(
+                    try await eventually(within: 30) { try await cluster.metric("log_segment_files", of: 0) ?? 0 > 0 }
+                )
+            }
+        }
+
         @Test("the event loops keep up under load", .thorough, .timeLimit(.minutes(3)))
         func lag() async throws {
             try await ProcessCluster.run(Self.standalone()) { cluster in
