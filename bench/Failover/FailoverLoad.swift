@@ -65,6 +65,10 @@ final class FailoverLoad {
     /// it does not overload a recovering cluster.
     static let longestRetryDelay: UInt64 = 160_000_000
 
+    /// Doubling an array of records stalls the load for tens of milliseconds, which would count as the cluster's pause.
+    /// The reserved memory takes no pages until it is used.
+    private static let reservedRecords = 1 << 22
+
     /// `name` is the prefix of the rooms' names.
     convenience init(
         cluster: VencejoCluster,
@@ -87,6 +91,9 @@ final class FailoverLoad {
         var table = SymbolTable()
         roomNumbers = layout.rooms.map { ($0, table.number(of: $0)) }
         rooms = table
+        publishes.reserveCapacity(Self.reservedRecords)
+        due.reserveCapacity(Self.reservedRecords)
+        observations.reserveCapacity(Self.reservedRecords)
     }
 
     /// Connects all clients, and waits until every subscriber is subscribed.
