@@ -38,7 +38,9 @@ BURST = Benchmark("burst", "idle --no-redis", "--connections 200 --settle 0.5")
 RESUBSCRIBE = Benchmark("resubscribe", "resubscribe", "--clients 30 --seconds 3")
 SCALE = Benchmark("scale", "scale", "--clients 60 --rooms 6 --missed 10 --publishers 3 --seconds 0.5 --rounds 1")
 KILL = Benchmark("kill", "capacity hold --connections 10000 --nodes 3", SMALL)
-FAULTS = Benchmark("faults", "faults --cells kill,split,flap --victims owner", "--quick --nodes 3 --interval-ms 100")
+FAULTS = Benchmark(
+    "faults", "faults --cells kill,split,flap --victims owner --threads 2", "--quick --nodes 3 --interval-ms 100"
+)
 HEARTBEATS = Benchmark(
     "heartbeats", "capacity heartbeats --loss 0 5 --timeouts 10", "--connections 50 --interval 1 --pings 1"
 )

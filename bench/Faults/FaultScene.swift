@@ -14,7 +14,7 @@ final class FaultScene {
     /// The time in which a node must come back, in seconds.
     static let timeout = 60.0
 
-    init(nodeCount: Int, hasNewcomer: Bool, hasDisks: Bool, binary: String, workspace: Workspace) throws {
+    init(nodeCount: Int, threads: Int, hasNewcomer: Bool, hasDisks: Bool, binary: String, workspace: Workspace) throws {
         let network = try FaultNetwork(nodes: nodeCount + (hasNewcomer ? 1 : 0))
         let disks = hasDisks ? try FaultDisks(nodes: nodeCount, workspace: workspace) : nil
         let places = try (0..<nodeCount).map { node in
@@ -29,7 +29,8 @@ final class FaultScene {
             nodeCount: nodeCount,
             binary: binary,
             workspace: workspace,
-            places: places
+            places: places,
+            threads: threads
         )
         newcomer =
             hasNewcomer

@@ -21,6 +21,8 @@ struct Faults: ParsableCommand {
     var victims = FaultVictim.choices.map(\.rawValue).joined(separator: ",")
     @Option(help: "Number of nodes.")
     var nodes = 5
+    @Option(help: "Shards of each node; by default, this machine's cores divided among the nodes.")
+    var threads: Int?
     @Option(help: "Rounds of each cell and victim.")
     var rounds: Int?
     @Option(name: .customLong("interval-ms"), help: "Milliseconds between two bursts of a publisher.")
@@ -40,12 +42,16 @@ struct Faults: ParsableCommand {
     func validate() throws {
         let size = amount
         try requireOption("nodes", nodes, in: 3...9)
+        try requireOption("threads", shards, in: 1...256)
         try requireOption("rounds", size.rounds, in: 1...1000)
         try requireOption("interval-ms", size.interval, in: 1...1000)
         try requireOption("burst", burst, in: 1...32)
         try requireOption("size", self.size, in: 1...60_000)
         _ = try chosen()
     }
+
+    /// Each node has an address of its own, so `threads = "auto"` would give every one of them all cores.
+    private var shards: Int { threads ?? min(256, max(1, ProcessInfo.processInfo.activeProcessorCount / nodes)) }
 
     private var amount: FaultMatrix.Size {
         var amount = FaultMatrix.Size(interval: interval ?? 20, burst: burst, size: size)
@@ -77,6 +83,7 @@ struct Faults: ParsableCommand {
         let binary = try servers.findVencejo()
         let scene = try FaultScene(
             nodeCount: nodes,
+            threads: shards,
             hasNewcomer: cells.contains(.join),
             hasDisks: cells.contains { $0.needsDisks && $0.isMissing == nil },
             binary: binary,
@@ -89,7 +96,8 @@ struct Faults: ParsableCommand {
             benchmark: "faults",
             machine: describeMachine(),
             parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "rounds", value: "\(amount.rounds)"),
+                .init(name: "nodes", value: "\(nodes)"), .init(name: "threads", value: "\(shards)"),
+                .init(name: "rounds", value: "\(amount.rounds)"),
                 .init(name: "interval", value: "\(format(amount.interval))ms"),
                 .init(name: "burst", value: "\(burst)"), .init(name: "size", value: "\(size)"),
                 .init(name: "length of faults", value: format(amount.pace)),

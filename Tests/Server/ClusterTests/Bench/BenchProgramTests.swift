@@ -25,6 +25,7 @@ extension RealProcesses {
             "an error names the wrong option, or how a node exited",
             arguments: [
                 ("overload --alert-rate 1", "--alert-rate must be 4 to 10000"),
+                ("faults --threads 0", "--threads must be 1 to 256"),
                 ("publish --seconds 0", "--seconds must be more than 0"),
                 ("failover --interval-ms 0", "--interval-ms must be at least 0.1"),
                 ("overload --vencejo /bin/false", "(exit code 1)"),
@@ -98,7 +99,9 @@ extension RealProcesses {
             #expect(report.details.map(\.title).starts(with: ["Side by side", "Concurrency", "Scalability"]))
             // A debug build misses the performance targets. No other check may fail.
             #expect(
-                report.breaches.allSatisfy { $0.contains("cluster mode") && $0.contains("against") },
+                report.breaches.allSatisfy {
+                    $0.hasPrefix("target missed: ") && $0.contains("cluster mode") && $0.contains("against")
+                },
                 "\(report.breaches)"
             )
             #expect(result.page.hasSuffix("</html>\n") && result.page.contains("<svg "))

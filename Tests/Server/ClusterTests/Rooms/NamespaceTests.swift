@@ -36,6 +36,7 @@ extension RealProcesses {
         private static func arguments(_ cells: String, victims: String = "owner") -> [String] {
             [
                 "faults", "--nodes", "3", "--cells", cells, "--victims", victims, "--quick", "--interval-ms", "60",
+                "--threads", "2",
             ]
         }
 
