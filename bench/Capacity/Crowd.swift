@@ -10,7 +10,9 @@ final class Crowd {
         var waitingSince: UInt64 = 0
         var pingedAt: UInt64?
         var isSubscribed = false
-        var position: (epoch: String, offset: UInt64)?
+        /// Not one optional pair, because reading the offset from it would copy the client at every delivery.
+        var epoch = ""
+        var offset: UInt64?
         /// When each unanswered publish was due, by its command's number.
         var publishes: [UInt64: UInt64] = [:]
     }
@@ -71,7 +73,7 @@ final class Crowd {
             if clients[index].isSubscribed { status.subscribed += 1 }
             status.publishesInFlight += clients[index].publishes.count
             if clients[index].pingedAt ?? .max < overdue { status.overduePings += 1 }
-            guard let offset = clients[index].position?.offset else { continue }
+            guard let offset = clients[index].offset else { continue }
             status.undelivered += rooms[index / plan.roomSize].head - offset
         }
         return status
@@ -120,7 +122,8 @@ final class Crowd {
         let (index, now) = (connection.tag, Clock.now())
         tally.handshakes.record(now - clients[index].waitingSince)
         clients[index].waitingSince = now
-        loop.subscribe(connection, room: room(of: index), after: clients[index].position)
+        let position = clients[index].offset.map { (epoch: clients[index].epoch, offset: $0) }
+        loop.subscribe(connection, room: room(of: index), after: position)
     }
 
     private func reconnectLater(_ index: Int) {
@@ -128,7 +131,7 @@ final class Crowd {
         if let connection = former.connection { loop.close(connection) }
         if former.isSubscribed { tally.closed += 1 }
         let node = plan.ports.indices.filter { $0 != former.node }.randomElement() ?? former.node
-        clients[index] = Client(node: node, position: former.position)
+        clients[index] = Client(node: node, epoch: former.epoch, offset: former.offset)
         reconnects.append((index, Clock.now() + .random(in: Crowd.reconnectDelay)))
     }
 
@@ -172,8 +175,8 @@ final class Crowd {
     }
 
     private func join(_ index: Int, epoch: String, offset head: UInt64, at now: UInt64) {
-        let (room, offset) = (index / plan.roomSize, clients[index].position?.offset ?? head)
-        (clients[index].isSubscribed, clients[index].position) = (true, (epoch, offset))
+        let (room, offset) = (index / plan.roomSize, clients[index].offset ?? head)
+        (clients[index].isSubscribed, clients[index].epoch, clients[index].offset) = (true, epoch, offset)
         tally.joined += 1
         tally.subscribes.record(now - clients[index].waitingSince)
         // Offsets of different epochs can match although the members get different messages.
@@ -184,7 +187,7 @@ final class Crowd {
     private func readPublications(in line: UnsafeRawBufferPointer, for index: Int, at now: UInt64) {
         var at = 0
         while let due = Payload.next(in: line, &at), let offset = Scan.number(after: "\"offset\":", in: line, from: at),
-            let last = clients[index].position?.offset
+            let last = clients[index].offset
         {
             // A damaged message counts as lost.
             guard Payload.isWhole(in: line, numberEnd: at, size: plan.messageSize) else { continue }
@@ -194,7 +197,7 @@ final class Crowd {
             }
             tally.delivery += DeliveryCounts(delivered: 1, lost: offset - last - 1)
             tally.messages.record(now - min(now, due))
-            clients[index].position?.offset = offset
+            clients[index].offset = offset
             raiseHead(to: offset, for: index)
         }
     }

@@ -220,9 +220,9 @@ struct PeerRun {
         // This goes first, because even an idle cluster would compete with it.
         try bareCrowd(seconds: 3 * scale)
         let run = try scene.crowd(connections: scaled(49_500), roomSize: 50)
-        for phase in try publish(in: run, seconds: 3 * scale) {
-            table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare)
-        }
+        let phases = try publish(in: run, seconds: 3 * scale)
+        for phase in phases { table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare) }
+        details.append(CapacityPhase.resources(of: phases))
     }
 
     /// Does not affect the verdict: its rounds are not paired with the cluster's, and a node can batch more.
