@@ -112,6 +112,7 @@ def goals(report: Report) -> str:
 
 def overload(report: Report) -> Parts:
     rates = detail(report, "Other publishes")
+    outcomes = ("offered", "accepted", "rejected", "held back by backpressure", "unanswered")
     plain, before, during, after = (row["p99"] for row in measurements(report))
     bars = [
         Bar("before the flood", before, "no goal"),
@@ -122,7 +123,7 @@ def overload(report: Report) -> Parts:
     return [
         Plot("p99 latency of critical alerts", bars),
         goals(report),
-        table(rates, "phase=other publishes/s", "offered", "accepted", "rejected", "held back by backpressure"),
+        table(rates, "phase=other publishes/s", *outcomes),
     ]
 
 

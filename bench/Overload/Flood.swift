@@ -7,6 +7,8 @@ final class Flood {
         var rejected = 0
         /// Messages that were due while their connection's window was full, because the node had stopped reading.
         var heldBack = 0
+        /// Messages that still had no reply when the phase ended.
+        var unanswered = 0
     }
 
     static let (storedPrefix, bestEffortPrefix) = ("bulk:", "ticker:")
@@ -118,6 +120,7 @@ final class Flood {
             scheduled = due
             loop.turn(milliseconds: 1)
         }
+        tally.unanswered = unanswered.reduce(0, +)
         return tally
     }
 

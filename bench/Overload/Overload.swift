@@ -149,9 +149,9 @@ struct Overload: ParsableCommand {
         }
         let rates = BenchmarkReport.Detail(
             title: "Other publishes per second",
-            columns: ["phase", "offered", "accepted", "rejected", "held back by backpressure"],
+            columns: ["phase", "offered", "accepted", "rejected", "held back by backpressure", "unanswered"],
             rows: phases.map { phase in
-                let counts = [phase.flood.accepted, phase.flood.rejected, phase.flood.heldBack]
+                let counts = [phase.flood.accepted, phase.flood.rejected, phase.flood.heldBack, phase.flood.unanswered]
                 return [phase.name, format(phase.rate)] + counts.map { format(Double($0) / phase.seconds) }
             }
         )

@@ -77,6 +77,10 @@ extension RealProcesses {
             #expect(result.report.breaches.allSatisfy { $0.contains("rejected after") }, "\(result.lines)")
             let rejected = try #require(result.report.details.first).rows.map { Double($0[3]) != 0 }
             #expect(!rejected[0] && rejected[2], "\(result.lines)")
+            // Offered, and then accepted, rejected, held back and unanswered.
+            let unprotected = result.report.details[0].rows[0].dropFirst().compactMap { Double($0) }
+            try #require(unprotected.count == 5)
+            #expect(unprotected[4] > 0, "a flooded cluster has publishes in flight: \(result.lines)")
         }
     }
 }
