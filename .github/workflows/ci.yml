@@ -106,7 +106,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, scan]
+    needs: [test, scan, stage]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
