@@ -154,10 +154,8 @@ struct NodeStorage: Sendable {
     private static func flushErrorLog(_ logger: Logger) -> @Sendable (StorageError) -> Void {
         let lines = RankedLock(.registry, LogThrottle())
         return { error in
-            guard let unwritten = lines.withLock({ $0.take(at: MonotonicClock.now()) }) else { return }
-            var metadata: Logger.Metadata = ["error": "\(error)"]
-            if unwritten > 0 { metadata["unwritten"] = "\(unwritten)" }
-            logger.error("cannot flush or merge the log's segments", metadata: metadata)
+            guard lines.withLock({ $0.take(at: MonotonicClock.now()) }) != nil else { return }
+            logger.error("\(NodeWarnings.flush(error))")
         }
     }
 

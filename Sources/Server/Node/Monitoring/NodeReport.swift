@@ -246,6 +246,7 @@ package struct NodeReport: NodeReporting {
                 + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
+        if let error = node.writer.flushError { report.warnings.append(NodeWarnings.flush(error)) }
         report.warnings += OverloadReport.warnings(of: node.name, reports.map(\.broker))
         report.warnings += NodeMesh.problems(of: reports.flatMap(\.links), at: node.name)
         if await node.takeover.record() != nil {

@@ -1,6 +1,7 @@
 import Broker
 import ClusterConfiguration
 import EventLoops
+import LogStorage
 import Primitives
 import SystemOpenSSL
 
@@ -95,6 +96,8 @@ package enum NodeWarnings {
                 + "Raise limits.rooms_per_partition, or shorten the retention of other rooms"
         ]
     }
+
+    static func flush(_ error: StorageError) -> String { "cannot flush or merge the log's segments: \(error)" }
 
     /// How long a cluster counts as new.
     private static let newFor: UInt64 = 3600 * 1000

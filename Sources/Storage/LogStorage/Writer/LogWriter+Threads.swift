@@ -397,6 +397,10 @@ extension LogWriter {
     /// Does one step. Returns when to try again after a failure.
     func flush() -> Instant? {
         guard store.needsFlush else {
+            inbox.with { inbox in
+                inbox.maintenanceFailure = nil
+                return ((), false)
+            }
             chores.with { chores in
                 chores.mayFlush = false
                 return ((), false)

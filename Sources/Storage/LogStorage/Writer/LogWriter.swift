@@ -300,6 +300,9 @@ package final class LogWriter: Sendable {
         return oldest.map { monotonicNow() - $0 } ?? .zero
     }
 
+    /// Why the last flush failed, until one succeeds or nothing is left to flush.
+    package var flushError: StorageError? { inbox.with { ($0.maintenanceFailure, false) } }
+
     package var statistics: LogStatistics { store.statistics }
 
     /// Number and duration of syncs since the start, or since the last call with `reset`.

@@ -171,7 +171,7 @@ extension RealProcesses {
             }
         }
 
-        @Test("a failing flush is logged once, and succeeds when the cause is gone", .timeLimit(.minutes(3)))
+        @Test("a failing flush is logged once, and is a warning until its cause is gone", .timeLimit(.minutes(3)))
         func failingFlush() async throws {
             var options = Self.standalone()
             (options.hasRedisClients, options.clusterKeys) = (true, "threads = 1")
@@ -193,10 +193,15 @@ extension RealProcesses {
                 // Time for two retries.
                 try await Task.sleep(for: .milliseconds(2500))
                 #expect(complaints().count == 1 && complaints()[0].contains(groups), "\(complaints())")
+                func warns() async throws -> Bool {
+                    try await cluster.status(0).warnings.contains { $0.contains(groups) }
+                }
+                #expect(try await warns())
                 try FileManager.default.moveItem(atPath: groups + ".away", toPath: groups)
                 #expect(
                     try await eventually(within: 30) { try await cluster.metric("log_segment_files", of: 0) ?? 0 > 0 }
                 )
+                #expect(try await eventually(within: 30) { try await !warns() })
             }
         }
 
