@@ -53,7 +53,7 @@ struct LogCommand: AsyncParsableCommand {
             } else {
                 for line in report.lines { Output.line(line) }
             }
-            let isGood = report.isClean || (report.damages.isEmpty && !report.repairs.isEmpty)
+            let isGood = report.isClean || (report.damages.isEmpty && !report.needsPeers && !report.repairs.isEmpty)
             if !isGood { throw ExitCode(1) }
         }
 

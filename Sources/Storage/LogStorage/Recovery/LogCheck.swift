@@ -24,9 +24,12 @@ package struct CheckReport: Equatable, Sendable {
     package var bytes = 0
     /// What `repair` changed.
     package var repairs: [String] = []
-    /// There is damage that only other replicas or a backup can repair.
-    package var needsPeers: Bool { damages.contains { $0.groups?.isEmpty != true } }
-    package var isClean: Bool { damages.isEmpty && recovery.tornTail == nil }
+    /// There is damage that only other replicas or a backup can repair. Of damage that an earlier start has found, only
+    /// the faulty group may be left.
+    package var needsPeers: Bool {
+        damages.contains { $0.groups?.isEmpty != true } || groups.contains(where: \.isFaulty)
+    }
+    package var isClean: Bool { damages.isEmpty && !needsPeers && recovery.tornTail == nil }
 
     package init() {}
 
