@@ -415,7 +415,9 @@ struct Recoverer<D: Disk> {
     /// Looks for groups that are on disk but in no record. If the log is intact, they are only reported. If it is
     /// damaged or missing, their files are all that is left, and they are opened as faulty groups.
     private mutating func checkDirectories() throws(StorageError) {
-        let names = try attempt { () throws(DiskError) in try disk.list(directory.groups) }
+        let names = try attempt { () throws(DiskError) in
+            try disk.exists("groups", in: directory.root) ? disk.list(directory.groups) : []
+        }
         for name in names {
             guard let found = DataDirectory.parseGroup(name) else { continue }
             let known = incarnations[found.group]

@@ -10,8 +10,8 @@ extension LogStore {
             defer { disk.unlock(directory: root) }
             let present = try disk.list(root)
             if present.contains("groups") {
+                // The folder itself stays, because a log without it does not open.
                 for group in try disk.list(directory.groups) { try disk.removeAll(in: "\(directory.groups)/\(group)") }
-                try disk.removeDirectory(directory.groups)
             }
             if present.contains("wal") { try disk.removeAll(in: directory.wal) }
             for name in try disk.list(directory.meta) where name != marker {

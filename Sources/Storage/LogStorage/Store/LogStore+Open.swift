@@ -10,8 +10,9 @@ extension LogStore {
     /// that were not flushed yet. `seed` determines the salts of new files. It must be random in production, so that no
     /// stored data can look like a valid record.
     ///
-    /// Fails with `.locked` if another process uses the directory, and with `.unsupported` if a file has a later
-    /// version. Damage is not a failure: it is in the report, and the affected replicas are faulty.
+    /// Fails with `.locked` if another process uses the directory, with `.unsupported` if a file has a later version,
+    /// and with `.missingGroups` if that whole folder is gone. Other damage is not a failure: it is in the report, and
+    /// the affected replicas are faulty.
     package static func open(
         disk: D,
         directory root: String,
@@ -39,6 +40,7 @@ extension LogStore {
         _ settings: LogSettings,
         _ seed: UInt64
     ) throws(StorageError) -> (store: LogStore, recovery: Recovery) {
+        try checkGroups(disk, directory, settings)
         do throws(DiskError) {
             for path in [directory.wal, directory.groups, directory.meta] { try disk.makeDirectory(path) }
             try disk.synchronizeDirectory(directory.root)
@@ -81,6 +83,17 @@ extension LogStore {
             recovery.report.isFull = true
         }
         return (store, recovery)
+    }
+
+    /// A folder that is not mounted or was moved may come back. Opening the log without it would make the loss permanent,
+    /// because the entries that follow the missing ones are dropped. Copies often omit the folder if it is empty.
+    private static func checkGroups(_ disk: D, _ directory: DataDirectory, _ settings: LogSettings) throws(StorageError)
+    {
+        let names: [String]
+        do throws(DiskError) { names = try disk.list(directory.root) } catch { throw StorageError(error) }
+        guard names.contains("wal"), !names.contains("groups") else { return }
+        var recoverer = Recoverer(disk, directory, settings)
+        if try !recoverer.run().report.damages.isEmpty { throw .missingGroups(directory.groups) }
     }
 
     /// Removes unfinished temporary files, and incarnations that a durable record has replaced.
