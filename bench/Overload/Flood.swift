@@ -7,7 +7,7 @@ final class Flood {
         var rejected = 0
         /// Messages that were due while their connection's window was full, because the node had stopped reading.
         var heldBack = 0
-        /// Messages that still had no reply when the phase ended.
+        /// Messages that had no reply yet when the phase ended.
         var unanswered = 0
     }
 
