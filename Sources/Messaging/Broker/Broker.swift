@@ -161,7 +161,7 @@ package final class Broker {
         _modify { yield &context.outbox }
     }
 
-    /// Exchanges the outbox for an empty one, which keeps the capacity of both. Returns false if there is nothing in it.
+    /// Swaps the outbox with an empty one, which keeps the capacity of both. Returns false if there is nothing in it.
     /// Reading `outbox` from another module would retain all of its arrays.
     package func takeOutbox(into empty: inout Outbox) -> Bool {
         assert(empty.isEmpty, "nothing is carried out twice")

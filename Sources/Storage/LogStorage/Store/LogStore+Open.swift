@@ -85,8 +85,8 @@ extension LogStore {
         return (store, recovery)
     }
 
-    /// A folder that is not mounted or was moved may come back. Opening the log without it would make the loss permanent,
-    /// because the entries that follow the missing ones are dropped. Copies often omit the folder if it is empty.
+    /// A folder that is not mounted or was moved may come back. Opening the log without it would drop the entries
+    /// that follow the missing ones for good. An empty folder is not needed, and copies often omit it.
     private static func checkGroups(_ disk: D, _ directory: DataDirectory, _ settings: LogSettings) throws(StorageError)
     {
         let names: [String]
