@@ -10,7 +10,7 @@ extension LogStore {
             defer { disk.unlock(directory: root) }
             let present = try disk.list(root)
             if present.contains("groups") {
-                // The folder itself stays, because a log without it does not open.
+                // The folder itself stays, because a log without it may not open.
                 for group in try disk.list(directory.groups) { try disk.removeAll(in: "\(directory.groups)/\(group)") }
             }
             if present.contains("wal") { try disk.removeAll(in: directory.wal) }

@@ -85,7 +85,7 @@ extension LogStore {
         return (store, recovery)
     }
 
-    /// A folder that is not mounted or was moved may come back. Opening the log without it would drop the entries
+    /// A folder that was moved or not copied may come back. Opening the log without it would drop the entries
     /// that follow the missing ones for good. An empty folder is not needed, and copies often omit it.
     private static func checkGroups(_ disk: D, _ directory: DataDirectory, _ settings: LogSettings) throws(StorageError)
     {
