@@ -4,7 +4,7 @@
 /// understand gets a name here, with the level of the coming release. Released values never change.
 package enum FeatureLevel {
     /// The highest level that this version supports.
-    @inlinable package static var newest: UInt16 { 4 }
+    @inlinable package static var newest: UInt16 { 5 }
 
     // MARK: Version 0.1.0
 
@@ -113,4 +113,17 @@ package enum FeatureLevel {
     @inlinable package static var priorityShedding: UInt16 { 4 }
     /// A cluster can follow another one as its standby, and be promoted.
     @inlinable package static var standby: UInt16 { 4 }
+
+    // MARK: Version 0.5.0
+
+    /// What a key command causes in rooms takes effect exactly once.
+    @inlinable package static var keyEffects: UInt16 { 5 }
+    /// Times and epochs keep their meaning across promotions.
+    @inlinable package static var regionHistory: UInt16 { 5 }
+    /// A consumer that leaves can say that its messages were not attempted.
+    @inlinable package static var cleanDepartures: UInt16 { 5 }
+    /// Publications say which kind of sender they came from.
+    @inlinable package static var senderKinds: UInt16 { 5 }
+    /// Reads of a room's history use the log's index.
+    @inlinable package static var roomIndex: UInt16 { 5 }
 }

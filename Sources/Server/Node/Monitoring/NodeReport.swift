@@ -21,7 +21,7 @@ package struct NodeReport: NodeReporting {
     /// The Redis pool of a node whose rooms do not go through Redis.
     let redis: RedisBridge?
 
-    package static let version = "0.4.0"
+    package static let version = "0.5.0"
 
     private struct ShardReport: Sendable {
         var broker: BrokerStatus
