@@ -71,8 +71,8 @@ package final class AuditLog: @unchecked Sendable {
     private var descriptor: Int32
     private var size: Int
     private var last: String
-    /// The file is full, and could not be rotated.
-    private var keepsFullFile = false
+    /// No new file could be opened.
+    private var keepsOldFile = false
     /// The start of the latest line. Formatting a time is slow, so the lines of one second share it.
     private var opening = (second: -Double.infinity, text: [UInt8]())
 
@@ -180,6 +180,7 @@ package final class AuditLog: @unchecked Sendable {
             entries.append((Entry(.overflow, what: "\(left) lines are missing", client: ""), Date()))
             onFailure("\(path): \(left) lines arrived faster than they could be written")
         }
+        guard entries.isEmpty || followPath() else { return waiting.withLock { $0.lost += UInt64(entries.count) } }
         // All lines for one file are written together.
         var rest = entries[...]
         while !rest.isEmpty {
@@ -196,6 +197,19 @@ package final class AuditLog: @unchecked Sendable {
             }
             write(text, count, digest)
         }
+    }
+
+    /// Reopens the file if another program, such as logrotate, has moved or removed it, and notices if it was
+    /// truncated. Returns false if lines would go to a deleted file.
+    private func followPath() -> Bool {
+        var (opened, named) = (stat(), stat())
+        fstat(descriptor, &opened)
+        if stat(path, &named) != 0 || (named.st_dev, named.st_ino) != (opened.st_dev, opened.st_ino) {
+            reopen()
+            fstat(descriptor, &opened)
+        }
+        size = opened.st_size
+        return opened.st_nlink > 0
     }
 
     private func write(_ text: [UInt8], _ count: Int, _ digest: String) {
@@ -260,16 +274,20 @@ package final class AuditLog: @unchecked Sendable {
     private func rotate() {
         archive.rotate()
         prune()
+        reopen()
+    }
+
+    private func reopen() {
         let next: Int32
         do throws(Failure) {
             next = try AuditLog.open(path)
         } catch {
             // Report this once, not for every subsequent line.
-            if !keepsFullFile { onFailure("cannot rotate the file: \(error)") }
-            keepsFullFile = true
+            if !keepsOldFile { onFailure("cannot rotate the file: \(error)") }
+            keepsOldFile = true
             return
         }
-        keepsFullFile = false
+        keepsOldFile = false
         close(descriptor)
         descriptor = next
         size = 0

@@ -33,6 +33,26 @@ extension AuditLog {
 }
 
 @Suite struct AuditLogTests {
+    @Test(arguments: [false, true])
+    func `lines go to the new file after logrotate has moved the old one`(createsFile: Bool) throws {
+        let files = try Files()
+        let log = try files.log()
+        log.write(commands: 1...2)
+        try FileManager.default.moveItem(atPath: files.path(), toPath: files.path(1))
+        if createsFile { try "".write(toFile: files.path(), atomically: false, encoding: .utf8) }
+        log.write(commands: 3...3)
+        #expect(try AuditLog.check([files.path()]).lines == 1)
+        #expect(try AuditLog.check([files.path(1), files.path()]) == AuditLog.Checked(lines: 3))
+    }
+
+    @Test func `lines that could only go to a deleted file count as lost`() throws {
+        let files = try Files()
+        let log = try AuditLog(path: files.path(), node: "n1", sizeMax: 1 << 20, filesMax: 1) { _ in }
+        try FileManager.default.removeItem(at: files.directory)
+        log.write(commands: 1...2)
+        #expect(log.lost == 2)
+    }
+
     @Test(arguments: [(1 << 20, [1, 2, 3], 0), (1, [1], 1)])
     func `files are kept by age, as far as their space allows`(sizeMax: Int, kept: [Int], failures: Int) throws {
         let files = try Files()
