@@ -15,6 +15,9 @@ package final class Webhook: EventReceiver {
         fileprivate let keys: [[UInt8]]
         fileprivate let timeout: Interval
         package var headers: [(name: String, value: String)] = []
+        /// The second key is the first one's secret, decoded as libraries do. A receiver that compares the whole header
+        /// with the signature that it computes accepts only the first.
+        package var mayNeedSingleSignature = false
         /// The statuses after which an event is not retried.
         package var permanentStatuses: [Int] = []
         /// Replaces the standard body and signatures.
@@ -29,6 +32,8 @@ package final class Webhook: EventReceiver {
 
     private let settings: Settings
     private let client: HTTPClient
+    /// The receiver has last accepted a request with a single signature.
+    private var signsOnce = false
 
     package init(
         _ url: HTTPURL,
@@ -41,17 +46,30 @@ package final class Webhook: EventReceiver {
     }
 
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
-        guard let (signed, body) = try? request(for: events) else {
+        send(events, signingOnce: signsOnce, mayRetry: settings.mayNeedSingleSignature, done)
+    }
+
+    /// - Parameter mayRetry: if the receiver refuses the signatures, their other form is tried at once.
+    private func send(
+        _ events: [ForwardedEvent],
+        signingOnce: Bool,
+        mayRetry: Bool,
+        _ done: @escaping (ForwardFailure?) -> Void
+    ) {
+        guard let (signed, body) = try? request(for: events, signingOnce: signingOnce) else {
             return done(ForwardFailure("the request cannot be signed"))
         }
         // The client's timer has its own clock, and may fire slightly earlier.
         let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
         let permanent = settings.permanentStatuses
         let headers = settings.headers + [("Content-Type", "application/json")] + signed
-        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { result in
+        client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [self] result in
             switch result {
+            case .success(let response) where mayRetry && (response.status == 401 || response.status == 403):
+                send(events, signingOnce: !signingOnce, mayRetry: false, done)
             case .success(let response):
                 let (status, now) = (Int(response.status), WallClock.now())
+                if (200..<300).contains(status) { signsOnce = signingOnce }
                 done(WebhookResponse.failure(status: status, permanent: permanent, at: now, header: response.header))
             case .failure(let failure):
                 done(ForwardFailure(failure.description, kind: MonotonicClock.now() < late ? .other : .timeout))
@@ -59,7 +77,7 @@ package final class Webhook: EventReceiver {
         }
     }
 
-    private func request(for events: [ForwardedEvent]) throws -> (headers: HTTPHeaders, body: [UInt8]) {
+    private func request(for events: [ForwardedEvent], signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8]) {
         if let pusher = settings.pusher { return try pusher.request(for: events, at: WallClock.now()) }
         var body = Array(#"{"webhook":"#.utf8)
         JSONWriter.append(text: settings.name, to: &body)
@@ -68,7 +86,7 @@ package final class Webhook: EventReceiver {
         body += "]}".utf8
         let (id, time) = (try id(of: events), String(WallClock.now() / 1000))
         let message = Array("\(id).\(time).".utf8) + body
-        let signatures = try settings.keys.map { key in
+        let signatures = try settings.keys.prefix(signingOnce ? 1 : .max).map { key in
             let code = try Digest.hmacSHA256(key: key, message: message)
             return "v1," + String(decoding: Base64.standard.encode(code), as: UTF8.self)
         }

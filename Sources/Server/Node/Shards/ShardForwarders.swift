@@ -74,6 +74,7 @@ final class ShardForwarders {
             requests.headers = hook.headers.map { ($0.name, $0.value.text) }
             requests.permanentStatuses = hook.giveUpOn
             requests.pusher = pusher
+            requests.mayNeedSingleSignature = pusher == nil && configuration.signsTwice(hook)
             do {
                 let receiver = try Webhook(url, requests, options: configuration.httpClientOptions, on: gateway.loop)
                 var settings = RoomForwarder.Settings(
