@@ -185,6 +185,7 @@ bool vencejo_curl_pool_next(vencejo_curl_pool *pool, vencejo_curl_result *result
         *result = (vencejo_curl_result){
             .transfer = transfer,
             .timed_out = code == CURLE_OPERATION_TIMEDOUT,
+            .was_sent = transfer->was_sent,
             .was_lost = transfer->was_lost,
         };
         if (code != CURLE_OK) result->error = transfer->error[0] ? transfer->error : curl.easy_strerror(code);

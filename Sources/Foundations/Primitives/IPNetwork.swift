@@ -39,6 +39,9 @@ package struct IPAddress: Hashable, Sendable {
     /// Whether it is in 127.0.0.0/8, or ::1.
     package var isLoopback: Bool { isVersion4 ? low >> 24 & 0xFF == 127 : high == 0 && low == 1 }
 
+    /// Whether it cannot be reached from the internet.
+    package var isPrivate: Bool { IPNetwork.privateNetworks.contains { $0.contains(self) } }
+
     private static func version4(_ text: some StringProtocol) -> UInt32? {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 4 else { return nil }
@@ -75,6 +78,10 @@ package struct IPAddress: Hashable, Sendable {
 
 /// A block of addresses, such as `10.0.0.0/8`, or a single one.
 package struct IPNetwork: Equatable, Sendable {
+    fileprivate static let privateNetworks = [
+        "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1", "fc00::/7", "fe80::/10",
+    ].compactMap(IPNetwork.init)
+
     private let address: IPAddress
     /// The number of leading bits that all its addresses share.
     private let prefix: Int
@@ -93,6 +100,9 @@ package struct IPNetwork: Equatable, Sendable {
         self.address = address
         self.prefix = prefix
     }
+
+    /// Whether all its addresses are private.
+    package var isPrivate: Bool { IPNetwork.privateNetworks.contains { prefix >= $0.prefix && $0.contains(address) } }
 
     package func contains(_ other: IPAddress) -> Bool {
         // A shift by 64 bits gives 0.

@@ -25,7 +25,7 @@ final class ConnectionPool: @unchecked Sendable {
 
     private let shard: Shard
     private let server: HTTPURL
-    private let proxy: HTTPURL?
+    let proxy: HTTPURL?
     private let options: HTTPClient.Options
     private let purpose: HTTPClient.Purpose
     private let trust: CurlLibrary.Trust?
@@ -66,6 +66,7 @@ final class ConnectionPool: @unchecked Sendable {
     func start(
         _ message: HTTPMessage,
         addresses: [String],
+        connectTimeout: Interval,
         until deadline: Instant,
         _ done: @escaping HTTPClient.Done
     ) throws(HTTPClient.Failure) {
@@ -75,7 +76,7 @@ final class ConnectionPool: @unchecked Sendable {
         guard now + .milliseconds(1) < deadline else { throw HTTPClient.Failure("\(name) has not answered in time") }
         let limits = vencejo_curl_limits(
             timeout_ms: Int((deadline - now).milliseconds),
-            connect_timeout_ms: Int(options.connectTimeout.milliseconds),
+            connect_timeout_ms: Int(connectTimeout.milliseconds),
             idle_seconds: Int(options.idleTimeout.seconds),
             lifetime_seconds: ConnectionPool.lifetimeSeconds,
             may_repeat: purpose != .calls,
@@ -156,7 +157,7 @@ final class ConnectionPool: @unchecked Sendable {
             } else {
                 "\(name): \(String(cString: error))"
             }
-        return .failure(HTTPClient.Failure(reason))
+        return .failure(HTTPClient.Failure(reason, wasSent: result.was_sent))
     }
 
     // MARK: Closing

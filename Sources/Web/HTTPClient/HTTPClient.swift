@@ -19,6 +19,8 @@ package final class HTTPClient: @unchecked Sendable {
         package var proxies = ProxyRules()
         /// CAs to trust besides the system's. May be empty.
         package var caFile = ""
+        /// Public addresses are not dialled.
+        fileprivate var isPrivateOnly = false
 
         package init() {}
     }
@@ -47,7 +49,13 @@ package final class HTTPClient: @unchecked Sendable {
 
     package struct Failure: Error, CustomStringConvertible, Sendable {
         package let description: String
-        package init(_ description: String) { self.description = description }
+        /// For `calls`: the server may have received the request.
+        let wasSent: Bool
+
+        package init(_ description: String, wasSent: Bool = false) {
+            self.description = description
+            self.wasSent = wasSent
+        }
     }
 
     package typealias Done = (Result<Response, Failure>) -> Void
@@ -57,11 +65,13 @@ package final class HTTPClient: @unchecked Sendable {
         var message: HTTPMessage
         var redirects = 0
         var isWaiting = false
+        /// The route may lead nowhere, and there must be time left for another.
+        var isTentative = false
         /// Set while it waits. Afterwards, libcurl enforces the deadline.
         var alarm: Scheduled<Void>?
         let caller: [UInt8]
         let deadline: Instant
-        let done: Done
+        var done: Done
 
         init(_ message: HTTPMessage, of caller: [UInt8], until deadline: Instant, _ done: @escaping Done) {
             self.message = message
@@ -75,6 +85,7 @@ package final class HTTPClient: @unchecked Sendable {
 
     private static let waitingMax = 10_000
     private static let redirectsMax = 5
+    private static let tentativeConnectTimeout = Interval.seconds(1)
 
     package let shard: Shard
     private let url: HTTPURL
@@ -88,6 +99,9 @@ package final class HTTPClient: @unchecked Sendable {
     private var cache: AddressCache?
     /// For redirects from `http://` to `https://`.
     private var secured: HTTPClient?
+    /// Nil unless the environment names a proxy, and the server may have a private address.
+    private var fallback: ProxyFallback?
+    private var unproxied: HTTPClient?
 
     /// May be called on any thread. Throws if libcurl or the CAs cannot be loaded.
     package init(
@@ -102,6 +116,9 @@ package final class HTTPClient: @unchecked Sendable {
         self.options = options
         self.purpose = purpose
         self.shard = shard
+        if let proxy = pool.proxy, options.proxies.isImplicit, IPAddress(url.host)?.isPrivate != false {
+            fallback = ProxyFallback(server: url, proxy: proxy)
+        }
         guard IPAddress(pool.peer.host) == nil else { return }
         cache = AddressCache()
         // With a slow name server, the first request could not wait for this.
@@ -123,8 +140,47 @@ package final class HTTPClient: @unchecked Sendable {
     ) {
         let login = url.basicAuthorization.map { [(name: "Authorization", value: $0)] } ?? []
         let message = HTTPMessage(method: method, target: url.target, fields: login + headers, body: body)
-        enqueue(Request(message, of: caller, until: MonotonicClock.now() + timeout, done))
+        let request = Request(message, of: caller, until: MonotonicClock.now() + timeout, done)
+        guard let fallback else { return enqueue(request) }
+        let (isDirect, isSettled) = fallback.route
+        if isSettled { client(isDirect: isDirect).enqueue(request) } else { explore(request, isDirect, fallback) }
     }
+
+    // MARK: Routes
+
+    /// Tries one route, and then the other unless that could repeat a call.
+    private func explore(_ request: Request, _ isDirect: Bool, _ fallback: ProxyFallback) {
+        func attempt(isDirect: Bool, _ done: @escaping Done) {
+            let copy = Request(request.message, of: request.caller, until: request.deadline, done)
+            copy.isTentative = isDirect
+            client(isDirect: isDirect).enqueue(copy)
+        }
+        attempt(isDirect: isDirect) { [self] first in
+            let mayHaveArrived =
+                switch first {
+                case .success(let response): response.status != 407
+                case .failure(let failure): failure.wasSent
+                }
+            let isFinal = purpose == .calls && mayHaveArrived || MonotonicClock.now() >= request.deadline
+            if fallback.note(first, isDirect: isDirect) || isFinal { return request.done(first) }
+            attempt(isDirect: !isDirect) { second in
+                if fallback.note(second, isDirect: !isDirect) { return request.done(second) }
+                // A direct answer is certainly the server's.
+                let (direct, proxied) = isDirect ? (first, second) : (second, first)
+                request.done((try? direct.get()) == nil ? proxied : direct)
+            }
+        }
+    }
+
+    private func client(isDirect: Bool) -> HTTPClient {
+        guard isDirect else { return self }
+        var options = options
+        (options.proxies, options.isPrivateOnly) = (ProxyRules(), true)
+        unproxied = unproxied ?? (try? HTTPClient(url, options, for: purpose, on: shard))
+        return unproxied ?? self
+    }
+
+    // MARK: Requests
 
     private func enqueue(_ request: Request) {
         guard queue.add(request, of: request.caller) else {
@@ -150,7 +206,12 @@ package final class HTTPClient: @unchecked Sendable {
             request.alarm = nil
             do throws(Failure) {
                 if cache != nil, addresses.isEmpty { throw Failure("\(pool.name): \(pool.peer.host): unknown host") }
-                try pool.start(request.message, addresses: addresses, until: request.deadline) { [self] result in
+                try pool.start(
+                    request.message,
+                    addresses: addresses,
+                    connectTimeout: request.isTentative ? HTTPClient.tentativeConnectTimeout : options.connectTimeout,
+                    until: request.deadline
+                ) { [self] result in
                     queue.finish(of: request.caller)
                     startWaiting()
                     if case .success(let response) = result, redirect(request, by: response) { return }
@@ -174,6 +235,7 @@ package final class HTTPClient: @unchecked Sendable {
             let next = url.at(request.message.target)?.following(location), let client = client(for: next)
         else { return false }
         request.redirects += 1
+        request.done = { [done = request.done] in done($0.mapError { Failure($0.description, wasSent: true) }) }
         request.message = request.message.redirected(to: next.target, by: response.status)
         client.enqueue(request)
         return true
@@ -201,7 +263,8 @@ package final class HTTPClient: @unchecked Sendable {
         shard.loop.scheduleTask(deadline: .uptimeNanoseconds(graceEnd.nanoseconds)) { [self] in startWaiting() }
         HostLookup.start(pool.peer.host) { [self] found in
             shard.loop.execute { [self] in
-                cache?.finishLookup(found.addresses, at: MonotonicClock.now())
+                let usable = found.addresses.filter { !options.isPrivateOnly || IPAddress($0)?.isPrivate == true }
+                cache?.finishLookup(usable, at: MonotonicClock.now())
                 startWaiting()
             }
         }

@@ -14,6 +14,8 @@ package struct ProxyRules: Sendable {
     private var plain = Route.direct
     private var secure = Route.direct
     private var exceptions: [String] = []
+    /// Only the environment names the proxy, so it may not be meant for this program's servers.
+    private(set) var isImplicit = false
 
     /// Uses no proxy.
     package init() {}
@@ -35,6 +37,7 @@ package struct ProxyRules: Sendable {
         func route(_ name: String) -> Route {
             variable(name, "all_proxy").map { ProxyRules.route(through: $0.value, source: $0.name) } ?? .direct
         }
+        isImplicit = true
         plain = route("http_proxy")
         secure = route("https_proxy")
         let listed = variable("no_proxy")?.value ?? ""

@@ -41,6 +41,8 @@ typedef struct {
     /// NULL on success. Valid until the transfer is destroyed.
     const char *error;
     bool timed_out;
+    /// The request may have reached the server. Only set if it may not be repeated.
+    bool was_sent;
     /// A reused connection broke without a response, and the request may not be sent again.
     bool was_lost;
 } vencejo_curl_result;

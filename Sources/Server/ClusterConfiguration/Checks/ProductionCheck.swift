@@ -191,12 +191,7 @@ extension ClusterConfiguration {
     private static func admitsOutsiders(network: String) -> Bool {
         let parts = network.split(separator: "/")
         guard parts.count == 2, let address = IPAddress(parts[0]), let bits = Int(parts[1]) else { return false }
-        let privateNetworks = [
-            ("10.0.0.0", 8), ("100.64.0.0", 10), ("127.0.0.0", 8), ("172.16.0.0", 12), ("192.168.0.0", 16),
-            ("fc00::", 7), ("fe80::", 10),
-        ]
-        let isPrivate = privateNetworks.contains { bits >= $1 && IPNetwork("\($0)/\($1)")?.contains(address) == true }
-        return !isPrivate && bits < (address.isVersion4 ? 24 : 48)
+        return IPNetwork(network)?.isPrivate != true && bits < (address.isVersion4 ? 24 : 48)
     }
 }
 
