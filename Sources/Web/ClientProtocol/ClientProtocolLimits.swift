@@ -7,6 +7,7 @@ package struct ClientProtocolLimits: Sendable {
     package var name = 255
     /// The deepest nesting of a message.
     package var depth = JSONScanner.maximumDepth
+    package var base64JSON = Base64JSON.auto
 
     package init() {}
 }

@@ -18,9 +18,10 @@ struct PayloadFields {
         return "data and b64data are both set: choose one"
     }
 
-    /// Base64 only carries the bytes, so JSON in it is still JSON.
-    func assign(to request: inout PublishRequest) {
+    /// Call it once all other members are read.
+    func assign(to request: inout PublishRequest, _ encodedJSON: Base64JSON) {
         request.data = bytes.isEmpty ? json ?? [] : bytes
-        request.isBinary = !bytes.isEmpty && !bytes.withUnsafeBytes(PayloadForm.isJSON)
+        request.isBinary = !bytes.isEmpty
+        if request.isBinary, bytes.withUnsafeBytes(PayloadForm.isJSON) { encodedJSON.apply(to: &request) }
     }
 }

@@ -82,6 +82,7 @@ package final class ClientEdge {
         apiKeys = configuration.apiKey.isEmpty ? [] : [BackendKey(secret: configuration.apiKey)]
         var limits = ClientProtocolLimits()
         limits.channel = configuration.roomNameBytes
+        limits.base64JSON = configuration.base64JSON
         protocolLimits = limits
         heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
         context = EdgeContext(configuration: configuration, loop: loop, broker: broker)

@@ -1,4 +1,5 @@
 import Access
+import ClientProtocol
 import Hubs
 import Primitives
 import Rooms
@@ -133,6 +134,7 @@ package struct GatewayConfiguration: Sendable {
     /// Errors of the server API are sent with status 200, as Centrifugo does, unless a request asks for real statuses.
     package var apiErrorsInBody = false
     package var pusherApps: [PusherApp] = []
+    package var base64JSON = Base64JSON.auto
     /// The web pages that may connect.
     package var origins = OriginPatterns([])
     /// At `/streams`, a room that was never used is not found, instead of being an empty stream.

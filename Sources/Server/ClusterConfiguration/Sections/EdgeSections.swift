@@ -7,12 +7,18 @@ extension ClusterConfiguration {
         package var broadcastRoom = "ws_broadcast"
         package var trustedProxies = ["127.0.0.0/8", "::1"]
         package var takesProxyHeaders = false
+        package var base64JSON = EncodedJSON.auto
         package var hasStrictStreams = false
         package var rpcURL = ""
         package var forwardsHeadersToRPC = false
         package var rpcRoutes: [String] = []
 
         package init() {}
+    }
+
+    /// What subscribers receive if `b64data` is valid JSON.
+    package enum EncodedJSON: String, CaseIterable, Sendable {
+        case auto, value, text
     }
 
     /// `[admin]`: metrics, health and status.
@@ -191,6 +197,14 @@ extension ClusterConfiguration.Gateway {
             Expect the PROXY protocol, version 1 or 2, from trusted proxies that forward TCP, such as HAProxy with \
             `send-proxy-v2` or a network load balancer. All their connections to `gateway_port` must then start with \
             it, including health checks.
+            """
+        ),
+        .choice(
+            "json_in_b64data",
+            \.base64JSON,
+            """
+            What subscribers receive if `b64data` is valid JSON: the `value`, or its `text`. `auto` is `value`, except \
+            that a scalar such as `123` reaches `/ws` as the content of a message.
             """
         ),
         .boolean(

@@ -1,5 +1,6 @@
 import Access
 import Broker
+import ClientProtocol
 import ClusterConfiguration
 import Gateway
 import Hubs
@@ -222,6 +223,12 @@ extension GatewayConfiguration {
             passed: configuration.auth.connectHeaders,
             emulated: configuration.auth.emulatedHeaders
         )
+        base64JSON =
+            switch configuration.gateway.base64JSON {
+            case .auto: .auto
+            case .value: .value
+            case .text: .text
+            }
         forwardsHeadersToRPC = configuration.gateway.forwardsHeadersToRPC
         userHeader = configuration.auth.userHeader.lowercased()
         trustedProxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }

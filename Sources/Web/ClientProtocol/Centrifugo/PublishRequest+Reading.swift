@@ -19,7 +19,7 @@ extension PublishRequest {
             default: try request.member(name, &reader, limits)
             }
         }
-        payload.assign(to: &request)
+        payload.assign(to: &request, limits.base64JSON)
         request.finish(type: type)
         if request.channel.isEmpty || payload.problem != nil && !request.isRemoval { reader.isBad = true }
         return request

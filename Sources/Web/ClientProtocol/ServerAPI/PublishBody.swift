@@ -222,7 +222,7 @@ private struct PublishFields {
             let missing = isBroadcast ? "channels is missing, or empty" : "channel is missing: the name of the room"
             problem = problem ?? missing
         }
-        payload.assign(to: &request)
+        payload.assign(to: &request, limits.base64JSON)
         problem = problem ?? payload.problem
         if schedule.time > 0 || hasDelay {
             request.schedule = schedule

@@ -97,7 +97,7 @@ extension TableCall {
         }
         (request.channel, request.isRemoval) = (channel, isRemoval)
         guard request.key?.isEmpty == false else { throw BodyRefusal(isJSON: true, message: "key must be \(keyForm)") }
-        payload.assign(to: &request)
+        payload.assign(to: &request, limits.base64JSON)
         guard isRemoval || payload.problem == nil else {
             throw BodyRefusal(isJSON: true, message: "the key's value must be in either data or b64data")
         }

@@ -118,7 +118,7 @@ struct EncodedPublication {
             offset: offset,
             time: publication.timestamp,
             id: id[...],
-            tags: body.tags,
+            tags: Base64JSON.published(tags: body.tags),
             info: body.sender.flatMap {
                 $0.user.isEmpty
                     ? nil

@@ -11,7 +11,8 @@ struct PlainEncoding: PushEncoding {
         if let sender = body.sender, body.isJSON {
             body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: publication.room)
         }
-        let form = body.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload, tags: body.tags)
+        let isValue = body.isJSON && !Base64JSON.isScalar(tags: body.tags)
+        let form = isValue ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload, tags: body.tags)
         PlainEncoder.appendDelivery(body.payload, form, tags: body.tags, to: &out)
     }
 
