@@ -120,8 +120,6 @@ package enum FeatureLevel {
     @inlinable package static var keyEffects: UInt16 { 5 }
     /// Times and epochs keep their meaning across promotions.
     @inlinable package static var regionHistory: UInt16 { 5 }
-    /// A consumer that leaves can say that its messages were not attempted.
-    @inlinable package static var cleanDepartures: UInt16 { 5 }
     /// Publications say which kind of sender they came from.
     @inlinable package static var senderKinds: UInt16 { 5 }
     /// Reads of a room's history use the log's index.

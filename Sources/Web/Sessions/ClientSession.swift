@@ -617,6 +617,7 @@ class ClientSession {
 
     /// The client has said goodbye, and the transport confirms it with `answer`.
     final func closedByClient(code: UInt16, answer: [UInt8]) {
+        if code == CloseCode.goingAway.rawValue { dialect.pageWasLeft() }
         depart(code: code, reason: "closed by the client", nil)
         finish(with: answer, code: code, waitsForPeer: true)
     }

@@ -66,6 +66,8 @@ protocol SessionProtocol: ClientSession {
     func deadlineIsOver()
     /// The server is closing the session, which may send a last message. Returns the reason in the protocol's terms.
     func willClose(_ disconnect: Disconnect) -> Disconnect
+    /// The client is closing the connection because a browser is leaving the page.
+    func pageWasLeft()
     /// Releases the state of the protocol.
     func ended()
 }
@@ -91,5 +93,6 @@ extension SessionProtocol {
     var deadline: Instant { .distantFuture }
     func deadlineIsOver() {}
     func willClose(_ disconnect: Disconnect) -> Disconnect { disconnect }
+    func pageWasLeft() {}
     func ended() {}
 }

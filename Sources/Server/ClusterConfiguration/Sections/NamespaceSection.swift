@@ -30,6 +30,7 @@ extension ClusterConfiguration {
         package var forcesJoinLeave = false
         package var ackTimeout = Interval.zero
         package var maxAttempts = 5
+        package var countsDisconnects = true
         package var deadLetterRoom = ""
         package var presenceData = 0
         package var reportsMembers = false
@@ -353,6 +354,11 @@ extension ClusterConfiguration.Namespace {
             \.maxAttempts,
             1...1000,
             "Deliveries after which a message goes to `dead_letter_room` and the consumer moves on."
+        ),
+        .boolean(
+            "count_disconnects",
+            \.countsDisconnects,
+            "Count a failed attempt if a consumer leaves without having acknowledged any message."
         ),
         .text(
             "dead_letter_room",

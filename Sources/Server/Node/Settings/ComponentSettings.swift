@@ -300,6 +300,7 @@ extension GatewayNamespace {
                 attempts: namespace.maxAttempts,
                 deadLetterRoom: Array(namespace.deadLetterRoom.utf8)
             )
+            redelivery?.countsDisconnects = namespace.countsDisconnects
         }
         isCritical = namespace.priority == .critical
         isAudited = namespace.deliveryClass == .retained

@@ -133,6 +133,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return change(opened)
     }
 
+    func pageWasLeft() { occasional?.consumers?.endAll(isNavigating: true) }
+
     func ended() {
         guard let occasional else { return }
         occasional.pausedFrame = nil

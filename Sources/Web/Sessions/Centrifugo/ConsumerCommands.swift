@@ -92,13 +92,15 @@ final class ConsumerCommands: CommandHandler {
 
     func attempt(at offset: UInt64, in room: HubRoomID) -> UInt64 { redeliveries[room]?.attempt(at: offset) ?? 0 }
 
-    func endAll() { for room in redeliveries.keys.sorted() { endRedelivery(in: room) } }
+    func endAll(isNavigating: Bool = false) {
+        for room in redeliveries.keys.sorted() { endRedelivery(in: room, isNavigating: isNavigating) }
+    }
 
-    /// Counts the current attempt as failed, unless the node is draining. Attempts are counted when they fail and not
-    /// when they begin, so that workers who share a cursor do not use them up by subscribing.
-    func endRedelivery(in room: HubRoomID) {
+    /// May count the current attempt as failed, unless the node is draining. Attempts are counted when they fail and
+    /// not when they begin, so that workers who share a cursor do not use them up by subscribing.
+    func endRedelivery(in room: HubRoomID, isNavigating: Bool = false) {
         guard let ended = redeliveries.removeValue(forKey: room), !edge.isDraining else { return }
-        storeFailures(of: ended, in: room)
+        if ended.failsByLeaving(isNavigating: isNavigating) { storeFailures(of: ended, in: room) }
     }
 
     private func storeFailures(of redelivery: Redelivery, in room: HubRoomID) {
@@ -243,6 +245,8 @@ final class ConsumerCommands: CommandHandler {
             if settlement == .givenUp { $0.givenUp += count }
             if settlement == .acknowledged { $0.acknowledged += count }
         }
-        change(redeliveryIn: membership.room) { $0.settle(upTo: position.offset, at: edge.now) }
+        change(redeliveryIn: membership.room) {
+            $0.settle(upTo: position.offset, at: edge.now, byConsumer: settlement == .acknowledged)
+        }
     }
 }

@@ -8,6 +8,8 @@ package struct RedeliveryRules: Sendable, Equatable {
     package var attempts: Int
     /// The room that gets the message after the last attempt. If empty, attempts are unlimited.
     package var deadLetterRoom: [UInt8]
+    /// Leaving can count as a failed attempt.
+    package var countsDisconnects = true
 
     package init(timeout: Interval, attempts: Int, deadLetterRoom: [UInt8]) {
         self.timeout = timeout
@@ -36,6 +38,8 @@ struct Redelivery {
     private(set) var nackReason: [UInt8]?
     /// The last attempt was made in an earlier subscription of the consumer.
     private(set) var hasDisconnected = false
+    /// The consumer has acknowledged a message in this subscription.
+    private var hasProgressed = false
     private(set) var due = Instant.distantFuture
     /// The number of the pending broker request about the first unacknowledged message.
     private(set) var request: UInt64?
@@ -53,6 +57,14 @@ struct Redelivery {
     /// What to store if the current attempt fails. Nil if everything is acknowledged.
     var failures: FailedAttempts? { handed > settled ? FailedAttempts(attempts, at: settled + 1) : nil }
 
+    /// Whether the current attempt has failed if the consumer leaves now. One that has processed earlier messages may
+    /// simply be done. If the next one makes it crash, that is the first message of its next subscription.
+    ///
+    /// - Parameter isNavigating: a browser has left the page.
+    func failsByLeaving(isNavigating: Bool) -> Bool {
+        rules.countsDisconnects && (nackReason != nil || !(hasProgressed || isNavigating))
+    }
+
     /// The attempt number that a message carries: 0 unless it is a redelivery.
     func attempt(at offset: UInt64) -> UInt64 { offset == settled + 1 && attempts > 1 ? UInt64(attempts) : 0 }
 
@@ -65,8 +77,9 @@ struct Redelivery {
         handed = max(handed, offset)
     }
 
-    mutating func settle(upTo offset: UInt64, at now: Instant) {
+    mutating func settle(upTo offset: UInt64, at now: Instant, byConsumer: Bool = true) {
         guard offset > settled else { return }
+        if byConsumer { hasProgressed = true }
         (settled, attempts, nackReason, request, hasDisconnected) = (offset, 1, nil, nil, false)
         due = handed > settled ? now + backoff : .distantFuture
     }
