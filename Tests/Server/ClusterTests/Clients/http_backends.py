@@ -145,7 +145,7 @@ def node(hook="", webhooks=(), settings="", environment=None):
     with running([VENCEJO, "serve", "--node", "n1"], port, "node.log", environment, subprocess.Popen.kill) as process:
         # Scheduling works once the node has reached its feature level.
         until(lambda: publish(port, channel="ready", data=0, delay_ms=3_600_000), "the node")
-        assert ("libcurl" in Path(f"/proc/{process.pid}/maps").read_text()) == bool(hook or webhooks)
+        assert ("libcurl" in Path(f"/proc/{process.pid}/maps").read_text()) == bool(hook or webhooks or "//" in settings)
         yield port
 
 
