@@ -113,17 +113,23 @@ extension RealProcesses {
             }
         }
 
-        @Test("a chain written by version 0.3.0 passes the check and a drill")
-        func released() async throws {
+        @Test(
+            "a chain written by an earlier release passes the check and a drill",
+            arguments: [
+                ("0.3.0", "without a cluster id", ["1 rooms with 130 messages", "1 scheduled messages"]),
+                ("0.4.0", "restores every moment", ["5 rooms with 366 messages", "1 table keys, 8 keys"]),
+            ]
+        )
+        func released(version: String, verdict: String, contents: [String]) async throws {
             var options = ProcessCluster.Options()
             (options.nodes, options.partitions) = (1, 2)
             try await ProcessCluster.run(options) { cluster in
-                let folder = Checkout.root + "/Tests/Server/ClusterTests/Releases/0.3.0-backups"
-                #expect(try await cluster.succeed(["backup", "check", folder]).contains("without a cluster id"))
+                let folder = Checkout.root + "/Tests/Server/ClusterTests/Releases/\(version)-backups"
+                #expect(try await cluster.succeed(["backup", "check", folder]).contains(verdict))
                 let text = try await cluster.succeed(
                     ["restore", "--drill", "--work", cluster.directory] + BackupFiles.list(folder)
                 )
-                #expect(text.contains("1 rooms with 130 messages") && text.contains("1 scheduled messages"), "\(text)")
+                #expect(contents.allSatisfy { text.contains($0) }, "\(text)")
             }
         }
     }

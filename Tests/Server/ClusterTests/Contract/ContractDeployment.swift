@@ -96,9 +96,9 @@ struct ContractDeployment {
     }
 
     /// The path of the binary of version 0.3.0, if this machine has one.
-    static func lastRelease() async throws -> String? {
+    static func release(_ version: String) async throws -> String? {
         for program in RealProcesses.ReleaseTests.previous
-        where try await Executable.run(program, ["--version"]).lines == ["0.3.0"] { return program }
+        where try await Executable.run(program, ["--version"]).lines == [version] { return program }
         return nil
     }
 

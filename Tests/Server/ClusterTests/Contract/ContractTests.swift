@@ -163,15 +163,18 @@ extension RealProcesses {
         }
 
         @Test(
-            "in Redis mode, a node of version 0.3.0 shares rooms, cursors and calls with a new one, until its upgrade",
+            "in Redis mode, a node of an earlier release shares rooms, cursors and calls with a new one, until its upgrade",
             .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
-            .enabled("VENCEJO_PREVIOUS names no binary of 0.3.0") { try await ContractDeployment.lastRelease() != nil },
-            arguments: [0, 1]
+            .enabled("VENCEJO_PREVIOUS lacks 0.3.0 or 0.4.0") {
+                try await ![ContractDeployment.release("0.3.0"), ContractDeployment.release("0.4.0")].contains(nil)
+            },
+            arguments: ["0.3.0", "0.4.0"],
+            [0, 1]
         )
-        func besideLastRelease(onNode old: Int) async throws {
+        func besideRelease(_ version: String, onNode old: Int) async throws {
             try await ContractDeployment.run(ContractDeployment.Kind.redis.options) { nodes in
-                try await nodes.restart(old, program: ContractDeployment.lastRelease())
+                try await nodes.restart(old, program: ContractDeployment.release(version))
                 try await orderAndReplay(nodes)
                 try await idempotency(nodes)
                 try await retentionByCount(nodes)
@@ -183,7 +186,7 @@ extension RealProcesses {
                 try await worker.ask("ack", #""channel":"jobs","offset":2,"epoch":"\#(epoch)""#)
                 #expect(try await eventually(within: 20) { try await cursor(in: "jobs", nodes) == 2 })
                 #expect(try await eventually(within: 30) { try await nodes.succeeds("status") })
-                #expect(try await !nodes.succeeds("revoke", "bob"), "the old node does not enforce it")
+                #expect(try await nodes.succeeds("revoke", "bob") == (version != "0.3.0"), "0.3.0 does not enforce it")
 
                 try await nodes.restart(old, program: nil)
                 #expect(try await cursor(in: "jobs", nodes) == 2)

@@ -49,6 +49,14 @@ extension RealProcesses {
                 hasUser: true,
                 hasTable: true
             ),
+            Release(
+                version: "0.4.0",
+                orders: 0x46a6_de41_43b1_bfbd,
+                lobby: 0xa29e_601a_ab93_fd5b,
+                spaced: 0x5973_2087_d910_7ae7,
+                hasUser: true,
+                hasTable: true
+            ),
         ]
 
         /// The configuration of the cluster that wrote the data. Nothing expires, or the fixture would age out.
@@ -160,7 +168,7 @@ extension RealProcesses {
             }
         }
 
-        /// Colon-separated paths to the binaries of earlier releases, which are not in this repository.
+        /// Colon-separated paths to the binaries of earlier releases, newest first. They are not in this repository.
         static let previous = (ProcessInfo.processInfo.environment["VENCEJO_PREVIOUS"] ?? "")
             .split(separator: ":").map(String.init)
 
