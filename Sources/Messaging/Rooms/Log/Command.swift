@@ -28,6 +28,8 @@ package struct PublishCommand: Equatable, Sendable {
     package var terms: TableTerms?
     /// The user to whom the producer, the idempotency key and a new room belong.
     package var author: Author
+    /// Nil unless a key partition forwards the message.
+    package var forward: ForwardStamp?
 
     package init(
         room: RoomName,
@@ -51,6 +53,7 @@ package struct PublishCommand: Equatable, Sendable {
         if !idempotencyKey.isEmpty { flags |= 2 }
         if terms != nil { flags |= 4 }
         if author.isKnown { flags |= PublishCommand.authorFlag }
+        if forward != nil { flags |= 16 }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -61,6 +64,7 @@ package struct PublishCommand: Equatable, Sendable {
         if !idempotencyKey.isEmpty { writer.writeBytes(idempotencyKey) }
         terms?.encode(into: &writer)
         if author.isKnown { author.encode(into: &writer) }
+        forward?.encode(into: &writer)
         writer.writeRaw(body)
     }
 
@@ -77,7 +81,7 @@ package struct PublishCommand: Equatable, Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let flags = try reader.readByte()
-        guard flags & ~15 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        guard flags & ~31 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
         func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
             let count = try reader.readCount(limit: limit, field)
             let start = data.startIndex + reader.position
@@ -94,6 +98,7 @@ package struct PublishCommand: Equatable, Sendable {
         idempotencyKey = flags & 2 != 0 ? try slice(255, "idempotency key") : []
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
         author = flags & PublishCommand.authorFlag != 0 ? try Author(from: &reader) : .unknown
+        forward = flags & 16 != 0 ? try ForwardStamp(from: &reader) : nil
         body = data[(data.startIndex + reader.position)...]
     }
 

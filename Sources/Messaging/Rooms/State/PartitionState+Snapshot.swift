@@ -15,6 +15,7 @@ extension PartitionState {
     /// - 5 adds former epochs, the details of cursors, schedule receipts, and the users of rooms, producers,
     ///   idempotency keys and scheduled messages.
     /// - 6 adds the state of durable streams.
+    /// - 7 adds how far the streams of key partitions have got.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     package func encodeSnapshot() -> [UInt8] {
@@ -94,6 +95,7 @@ extension PartitionState {
         switch kind {
         case .deduplication:
             relays.encode(into: &writer)
+            if format >= PartitionState.forwardFormat { forwarded.encode(into: &writer) }
             writer.writeVarint(UInt64(rejected.count))
             for row in rejected {
                 writer.writeVarint(row.index)
@@ -218,6 +220,7 @@ extension PartitionState {
             retainedBytes += room.retainedBytes
         }
         relays = try RelayStreams(from: &reader)
+        if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {
             rejected.append(
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))

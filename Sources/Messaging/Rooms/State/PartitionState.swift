@@ -29,7 +29,9 @@ package struct PartitionState: Sendable {
     package static let identityFormat: UInt8 = 5
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let streamFormat: UInt8 = 6
-    package static let newestFormat = streamFormat
+    /// From this format on, the state has `ForwardedMessages`. A partition adopts it with the first of them.
+    static let forwardFormat: UInt8 = 7
+    package static let newestFormat = forwardFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -62,6 +64,7 @@ package struct PartitionState: Sendable {
     private var hints = SlotHints()
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
+    var forwarded = ForwardedMessages()
     var schedule = Schedule()
     var receipts = ScheduleReceipts()
     var tables = KeyedRoomTables()
@@ -350,6 +353,7 @@ package struct PartitionState: Sendable {
         into effects: inout [Effect]
     ) {
         if command.author.isKnown { adopt(PartitionState.identityFormat) }
+        if command.forward != nil { adopt(PartitionState.forwardFormat) }
         if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
         switch relays.verdict(origin.relay, origin.sequence) {
         case .fresh: break
@@ -363,7 +367,9 @@ package struct PartitionState: Sendable {
         }
         let outcome: PublishOutcome
         var publication: Publication?
-        if let slot = room(command.room, by: command.author) {
+        if let stamp = command.forward, let verdict = forwarded.admit(stamp) {
+            outcome = verdict
+        } else if let slot = room(command.room, by: command.author) {
             if command.producer != nil || !command.idempotencyKey.isEmpty,
                 let verdict = rooms[slot].producers.verdict(
                     producer: command.producer,
