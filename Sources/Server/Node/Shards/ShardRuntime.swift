@@ -204,8 +204,12 @@ final class ShardRuntime: @unchecked Sendable {
         case .peerUp(let peer): broker.onPeerUp(peer, waiting: node.mesh?.gauges.count(for: peer))
         case .peerDown(let peer): broker.onPeerDown(peer)
         case .peer(let peer, let message):
-            // Clock skew is measured at arrival, and a busy loop's cached time may be stale.
-            if case .pulse = message { broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine()) }
+            // These are timed or answered on arrival, when the cached time may be from before a pause.
+            switch message {
+            case .pulse, .fetch, .publish, .channelQuery:
+                broker.advance(now: MonotonicClock.now(), wall: WallClock.ofMachine())
+            default: break
+            }
             broker.onPeerMessage(from: peer, message)
         case .forPeers(let messages, let transit): node.mesh?.forward(messages, transit)
         case .shard(let message):
