@@ -249,8 +249,10 @@ package final class Broker {
         context.agenda.retryWaitingRelays()
         while true {
             while let message = context.agenda.nextMessage() { router.handle(message) }
-            if let request = hub.ownPublishes.popLast() {
-                context.replicas.keyOwner(serving: KeyPublisher.partition(ofRequest: request))?.published(request)
+            if !hub.ownPublishes.isEmpty {
+                let answers = hub.ownPublishes
+                hub.ownPublishes = []
+                for (number, result) in answers { context.completePublish(number, with: result) }
                 continue
             }
             if let (number, result) = hub.ownKeyReplies.popLast() {
@@ -572,6 +574,10 @@ extension Broker: RESPBroker {
 
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
         router.publishCounted(token, room: room, body: body)
+    }
+
+    package func forwardsFromKeys(to room: RoomName) -> Bool {
+        featureLevel >= FeatureLevel.keyEffects && hub.stores(room) && !settings.hub.keyedRooms.contains(room)
     }
 
     package func openSession() -> SessionID? {

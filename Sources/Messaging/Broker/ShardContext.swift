@@ -50,6 +50,10 @@ final class ShardContext {
     private(set) var roomInvalidator: RoomInvalidator?
     /// The completions of `write`, by request number.
     private var keyWrites: [UInt64: (Result<KeyOutcome, RequestError>) -> Void] = [:]
+    /// The completions of `forward`, by request number.
+    private var forwards: [UInt64: (Result<Int, RequestError>) -> Void] = [:]
+    /// Above the request numbers of `KeyPublisher`s.
+    private var lastForward: UInt64 = 1 << 63
     private var reads = PendingLogReads()
 
     // These need the context themselves, so `attach` sets them.
@@ -160,6 +164,22 @@ final class ShardContext {
             return mirrors.deliver(result, ofRead: number)
         }
         completion(result)
+    }
+
+    func forward(
+        _ body: ArraySlice<UInt8>,
+        to room: RoomName,
+        _ stamp: ForwardStamp,
+        then: @escaping (Result<Int, RequestError>) -> Void
+    ) {
+        lastForward += 1
+        forwards[lastForward] = then
+        hub.forward(RequestToken(session: .node, command: lastForward), room: room, body: body, stamp: stamp)
+    }
+
+    func completePublish(_ number: UInt64, with result: Result<Int, RequestError>) {
+        if let completion = forwards.removeValue(forKey: number) { return completion(result) }
+        replicas.keyOwner(serving: KeyPublisher.partition(ofRequest: number))?.published(number)
     }
 
     func tickRoomInvalidator() {

@@ -31,8 +31,8 @@ package final class Hub {
     package var writeRefusal: RequestError?
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
-    /// The numbers of the broker's own counted publishes that were answered. The broker takes them.
-    package var ownPublishes: [UInt64] = []
+    /// The answers to the broker's own counted publishes, with their request numbers. The broker takes them.
+    package var ownPublishes: [(number: UInt64, result: Result<Int, RequestError>)] = []
     package var observer: (any PublishObserver)?
 
     /// The publishes of this turn, which no relay has added to the backlog yet.
@@ -204,7 +204,7 @@ package final class Hub {
         case .published(let token, let result) where token.session == .node:
             router.partStored(number: token.command, result: result)
         case .published(let token, let result): context.emit(.published(token, result))
-        case .received(let token, _) where token.session == .node: ownPublishes.append(token.command)
+        case .received(let token, let result) where token.session == .node: ownPublishes.append((token.command, result))
         case .received(let token, let result): context.emit(.received(token, result))
         case .keys(let token, let result) where token.session == .node: ownKeyReplies.append((token.command, result))
         case .keys(let token, let result): context.emit(.keys(token, result))
@@ -394,6 +394,14 @@ package final class Hub {
         let expires = context.settings.namespaces.messageTimeToLive(in: room) > 0
         let command = PlainPublish.encoded(room: room, body: expires ? stamped(body, policy(for: room)) : body)
         send(command, to: room, token, isCounted: true)
+    }
+
+    /// Like `publishCounted`, for a message from the backlog of a key partition.
+    package func forward(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>, stamp: ForwardStamp) {
+        observer?.willPublish(body, to: room, token, isAnswered: true)
+        var command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
+        command.forward = stamp
+        send(command.encoded(), to: room, token, isCounted: true)
     }
 
     /// Sends a command to the log of the room's partition.

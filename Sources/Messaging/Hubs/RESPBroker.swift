@@ -48,6 +48,8 @@ package protocol RESPBroker: AnyObject {
     /// Returns the number of subscribers in the cluster that the message was sent to, or nil if `.received` will
     /// deliver the number later. `body` is an encoded `MessageBody`.
     func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int?
+    /// Whether a transaction may leave its PUBLISH to this room to the key partition (`KeyPublication.command`).
+    func forwardsFromKeys(to room: RoomName) -> Bool
     /// Answered by `.subscribed` as soon as every later publish in the cluster counts this session and reaches it.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
     func unsubscribe(_ session: SessionID, room: RoomName) -> Bool

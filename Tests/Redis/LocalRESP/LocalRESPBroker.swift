@@ -247,6 +247,8 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         return count
     }
 
+    package func forwardsFromKeys(to room: RoomName) -> Bool { false }
+
     package func publishCounted(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>) -> Int? {
         if let failure {
             answer(.received(token, .failure(failure)))

@@ -42,6 +42,13 @@ final class Timekeeper {
         context.advance(now: time, wall: clock.time(at: time) ?? reading)
     }
 
+    /// Advances the time within a turn, for a read that judges what has expired: the process may have been paused since
+    /// the last turn. The reads of a busy turn share one time.
+    func catchUp(to instant: Instant) {
+        let elapsed = instant - context.now
+        if elapsed >= .microseconds(100) { advance(to: instant, wall: ownWall + elapsed.milliseconds) }
+    }
+
     /// The shard is idle and postpones its next tick, which must not be mistaken for a paused process.
     func expectPause(_ pause: Interval) { expectedPause = pause }
 

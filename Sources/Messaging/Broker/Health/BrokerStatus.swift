@@ -54,6 +54,8 @@ package struct BrokerStatus: Sendable {
         package var uses = KeyUseCounts()
         /// Invalidations from this shard that key partitions have yet to confirm.
         package var pendingInvalidations = 0
+        /// Messages of the key partitions that this shard serves, which stored rooms have yet to confirm.
+        package var pendingMessages = 0
         /// By the names of the categories.
         package var categories: [String: KeyUseCounts] = [:]
     }

@@ -142,6 +142,7 @@ final class StatusReporter {
             sum.maxMemory += keys.configuration.maxMemory
             sum.uses.add(keys.statistics.total)
             if replica.isServing { sum.pendingInvalidations += replica.keyOwner?.state.invalidationBacklog.count ?? 0 }
+            if replica.isServing { sum.pendingMessages += keys.messages.count }
             for (category, uses) in zip(keys.categories.rows, keys.statistics.categories) {
                 sum.categories[category.name, default: KeyUseCounts()].add(uses)
             }

@@ -64,7 +64,9 @@ final class KeyAccess {
         guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
             relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition)
         else { return nil }
-        return owner.readInline(batch, from: relay.id, clock: directLog)
+        let instant = directLog?.now
+        if let instant { timekeeper.catchUp(to: instant) }
+        return owner.readInline(batch, from: relay.id, at: instant)
     }
 
     /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and

@@ -27,6 +27,15 @@ extension KeyOwner {
             if let newLimit { $0.memoryLimit(newLimit) }
             if let newCategories { $0.categories(newCategories) }
         }
+        beginStream()
+    }
+
+    /// Begins a new stream of the message backlog. It must precede the first batch whenever writes begin or resume,
+    /// because the log may have lost messages that the rooms have.
+    func beginStream() {
+        guard acceptsWrites, levelOfNextEntry >= FeatureLevel.keyEffects else { return }
+        let channels = StoredChannels(context.shared.namespaces, context.settings.channelNames)
+        gather { $0.stream(context.random.next(), channels) }
     }
 
     /// The keys follow the rules that the cluster has agreed on, as far as this version knows them.

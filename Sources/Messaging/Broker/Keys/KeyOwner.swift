@@ -16,6 +16,8 @@ final class KeyOwner: Owner {
     private var reads = ConfirmedReads<Read>()
     private var readClock = ReadClock()
     private var publisher: KeyPublisher
+    /// Nil until the backlog has messages, and while writes are stopped.
+    private var forwarder: MessageForwarder?
     /// Nil until keys have dependencies in this ownership.
     private var invalidator: DependentInvalidator?
     private var longReplies = LongReplies()
@@ -81,6 +83,7 @@ final class KeyOwner: Owner {
     }
 
     override func settingsChanged() {
+        beginStream()
         let level = levelOfNextEntry
         let (limit, categories) = (memoryLimit(forLevel: level), categories(forLevel: level))
         guard limit != nil || categories != nil else { return }
@@ -90,7 +93,16 @@ final class KeyOwner: Owner {
         }
     }
 
-    override func began() { if answersAhead, acceptsWrites { ahead = state } else { answersAhead = false } }
+    override func began() {
+        if answersAhead, acceptsWrites { ahead = state } else { answersAhead = false }
+        beginStream()
+        if state.keyspace.level >= FeatureLevel.keyEffects { effects.removeAll(where: KeyPublisher.isSentOnce) }
+    }
+
+    override func writesStopped() {
+        forwarder = nil
+        release(publisher.takeOverdue(at: .distantFuture))
+    }
 
     override var copy: CopyState { state.copy }
     override var historySeed: UInt64 { state.seed }
@@ -126,7 +138,7 @@ final class KeyOwner: Owner {
         readClock = ReadClock()
         estimate = (nil, 0)
         publisher.dropAll()
-        invalidator = nil
+        (invalidator, forwarder) = (nil, nil)
         reads = ConfirmedReads()
         early = EarlyBatches()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
@@ -257,6 +269,7 @@ final class KeyOwner: Owner {
             return .unknown
         }
         if effects.count > 1 { report(Array(effects.dropFirst())) }
+        neededForwarder()?.advance()
         return outcome
     }
 
@@ -337,10 +350,20 @@ final class KeyOwner: Owner {
         isExpiring = false
         // The primary has already published the messages of its scripts.
         guard acceptsWrites || state.copy.mode == .active else { return }
-        let ready = publisher.publish(notingFlushes(effects))
-        guard let invalidator = neededInvalidator() else { return send(ready) }
-        send(invalidator.hold(ready))
+        release(publisher.publish(notingFlushes(effects), awaitsBacklog: neededForwarder() != nil))
+    }
+
+    /// Sends the effects that wait for no room, except for the outcomes that wait for invalidations.
+    private func release(_ effects: [KeyPartition.Effect]) {
+        guard let invalidator = neededInvalidator() else { return send(effects) }
+        send(invalidator.hold(effects))
         invalidator.advance()
+    }
+
+    func neededForwarder() -> MessageForwarder? {
+        guard forwarder == nil, acceptsWrites, withKeys({ $0.keyspace.messages.count }) > 0 else { return forwarder }
+        if context.settings.publishesByItself { forwarder = MessageForwarder(self) }
+        return forwarder
     }
 
     private func neededInvalidator() -> DependentInvalidator? {
@@ -351,26 +374,19 @@ final class KeyOwner: Owner {
     }
 
     /// The owner of a room has answered the message of a script.
-    func published(_ request: UInt64) { send(publisher.confirm(request)) }
+    func published(_ request: UInt64) { if let ready = publisher.confirm(request) { release(ready) } }
 
-    /// Sends the results of applied entries to the relays. Each relay gets one message, or several if the replies are
-    /// too long for one frame.
+    /// No reply has to wait for this message of the backlog any longer.
+    func forwarded(_ number: UInt64, _ result: Result<Int, RequestError>) {
+        if let ready = publisher.confirm(message: number, result) { release(ready) }
+    }
+
+    /// Sends the results of applied entries to the relays.
     func send(_ effects: [KeyPartition.Effect]) {
         guard !effects.isEmpty else { return }
         // This shard's own relay is called directly.
         let own = context.relays[keys: partition]
-        var results: [KeyResults] = []
-        var served: [KeyServed] = []
-        var bytes = 0
-        var (firstOpenResults, firstOpenServed) = (0, 0)
-        /// Starts new messages if the current ones would become too long.
-        func makeSpace(for size: Int) {
-            if bytes > 0, bytes + size > 1 << 20 {
-                bytes = 0
-                (firstOpenResults, firstOpenServed) = (results.count, served.count)
-            }
-            bytes += size + 32
-        }
+        var outgoing = OutgoingKeyResults(partition)
         for effect in effects {
             switch effect {
             case .decided(let relay, let sequence, let outcome):
@@ -378,21 +394,9 @@ final class KeyOwner: Owner {
                     own.decide(sequence, outcome)
                     continue
                 }
-                let result = KeyResults.Result(sequence: sequence, outcome: outcome)
-                makeSpace(for: outcome.byteCount)
-                if let row = results[firstOpenResults...].firstIndex(where: { $0.relay == relay }) {
-                    results[row].results.append(result)
-                } else {
-                    results.append(KeyResults(partition: partition, relay: relay, results: [result]))
-                }
+                outgoing.add(KeyResults.Result(sequence: sequence, outcome: outcome), for: relay)
             case .served(let relay, let ticket, let reply):
-                let row = KeyServed.Reply(ticket: ticket, bytes: reply)
-                makeSpace(for: reply.count)
-                if let index = served[firstOpenServed...].firstIndex(where: { $0.relay == relay }) {
-                    served[index].replies.append(row)
-                } else {
-                    served.append(KeyServed(partition: partition, relay: relay, replies: [row]))
-                }
+                outgoing.add(KeyServed.Reply(ticket: ticket, bytes: reply), for: relay)
             case .flushed(let flushes): context.outbox.events += flushes.map { .scriptFlushed(partition, $0) }
             case .notified(let notification): publisher.announce(notification)
             case .invalidating: break
@@ -401,7 +405,7 @@ final class KeyOwner: Owner {
         }
         own?.removeDecided()
         // The result `.waits` has to arrive before the reply to the blocked command.
-        for var message in results {
+        for var message in outgoing.results {
             guard let node = streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
                 let waiting =
@@ -417,7 +421,7 @@ final class KeyOwner: Owner {
             }
             context.send(.keyResults(message), to: node)
         }
-        for var message in served {
+        for var message in outgoing.served {
             // The owner's streams may not know the relay yet, or its `hello` batch may not be applied yet.
             let home = (ahead ?? state).node(of: message.relay).map { NodeID($0) }
             guard let node = home ?? streams.node(of: message.relay) else { continue }
@@ -466,15 +470,14 @@ final class KeyOwner: Owner {
         for read in readClock.takeOverdue(at: now) { timeOut(read) }
         longReplies.expire(at: now)
         guard isServing else { return }
-        send(publisher.takeOverdue())
-        neededInvalidator()?.advance()
+        release(publisher.takeOverdue(at: now))
+        neededForwarder()?.tick()
         guard acceptsWrites else { return }
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
         if !readClock.waiting.isEmpty { advanceLogTime() }
         if hasOpenEntry { replica.mark() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
-        let time = time
-        if !isExpiring, withKeys({ $0.isDue(time) }) {
+        if !isExpiring, hasDeadline(by: time) {
             isExpiring = true
             gather { $0.expire() }
         }
@@ -508,8 +511,9 @@ final class KeyOwner: Owner {
     // MARK: Reads
 
     /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
-    func readInline(_ batch: [UInt8], from relay: RelayID, clock: (any DirectLog)?) -> KeyOutcome? {
-        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(clock), !isSlow(batch: batch[...])
+    func readInline(_ batch: [UInt8], from relay: RelayID, at instant: Instant?) -> KeyOutcome? {
+        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(at: instant),
+            !isSlow(batch: batch[...])
         else { return nil }
         let time = time
         if batch.withUnsafeBytes({ batch in withKeys { readClock.mustWait(batch, at: time, &$0) } }) { return nil }
@@ -527,9 +531,9 @@ final class KeyOwner: Owner {
         }
     }
 
-    private func holdsLease(_ clock: (any DirectLog)?) -> Bool {
-        guard let clock else { return false }
-        let certainty = replica.raft.useLease(at: clock.now)
+    private func holdsLease(at instant: Instant?) -> Bool {
+        guard let instant else { return false }
+        let certainty = replica.raft.useLease(at: instant)
         if certainty == .renewing { replica.mark() }
         return certainty != .none
     }

@@ -63,6 +63,7 @@ final class EntryApplier {
             ownerships.beginServing(replica, owner)
         }
         if owner.isServing, !isAnswered { owner.sendResults() }
+        replica.keyOwner?.neededForwarder()?.advance()
         if let rooms = replica.roomOwner, !rooms.effects.isEmpty { rooms.effects.removeAll(keepingCapacity: true) }
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
     }

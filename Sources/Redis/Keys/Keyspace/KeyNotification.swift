@@ -12,13 +12,14 @@ package struct KeyNotification: Equatable, Sendable {
     /// key.
     package var messages: [(channel: [UInt8], message: [UInt8])] {
         var messages: [(channel: [UInt8], message: [UInt8])] = []
-        if channels.contains(.keyspace) {
-            messages.append((Array("__keyspace@\(database)__:".utf8) + key, Array(event.utf8)))
-        }
-        if channels.contains(.keyevent) {
-            messages.append((Array("__keyevent@\(database)__:\(event)".utf8), key))
-        }
+        if channels.contains(.keyspace) { messages.append(message(on: .keyspace)) }
+        if channels.contains(.keyevent) { messages.append(message(on: .keyevent)) }
         return messages
+    }
+
+    func message(on channel: Kind) -> (channel: [UInt8], message: [UInt8]) {
+        if channel == .keyevent { return (Array("__keyevent@\(database)__:\(event)".utf8), key) }
+        return (Array("__keyspace@\(database)__:".utf8) + key, Array(event.utf8))
     }
 
     /// The letters of `notify-keyspace-events`.

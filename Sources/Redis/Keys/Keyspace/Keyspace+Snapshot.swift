@@ -56,6 +56,7 @@ extension Keyspace {
         if categories.graph.hasDependencies { dependencies.backlog.encode(into: &writer) }
         guard level >= FeatureLevel.keyspaceV3 else { return }
         for database in databases { writer.writeVarint(UInt64(database.olderCount)) }
+        if level >= FeatureLevel.keyEffects { messages.encode(into: &writer, wrote: wrote) }
     }
 
     package init(snapshot bytes: [UInt8]) throws(DecodeError) {
@@ -109,6 +110,7 @@ extension Keyspace {
         for number in databases.indices {
             databases[number].olderCount = try reader.readCount(limit: Int(Int32.max), "older values")
         }
+        if level >= FeatureLevel.keyEffects { messages = try MessageBacklog(from: &reader) }
     }
 
     /// Throws if this version does not support the level, because other replicas may have used commands that it does

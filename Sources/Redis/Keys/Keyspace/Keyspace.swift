@@ -57,6 +57,7 @@ package struct Keyspace: Sendable {
     /// Rules for times to live and invalidation, by the prefix of the key.
     package private(set) var categories = KeyCategories()
     var dependencies = DependencyTracker()
+    package internal(set) var messages = MessageBacklog()
 
     /// Multi-part commands that are still incomplete.
     var parts = CommandParts()
@@ -64,7 +65,7 @@ package struct Keyspace: Sendable {
     package var statistics = KeyspaceStatistics()
     /// Events of keys, for subscribers of `__keyspace@0__:…`. The caller empties the array.
     package var notifications: [KeyNotification] = []
-    /// Messages of scripts. The caller empties the array.
+    /// Messages of scripts and transactions. The caller empties the array.
     package var publications: [KeyPublication] = []
     /// What scripts tell the nodes of their clients. The caller empties the array.
     var notes: [ScriptNote] = []
@@ -585,15 +586,16 @@ package struct Keyspace: Sendable {
     mutating func notify(_ kind: KeyNotification.Kind, _ event: String, _ database: Int, _ key: [UInt8]) {
         if kind.isDisjoint(with: [.new, .miss, .expired, .evicted]) { statistics.changes &+= 1 }
         guard configuration.notifies(kind) else { return }
-        notifications.append(
-            KeyNotification(
-                kind: kind,
-                event: event,
-                database: database,
-                key: key,
-                channels: configuration.notifications.intersection([.keyspace, .keyevent])
-            )
+        var notification = KeyNotification(
+            kind: kind,
+            event: event,
+            database: database,
+            key: key,
+            channels: configuration.notifications.intersection([.keyspace, .keyevent])
         )
+        // Only the owner sees the misses of reads, so they must stay out of the replicated state.
+        if messages.channels.hasEvents, !isReading { notification.channels = messages.add(notification) }
+        if !notification.channels.isEmpty { notifications.append(notification) }
     }
 }
 

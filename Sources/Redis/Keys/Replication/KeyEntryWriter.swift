@@ -34,6 +34,10 @@ package struct KeyEntryWriter {
         case categories = 10
         /// A key partition has confirmed invalidations of the backlog. Since feature level 4.
         case invalidated = 11
+        /// Begins a stream of the message backlog, and says which channels use it. Since feature level 5.
+        case stream = 12
+        /// Rooms have decided messages of the backlog. Since feature level 5.
+        case forwarded = 13
     }
 
     package init(timestamp: Timestamp, randomSeed: UInt64) {
@@ -102,6 +106,26 @@ package struct KeyEntryWriter {
         writer.writeVarint(UInt64(partition))
     }
 
+    package mutating func stream(_ id: UInt64, _ channels: StoredChannels) {
+        begin(.stream)
+        writer.write(id)
+        channels.encode(into: &writer)
+    }
+
+    package mutating func forwarded(_ numbers: [UInt64]) {
+        begin(.forwarded)
+        writer.writeVarint(UInt64(numbers.count))
+        for number in numbers { writer.writeVarint(number) }
+    }
+
+    static func readForwarded(_ reader: inout ByteReader) throws(DecodeError) -> [UInt64] {
+        var numbers: [UInt64] = []
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "messages")) {
+            numbers.append(try reader.readVarint())
+        }
+        return numbers
+    }
+
     package mutating func level(_ level: UInt16) {
         begin(.level)
         writer.writeVarint(UInt64(level))
@@ -160,6 +184,8 @@ extension KeyEntryWriter {
             case .level: _ = try reader.readVarint()
             case .categories: _ = try KeyCategories(from: &reader)
             case .invalidated: _ = (try reader.readVarint(), try reader.readVarint())
+            case .stream: _ = (try reader.read(UInt64.self), try StoredChannels(from: &reader))
+            case .forwarded: _ = try readForwarded(&reader)
             case nil: return
             }
         }

@@ -53,7 +53,7 @@ package struct KeyPartition: Sendable {
         /// A wait ended.
         case served(RelayID, ticket: UInt64, reply: [UInt8])
         case notified(KeyNotification)
-        /// A script has published a message.
+        /// A script or a transaction has published a message.
         case published(KeyPublication)
         /// Comes right after the outcome of the batch whose scripts have done this.
         case flushed([ScriptFlush])
@@ -186,6 +186,10 @@ package struct KeyPartition: Sendable {
                 let number = try reader.readVarint()
                 let confirming = try reader.readCount(limit: Int(HashSlot.count), "key partition")
                 keyspace.dependencies.backlog.confirm(upTo: number, by: confirming)
+            case .stream:
+                let id = try reader.read(UInt64.self)
+                keyspace.messages.begin(stream: id, try StoredChannels(from: &reader))
+            case .forwarded: keyspace.messages.confirm(try KeyEntryWriter.readForwarded(&reader))
             case .level: keyspace.raise(to: try Keyspace.readLevel(&reader, keyspace.commands))
             case nil: throw .unknown(field: "key entry command", value: UInt64(tag))
             }
@@ -381,6 +385,12 @@ package struct KeyPartition: Sendable {
                 }
                 guard commands.allSatisfy({ keyspace.admits($0.arguments) }) else {
                     reply.error("EXECABORT Transaction discarded because of: \(Keyspace.outOfMemory)")
+                    continue
+                }
+                if keyspace.messages.isFull,
+                    commands.contains(where: { $0.arguments[0].elementsEqual(KeyPublication.command.utf8) })
+                {
+                    reply.error("EXECABORT Transaction discarded because of: \(MessageBacklog.refusal)")
                     continue
                 }
                 guard watches.allSatisfy({ keyspace.watchVersion($0.database, $0.key) == $0.version }) else {

@@ -403,7 +403,7 @@ struct ScriptRun {
             return reply.error("ERR invalid channel: its name has 1 to \(KeyPublication.channelMax) bytes")
         }
         if let refusal = ChannelLimits.refusal(of: publication, by: channelLimits) { return reply.error(refusal) }
-        keys?.pointee.publications.append(publication)
+        if keys?.pointee.publish(publication) == false { return reply.error(MessageBacklog.refusal) }
         reply.integer(0)
     }
 }

@@ -178,6 +178,8 @@ extension RESPConnection {
         }
         shard.metrics.countError(writer.bytes)
         answer(writer.bytes, commands: batch.rows.count)
+        // A transaction that publishes holds back its client's messages.
+        releaseMessages()
     }
 
     /// Redis's error code for a disk that accepts no more data.

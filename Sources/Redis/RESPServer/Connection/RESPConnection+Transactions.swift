@@ -192,16 +192,18 @@ extension RESPConnection {
         }.first
     }
 
-    private func runTransaction(_ queue: [Transaction.Queued], _ watched: [WatchedKey], _ partition: Int) {
+    private func runTransaction(_ asQueued: [Transaction.Queued], _ watched: [WatchedKey], _ partition: Int) {
         var commands: [(database: Int, arguments: [[UInt8]])] = []
         var current = client.database
-        var isReadOnly = true
+        let isReadOnly = !asQueued.contains { queued in
+            let isLogged = registry.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
+            return queued.isKeys && (isLogged || queued.run != nil)
+        }
+        for queued in asQueued where queued.isKeys && isAudited(queued.row) { audit(queued.row, queued.arguments) }
+        let queue = isReadOnly ? asQueued : asQueued.map(forwardedByKeys)
         for queued in queue {
             if queued.isKeys {
-                if isAudited(queued.row) { audit(queued.row, queued.arguments) }
                 commands.append((current, queued.run ?? withScriptRules(queued.row, queued.arguments)))
-                let isLogged = registry.rows[queued.row].traits.contains(.logged) && !listenerRole.isReadOnly
-                if isLogged || queued.run != nil { isReadOnly = false }
             } else if registry.commands[queued.row].name == "select",
                 let number = databaseNumber(queued.arguments[1])
             {

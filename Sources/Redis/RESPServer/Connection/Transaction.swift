@@ -14,7 +14,8 @@ struct Transaction {
         var arguments: [[UInt8]]
         /// True if a key partition executes it, false if the shard does.
         var isKeys: Bool
-        /// The command that runs the staged parts of a long command. `arguments` then omits the long arguments.
+        /// What the key partition runs instead: the staged parts of a long command, whose `arguments` then omit the
+        /// long ones, or a PUBLISH.
         var run: [[UInt8]]?
         /// The user whose rules were staged with `run`.
         var user: RedisUser?

@@ -17,6 +17,28 @@ extension RESPConnection {
         write(answer)
     }
 
+    /// Turns a transaction's PUBLISH to a stored room into a command on keys, so that it takes effect exactly if the
+    /// writes do. Returns any other command unchanged, as well as a PUBLISH that `offer` will refuse.
+    func forwardedByKeys(_ queued: Transaction.Queued) -> Transaction.Queued {
+        let traits = registry.rows[queued.row].traits
+        guard traits.contains(.publish), !traits.contains(.sharded) else { return queued }
+        let (name, payload) = (queued.arguments[1], queued.arguments[2])
+        guard name.withUnsafeBytes({ isValid(channel: $0) }) else { return queued }
+        let room = shard.room(.channel, name)
+        guard shard.broker.forwardsFromKeys(to: room),
+            shard.settings.messageLimits.exceeded(by: payload.count, in: room) == nil
+        else { return queued }
+        audit(name, isPublish: true)
+        shard.metrics.publishes &+= 1
+        if isSubscriber { holdMessages() }
+        let run = [Array(KeyPublication.command.utf8), name, payload]
+        return Transaction.Queued(row: queued.row, arguments: queued.arguments, isKeys: true, run: run)
+    }
+
+    private func isValid(channel name: UnsafeRawBufferPointer) -> Bool {
+        !name.isEmpty && name.count <= shard.settings.channelBytes && !ChannelName.isReserved(name)
+    }
+
     /// Takes a PUBLISH or SPUBLISH outside of a transaction. Several may be in flight. The payload is read directly
     /// from the input. Returns false if the command must wait.
     func takePublish(_ command: ParsedCommand) -> Bool {
@@ -46,9 +68,7 @@ extension RESPConnection {
         _ payload: UnsafeRawBufferPointer
     ) -> Result<Int, RequestError>? {
         if listenerRole.kind == .sentinel { return .success(0) }
-        guard !name.isEmpty, name.count <= shard.settings.channelBytes, !ChannelName.isReserved(name) else {
-            return .failure(.notStored)
-        }
+        guard isValid(channel: name) else { return .failure(.notStored) }
         let name = [UInt8](name)
         let room = shard.room(kind, name)
         if let limit = shard.settings.messageLimits.exceeded(by: payload.count, in: room) {

@@ -35,6 +35,20 @@ struct KeyTimeTests {
         #expect(reads.map { $0() } == [alive, alive, alive])
     }
 
+    @Test("a read that arrives during a pause of the process does not see a key that has expired meanwhile")
+    func afterPause() throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.keyPartitions = 1 }
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.executeNow("SET lock mine PX 500") == "+OK\r\n")
+        let time = try #require(cluster.writeDirectly().timeIfFree())
+        let resumed = MiniDirectLog(time: { (time.now + .seconds(1), time.wall + 1000) }, write: { _, _ in })
+        withExtendedLifetime(resumed) {
+            cluster.broker(1).directLog = resumed
+            #expect(cluster.broker(1).read(keyPartition: 0, batch: KeyTests.batch("GET lock")) == nil)
+            #expect(cluster.executeNow("GET lock") == "$-1\r\n")
+        }
+    }
+
     @Test(
         "a time to live begins when the slow command before it has ended",
         arguments: [BrokerSettings.KeyAck.quorum, .owner],

@@ -31,6 +31,22 @@ extension RealProcesses {
             }
         }
 
+        @Test("a transaction's PUBLISH counts its subscribers, and a watched key cancels it", .timeLimit(.minutes(3)))
+        func transactionMessage() async throws {
+            try await withNode { cluster, port in
+                let client = try await RedisSocket.connect(port)
+                let browser = try PlainSocket.connect(cluster.nodes[0].gateway, "/ws?room=news")
+                #expect(
+                    try await eventually(within: 20) { try await client.call("PUBLISH", "news", "x") == .integer(1) }
+                )
+                let transaction = [["MULTI"], ["PUBLISH", "news", "counted"], ["INCR", "n"], ["EXEC"]]
+                #expect(try await client.pipeline(transaction).last?.elements == [.integer(1), .integer(1)])
+                _ = try await browser.await { $0.values.contains { $0 as? String == "counted" } }
+                let cancelled = try await client.pipeline([["WATCH", "n"], ["INCR", "n"]] + transaction)
+                #expect(cancelled.last?.elements == nil)
+            }
+        }
+
         @Test("a TTL starts only after the slow script ahead of it in the pipeline", .timeLimit(.minutes(3)))
         func pipelinedLock() async throws {
             try await withNode { _, port in

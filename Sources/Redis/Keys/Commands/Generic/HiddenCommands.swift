@@ -9,7 +9,7 @@ enum HiddenCommands {
         ".as": FeatureLevel.scripting, ".describe": FeatureLevel.keyspaceV3, ".part": FeatureLevel.largeCommands,
         ".run": FeatureLevel.largeCommands, ".sizes": FeatureLevel.scriptLimits, ".tell": FeatureLevel.keyspaceV3,
         ".categories": FeatureLevel.cacheInvalidation, ".invalidate": FeatureLevel.cacheInvalidation,
-        SyncBarrier.command: FeatureLevel.redis8Commands,
+        SyncBarrier.command: FeatureLevel.redis8Commands, KeyPublication.command: FeatureLevel.keyEffects,
     ]
 
     static let handlers: [String: Handler] = [
@@ -31,6 +31,9 @@ enum HiddenCommands {
         ".describe": { (keys, call, reply) in keys.describe(call, &reply) },
         ".export": { (keys, call, reply) throws(CommandError) in try keys.exportRows(call, &reply) },
         ".part": { (keys, call, reply) throws(CommandError) in try keys.addPart(call, &reply) },
+        KeyPublication.command: { (keys, call, reply) throws(CommandError) in
+            try keys.publishInTransaction(call, &reply)
+        },
         ".run": { (keys, call, reply) throws(CommandError) in try keys.runParts(call, &reply) },
         ".sizes": { (keys, call, reply) throws(CommandError) in try keys.runSized(call, &reply) },
         ".tell": { (keys, call, reply) throws(CommandError) in try keys.runReportingCalls(call, &reply) },

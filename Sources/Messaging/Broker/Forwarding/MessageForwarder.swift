@@ -1,0 +1,133 @@
+import DequeModule
+import Hubs
+import Keys
+import Primitives
+import Rooms
+
+/// Works off the message backlog of a key partition while one owner accepts writes.
+///
+/// It sends only what is committed, and repeats it until the room's partition has decided it. That partition recognizes
+/// repeats by their `ForwardStamp`, whichever owner has sent them.
+final class MessageForwarder {
+    /// The messages for one partition of rooms. One that is unavailable holds up no other.
+    private struct Lane {
+        var queue: Deque<(entry: MessageBacklog.Entry, room: RoomName)> = []
+        /// How many messages at the start of the queue are in flight, and their size.
+        var sent = 0
+        var sentBytes = 0
+        /// Counts the failures, after each of which the queue is sent again.
+        var attempt = 0
+        /// Nil unless the last answer was a failure. Only one message is in flight then, and no reply waits.
+        var retryAt: Instant?
+    }
+
+    private static let window = Backlog.Amount(commands: 4096, bytes: 4 << 20)
+    private static let retryPause = Interval.milliseconds(50)
+    /// More than a command adds to the name of its room and its payload.
+    private static let commandOverhead = 128
+
+    private unowned let owner: KeyOwner
+    private var lanes: [PartitionID: Lane] = [:]
+    private var lastTaken: UInt64 = 0
+    /// The messages that are decided, which the log does not know yet.
+    private var decided: [UInt64] = []
+
+    init(_ owner: KeyOwner) { self.owner = owner }
+
+    private var context: ShardContext { owner.context }
+
+    /// Sends the messages that have been committed since the last call.
+    func advance() {
+        // An owner that answers early must have seen the outcome that waits for a message.
+        let last = min(
+            owner.withState { $0.keyspace.messages.lastNumber },
+            owner.withKeys { $0.keyspace.messages.lastNumber }
+        )
+        guard last > lastTaken else { return }
+        let entries = owner.withState { $0.keyspace.messages.entries(after: lastTaken).filter { $0.number <= last } }
+        lastTaken = last
+        for entry in entries { take(entry) }
+        sendAll()
+    }
+
+    /// Repeats what has failed, and removes the decided messages from the backlog with one command.
+    func tick() {
+        advance()
+        sendAll()
+        guard !decided.isEmpty else { return }
+        owner.gather { $0.forwarded(decided) }
+        decided = []
+    }
+
+    private func take(_ entry: MessageBacklog.Entry) {
+        let room = context.settings.channelNames.room(of: entry.channel)
+        let largest = context.settings.publishWindowBytes - room.count - MessageForwarder.commandOverhead
+        guard !context.settings.hub.keyedRooms.contains(room), entry.payload.count <= largest else {
+            context.counters.publishesRefused += 1
+            return finish(entry.number, .failure(entry.payload.count > largest ? .tooLong : .keyed))
+        }
+        let partition = context.settings.hub.map.partition(of: room)
+        lanes[partition, default: Lane()].queue.append((entry, room))
+        if lanes[partition]?.retryAt != nil { owner.forwarded(entry.number, .success(0)) }
+    }
+
+    private func finish(_ number: UInt64, _ result: Result<Int, RequestError>) {
+        decided.append(number)
+        owner.forwarded(number, result)
+    }
+
+    private func sendAll() {
+        for partition in lanes.keys.sorted(by: { $0.rawValue < $1.rawValue }) { send(to: partition) }
+    }
+
+    private func send(to partition: PartitionID) {
+        guard var lane = lanes.removeValue(forKey: partition) else { return }
+        defer { lanes[partition] = lane }
+        let limit = lane.retryAt.map { $0 <= context.now ? 1 : 0 } ?? MessageForwarder.window.commands
+        while lane.sent < min(limit, lane.queue.count), lane.sentBytes < MessageForwarder.window.bytes {
+            let (entry, room) = lane.queue[lane.sent]
+            // Rooms keep the order within a stream, so the next stream waits until this one is decided.
+            guard entry.stream == lane.queue[0].entry.stream else { return }
+            let stamp = ForwardStamp(
+                source: owner.partition,
+                stream: entry.stream,
+                number: entry.number,
+                previous: lane.sent == 0 ? 0 : lane.queue[lane.sent - 1].entry.number
+            )
+            let body = KeyPublisher.body(of: entry.payload)
+            context.forward(body, to: room, stamp) { [weak self, attempt = lane.attempt] in
+                self?.receive($0, to: stamp.number, of: attempt, from: partition)
+            }
+            lane.sent += 1
+            lane.sentBytes += entry.payload.count
+        }
+    }
+
+    private func receive(
+        _ result: Result<Int, RequestError>,
+        to number: UInt64,
+        of attempt: Int,
+        from partition: PartitionID
+    ) {
+        guard var lane = lanes.removeValue(forKey: partition) else { return }
+        switch result {
+        // A room that cannot be created would otherwise block all others of its partition.
+        case .success, .failure(.refused(.limitReached)):
+            // A partition decides messages in order, so this answer covers those whose own were lost.
+            while let first = lane.queue.first?.entry, first.number <= number {
+                lane.queue.removeFirst()
+                if lane.sent > 0 { (lane.sent, lane.sentBytes) = (lane.sent - 1, lane.sentBytes - first.payload.count) }
+                lane.retryAt = nil
+                finish(first.number, first.number == number ? result : .success(0))
+            }
+        case .failure where attempt == lane.attempt:
+            if lane.retryAt == nil { for row in lane.queue { owner.forwarded(row.entry.number, .success(0)) } }
+            (lane.sent, lane.sentBytes, lane.attempt) = (0, 0, attempt + 1)
+            lane.retryAt = context.now + MessageForwarder.retryPause
+        case .failure: break
+        }
+        guard !lane.queue.isEmpty else { return }
+        lanes[partition] = lane
+        send(to: partition)
+    }
+}

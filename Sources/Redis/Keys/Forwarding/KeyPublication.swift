@@ -1,0 +1,58 @@
+import RESP
+
+/// A message that a script or a transaction publishes.
+package struct KeyPublication: Equatable, Sendable {
+    /// The name of the channel. That of a shard channel begins with `shardPrefix`.
+    package let channel: [UInt8]
+    package let payload: [UInt8]
+    /// Its number in the `MessageBacklog`. Nil if the owner sends it only once.
+    package fileprivate(set) var number: UInt64?
+    /// Where the replies of its batch have `placeholder`, which the owner replaces with the room's answer.
+    package fileprivate(set) var replyOffset: Int?
+
+    /// The hidden command for a transaction's PUBLISH to a stored room: `.publish channel payload`. Since feature level
+    /// 5.
+    package static let command = ".publish"
+    package static let placeholder = Array(":0\r\n".utf8)
+
+    /// The maximum length of a channel's name in bytes.
+    package static let channelMax = 248
+
+    /// The shard channel `x` is the room whose name is this prefix and `x`. This keeps it apart from the channel `x`,
+    /// as in Redis. Clients cannot reach it in any other way, because names of channels may not begin with the prefix,
+    /// and no pattern matches it.
+    package static let shardPrefix = Array("\u{1}shard:".utf8)
+
+    /// Returns nil if no channel can have this name.
+    init?(channel: [UInt8], _ payload: [UInt8], isSharded: Bool) {
+        guard !channel.isEmpty, channel.count <= KeyPublication.channelMax,
+            !channel.starts(with: KeyPublication.shardPrefix)
+        else { return nil }
+        self.channel = isSharded ? KeyPublication.shardPrefix + channel : channel
+        self.payload = payload
+    }
+}
+
+extension Keyspace {
+    /// Publishes a script's message. Returns false if its room is stored and the backlog is full.
+    mutating func publish(_ publication: KeyPublication) -> Bool {
+        var publication = publication
+        if messages.channels.contains(publication.channel) {
+            guard !messages.isFull else { return false }
+            publication.number = messages.add(publication.payload, to: publication.channel)
+        }
+        publications.append(publication)
+        return true
+    }
+
+    /// A transaction is refused as a whole if the backlog is full, so its messages are always accepted.
+    mutating func publishInTransaction(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+        guard call.count == 3, !isReading,
+            var publication = KeyPublication(channel: call[1], call[2], isSharded: false)
+        else { throw .syntax }
+        publication.number = messages.add(publication.payload, to: publication.channel)
+        publication.replyOffset = reply.count
+        publications.append(publication)
+        reply.raw(KeyPublication.placeholder)
+    }
+}
