@@ -489,6 +489,11 @@ package enum NodeMetrics {
                 "Invalidations that key partitions have yet to confirm.",
                 sum: \.keys.pendingInvalidations
             ),
+            .gauge(
+                "key_messages_pending",
+                "Messages of scripts, transactions and key events that stored rooms have yet to confirm.",
+                sum: \.keys.pendingMessages
+            ),
             .counter(
                 "keys_unconfirmed_entries_total",
                 "Entries acknowledged early that no quorum had confirmed when this node lost ownership.",
