@@ -61,6 +61,8 @@ final class Oracle {
     var ownerChanges: [Int]
     var acknowledged = 0
     var tables = TableCheck()
+    /// The messages that committed commands on keys have added to a backlog.
+    private(set) var forwarded: [UInt64] = []
     /// A majority was rolled back, so terms and indices may be reused. From then on, only the history is checked.
     var isRetired = false
     /// Takes over the checks of messages, in runs with two regions.
@@ -380,6 +382,14 @@ final class Oracle {
         } catch {
             simulation.fail("group \(group), entry \(entry.index): \(error)")
         }
+        for case .published(let publication) in effects where publication.number != nil {
+            forwarded.append(messageNumber(json: publication.payload))
+        }
+    }
+
+    /// The messages of a room in all of its epochs, in no particular order.
+    func messages(of room: RoomName) -> [UInt64] {
+        references.flatMap { $0.messages.filter { $0.key.room == room }.values.joined() }
     }
 
     /// The message at a position, as far as the oracle has seen the log.

@@ -55,6 +55,7 @@ extension Simulation {
         if options.hasPresence, !wait(.seconds(7), "presence is exact", { presenceIsExact }) { return }
         if let planner, !wait(.seconds(20), "scheduled messages are published", { planner.isServed }) { return }
         if options.hasTables, !awaitTables() { return }
+        guard awaitForwardedMessages() else { return }
         if options.changesLog, !changeLog() { return }
         if options.restoresMajority, !rollBackMajority() { return }
         readBack()
@@ -165,6 +166,24 @@ extension Simulation {
             }
             guard isStored else { return }
         }
+    }
+
+    /// What scripts and transactions have published at the feature level that promises it is stored exactly once.
+    private func awaitForwardedMessages() -> Bool {
+        let room = RoomName(RedisClient.room)
+        let areStored = wait(.seconds(20), "the messages of scripts and transactions are stored") {
+            for node in nodes { oracle.examine(node, simulation: self) }
+            return Set(oracle.forwarded).isSubset(of: oracle.messages(of: room))
+        }
+        // Before the upgrade, an owner that answers early may publish for a script that then runs again.
+        guard areStored, swarm.broker.keyAck == .quorum || firstLevel >= FeatureLevel.keyEffects else {
+            return areStored
+        }
+        let (stored, forwarded) = (oracle.messages(of: room), Set(oracle.forwarded))
+        let copies = stored.count { forwarded.contains($0) }
+        if copies != forwarded.count { fail("\(forwarded.count) messages from keys were stored \(copies) times") }
+        sometimes.note(.messageForwarded, copies)
+        return failures.isEmpty
     }
 
     // MARK: Reading back

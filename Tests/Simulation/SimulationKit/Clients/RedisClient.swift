@@ -27,6 +27,9 @@ final class RedisClient: Client, StreamClient {
         var done: ([RESPValue]) -> Void
     }
 
+    /// The stored room to which scripts and transactions publish.
+    static let room = "from-keys"
+
     private let role: Role
     private var stream: SimulatedStream?
     private var parser = RESPReplyParser()
@@ -34,6 +37,7 @@ final class RedisClient: Client, StreamClient {
     private var request: Request?
     private var isStopped = false
     private var asked = 0
+    private var published = 0
     private let most: Int
     /// Client-side caching is enabled on the connection.
     private var isTracking = false
@@ -208,14 +212,20 @@ final class RedisClient: Client, StreamClient {
     }
 
     /// Half of the counters are incremented by a script. It also writes the time and a random number, which would make
-    /// replicas diverge if scripts were not deterministic.
+    /// replicas diverge if scripts were not deterministic, and publishes a message.
     private func increment(_ key: String) -> [String] {
         guard random.chance(1, in: 2) else { return ["INCR", key] }
         let script = """
             redis.call('SET', KEYS[2], math.random(1000000) .. ' ' .. redis.call('TIME')[2])
+            redis.call('PUBLISH', ARGV[1], ARGV[2])
             return redis.call('INCR', KEYS[1])
             """
-        return ["EVAL", script, "2", key, "drawn"]
+        return ["EVAL", script, "2", key, "drawn", RedisClient.room, nextMessage()]
+    }
+
+    private func nextMessage() -> String {
+        published += 1
+        return #"{"n":\#(Int(number) * 1000 + published)}"#
     }
 
     private func count() {
@@ -235,8 +245,9 @@ final class RedisClient: Client, StreamClient {
 
     private func raisePair() {
         let row = note("left")
-        send([["MULTI"], increment("left"), increment("right"), ["EXEC"]]) { [unowned self] replies in
-            let pair = replies[3].elements?.map(\.number)
+        let publish = ["PUBLISH", RedisClient.room, nextMessage()]
+        send([["MULTI"], increment("left"), increment("right"), publish, ["EXEC"]]) { [unowned self] replies in
+            let pair = replies[4].elements?.prefix(2).map(\.number)
             settle(row, pair?.first ?? nil)
             guard let pair else { return }
             comparePair(pair)
