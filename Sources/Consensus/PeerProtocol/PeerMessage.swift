@@ -286,7 +286,7 @@ package struct FetchReply: Equatable, Sendable {
     package var failures = FailedAttempts.zero
     package var lineage = EpochLineage()
     package var stream: StreamStatus?
-    /// Only for registrations. See `PartitionState.continuedEpochs`.
+    /// Only for registrations, and for reads of another epoch. See `PartitionState.continuedEpochs`.
     package var continuedEpochs: [Position] = []
 
     package init(

@@ -41,6 +41,8 @@ package struct RaftNode: Sendable {
     package var excused: [NodeID] = []
     /// The replica does not campaign on its own yet, because others that may know more are still starting.
     package var holdsBack = false
+    /// The next election leaves out this many terms, unless this replica hears from a leader first.
+    package var termsToSkip: Term = 0
     /// All members keep their `LeasePromise`s, so this replica may rely on them when it leads.
     package var takesLeases = false
 
@@ -218,8 +220,7 @@ package struct RaftNode: Sendable {
         precondition(newTerm >= term, "the term never decreases")
         // Stepping down within a term must not allow a second vote.
         if newTerm > term { voter.startNewTerm() }
-        term = newTerm
-        role = newRole
+        (term, role) = (newTerm, newRole)
         leader = newRole == .leader ? id : nil
         leadsInDoubt = false
         timers.drawElectionTimeout()
@@ -242,7 +243,7 @@ package struct RaftNode: Sendable {
             return false
         }
         stepDown()
-        leader = sender
+        (leader, termsToSkip) = (sender, 0)
         timers.restartElectionTimer()
         return true
     }
@@ -304,7 +305,7 @@ package struct RaftNode: Sendable {
     }
 
     private mutating func startElection(isTransfer: Bool) {
-        become(.candidate, term: term + 1)
+        become(.candidate, term: term + 1 + exchange(&termsToSkip, with: 0))
         voter.campaign(as: id, term: term, in: membership, log: log, isTransfer: isTransfer, outbox: &outbox)
     }
 

@@ -62,6 +62,10 @@ package final class Broker {
     private var nextRebalance: Instant
     private var nextControl: Instant
     private var isSettling = false
+    /// The last `settle` has reached `roundsPerTurn`.
+    private var isCutShort = false
+    /// An ordinary turn takes a few rounds. Parts that keep answering each other must not starve sockets and timers.
+    private static let roundsPerTurn = 1024
 
     package init(
         settings: BrokerSettings,
@@ -239,16 +243,25 @@ package final class Broker {
     /// False while `idlePause` lasts.
     package var isTickDue: Bool { pacer.isTickDue }
 
-    /// Does the work that the inputs since the last call made possible, except for what waits for `resumeApplying`, and
-    /// fills the outbox. The caller must empty the outbox before the next call.
+    /// Does the work that the inputs since the last call made possible, except for what it postpones (`hasPostponed`),
+    /// and fills the outbox. The caller must empty the outbox before the next call.
     package func settle() {
         guard !isSettling else { return }
         isSettling = true
         defer { isSettling = false }
         hub.beginTurn()
         context.agenda.retryWaitingRelays()
+        var rounds = 0
         while true {
-            while let message = context.agenda.nextMessage() { router.handle(message) }
+            rounds += 1
+            isCutShort = rounds > Broker.roundsPerTurn
+            if isCutShort {
+                // Writes and elections go on, whatever keeps the earlier steps busy.
+                _ = context.agenda.flushRelays()
+                _ = context.agenda.pumpReplicas(with: driver)
+                break
+            }
+            if context.agenda.deliverMessages(to: router) { continue }
             if !hub.ownPublishes.isEmpty {
                 let answers = hub.ownPublishes
                 hub.ownPublishes = []
@@ -264,7 +277,7 @@ package final class Broker {
             if router.routeHubRequests() || context.agenda.flushRelays() { continue }
             guard context.agenda.pumpReplicas(with: driver) else { break }
         }
-        assert(context.agenda.isEmpty, "a turn leaves no scheduled work behind")
+        assert(isCutShort || context.agenda.isEmpty, "a turn leaves no scheduled work behind")
         hub.backlog.exchange()
         appends.submit()
         guard hub.hasDirectives else { return }
@@ -282,7 +295,7 @@ package final class Broker {
     }
 
     /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
-    package var hasPostponed: Bool { driver.hasPostponed }
+    package var hasPostponed: Bool { driver.hasPostponed || isCutShort }
 
     /// Lets the next `settle` apply the entries that the last one postponed. Call it once per turn, because it renews
     /// the budget.

@@ -12,6 +12,8 @@ package struct HistoryResult: Sendable {
     /// Messages below this offset are no longer retained.
     package var first: UInt64 = 1
     package var stream: StreamStatus?
+    /// The requested position is from a former epoch, and has the same offset in this one.
+    package var continuesFormerEpoch = false
 
     package init(epoch: UInt64, offset: UInt64, publications: [Publication]) {
         self.epoch = epoch

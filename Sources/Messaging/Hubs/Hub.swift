@@ -28,7 +28,10 @@ package final class Hub {
     package var supportsStreams = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
-    package var writeRefusal: RequestError?
+    package var writeRefusal: RequestError? {
+        get { context.writeRefusal }
+        set { registrations.refuseWrites(with: newValue) }
+    }
     /// The replies to the node's own commands on Redis keys, with their request numbers. The broker takes them.
     package var ownKeyReplies: [(number: UInt64, result: Result<KeyOutcome, RequestError>)] = []
     /// The answers to the broker's own counted publishes, with their request numbers. The broker takes them.
@@ -223,6 +226,7 @@ package final class Hub {
         case .fetched(let token, let room, let result): fetched(result, of: room, number: token)
         case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
         case .roomReset(let room): registrations.reset(room)
+        case .roomRestarted(let room, let position): registrations.restart(room, newAfter: position)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .channelReply(let token, let partition, let result):
             if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }

@@ -9,6 +9,8 @@ final class HubContext {
     var directives: [EdgeDirective] = []
     /// See `Hub.tracksAuthorsAndAttempts`.
     var tracksAuthorsAndAttempts = false
+    /// See `Hub.writeRefusal`.
+    var writeRefusal: RequestError?
     private(set) var gapsAnnounced: UInt64 = 0
     private var lastNumber: UInt64 = 0
 

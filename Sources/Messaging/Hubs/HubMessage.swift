@@ -18,6 +18,8 @@ package enum HubMessage: Sendable {
     case resumed(RoomName, epoch: UInt64, next: UInt64)
     /// The room's history has restarted in a new epoch.
     case roomReset(RoomName)
+    /// Like `roomReset`, but the messages of the new epoch after this position are known to be new to all subscribers.
+    case roomRestarted(RoomName, newAfter: Position)
     case counted(token: UInt64)
     indirect case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
     /// Members have joined or left a room that the hub watches under this serial number.

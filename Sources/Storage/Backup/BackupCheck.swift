@@ -56,21 +56,15 @@ package struct BackupCheck {
 
     /// Describes what consecutive backups can restore, in the whole seconds that `--until` takes.
     static func moments(of chain: [VerifiedBackup]) -> String {
-        var ranges: [(from: Timestamp, to: Timestamp)] = []
-        for backup in chain {
-            let end = backup.header.cut.time
-            if let last = ranges.last, backup.earliest <= last.to {
-                ranges[ranges.count - 1].to = max(last.to, end)
-            } else {
-                ranges.append((max(backup.earliest, backup.header.sinceTime ?? 0), end))
-            }
-        }
-        let strings = ranges.map { range in
-            let (from, to) = (min(range.from, .max - 999) + 999, UTCText.of(range.to))
-            if range.from == 0 { return "every moment from the backup before it to \(to)" }
-            guard from / 1000 <= range.to / 1000 else { return "the moment of the backup at \(to)" }
+        var coverage = BackupCoverage()
+        for backup in chain { coverage.add(backup.span) }
+        let strings = coverage.ranges.map { range in
+            let (from, to) = (min(range.lowerBound, .max - 999) + 999, UTCText.of(range.upperBound))
+            if range.lowerBound == 0 { return "every moment from the backup before it to \(to)" }
+            guard from / 1000 <= range.upperBound / 1000 else { return "the moment of the backup at \(to)" }
             return "every moment from \(UTCText.of(from)) to \(to)"
         }
+        guard !strings.isEmpty else { return "what the cluster had copied, but no particular moment" }
         return strings.joined(separator: ", and ")
     }
 }

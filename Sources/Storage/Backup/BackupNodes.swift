@@ -25,6 +25,8 @@ package struct BackupNodes: Sendable {
     private let cluster: ClusterAdmin
     let clusterID: String
     let site: BackupSite
+    /// See `BackupHeader.completeUntil`.
+    let completeUntil: Timestamp?
 
     init(_ configuration: ClusterConfiguration) async throws {
         let cluster = await ClusterAdmin.open(configuration)
@@ -45,16 +47,21 @@ package struct BackupNodes: Sendable {
                     + "and data directories, or correct cluster.id"
             )
         }
+        var completeUntil: Timestamp?
         if let region = RegionReport(merging: cluster.endpoints.compactMap(\.report.region)),
             region.role != .primary, region.role != .handingOver
         {
             let time = region.progress.completeUntil
+            let partitions = cluster.endpoints.map(\.report.partitions.count).max() ?? 0
+            // Nodes that have not heard the primary since they started only know when each partition was last written.
+            let isInformed = region.silenceMilliseconds != nil || region.progress.copying > 0
+            if region.role != .fenced, isInformed, region.progress.partitions >= partitions { completeUntil = time }
             Output.error(
                 "vencejo: warning: this cluster is not the primary, so the backup may lack writes "
                     + (time > 0 ? "after \(UTCText.of(time))" : "of any age")
             )
         }
-        (self.cluster, clusterID) = (cluster, id)
+        (self.cluster, clusterID, self.completeUntil) = (cluster, id, completeUntil)
         site = BackupSite(addresses: configuration.nodes.map { "\($0.host) \($0.meshPort) \($0.gatewayPort)" })
     }
 

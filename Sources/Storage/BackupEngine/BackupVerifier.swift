@@ -9,9 +9,7 @@ package struct VerifiedBackup: Sendable {
     package var bytes: Int
     /// The control group's entry at the cut. Only a cluster with the same history has it, too.
     package var barrier: Entry?
-    /// The earliest point in time that can be restored. 0 for an incremental backup that has the whole log since its
-    /// predecessor.
-    package var earliest: Timestamp
+    package var span: BackupSpan
 }
 
 /// Reads a backup and verifies all of it: each piece, each file by its SHA-256, each block within the files, and that
@@ -25,8 +23,7 @@ package final class BackupVerifier {
     private var file: LogFile?
     private var read = BackupManifest()
     private var barrier: Entry?
-    private var snapshotTimes: [Timestamp] = []
-    private var firstTimes: [Timestamp] = []
+    private var timelines: [PartitionTimeline] = []
 
     package init() throws { digest = try SHA256() }
 
@@ -63,14 +60,12 @@ package final class BackupVerifier {
         try reader.end()
         guard let header else { throw .notABackup }
         guard cuts == header.cut.groups else { throw .wrongFile("its groups", "they do not match its header") }
-        let start = header.since == nil ? firstTimes.min() ?? header.cut.time : 0
-        let earliest = snapshotTimes.max() ?? start
         return VerifiedBackup(
             header: header,
             files: read.files.count,
             bytes: read.bytes,
             barrier: barrier,
-            earliest: earliest
+            span: BackupSpan(header, timelines)
         )
     }
 
@@ -84,7 +79,9 @@ package final class BackupVerifier {
         try endFile()
         guard let group = group.take() else { return }
         if cuts.last?.group == .control { barrier = group.lastEntry }
-        if let time = group.snapshotTime { snapshotTimes.append(time) }
-        if let time = group.firstTime { firstTimes.append(time) }
+        if var timeline = group.timeline {
+            timeline.endSnapshot()
+            timelines.append(timeline)
+        }
     }
 }

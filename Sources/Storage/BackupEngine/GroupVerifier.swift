@@ -1,25 +1,23 @@
 import BackupFormat
-import Broker
 import LogFormat
 import Primitives
 
 /// Verifies every block of one group's files in a backup, and records the time range that they cover.
 package struct GroupVerifier {
     private let content: GroupContent
-    /// Nil for the control group, whose entries have no time.
-    private let hasRooms: Bool?
     private var current: (file: LogFile, scan: LogFileScan)?
     /// The entry at the cut, once it was read.
     package private(set) var lastEntry: Entry?
-    /// The time of the partition's snapshot. No earlier point in time can be restored.
-    private(set) var snapshotTime: Timestamp?
-    /// The time of the partition's first entry that has one.
-    private(set) var firstTime: Timestamp?
+    /// Nil for the control group, whose entries have no time.
+    private(set) var timeline: PartitionTimeline?
+    /// The entries up to here are in the timeline, the snapshot or the backup before this one.
+    private var timelineEnd: LogIndex
 
     /// - Parameter partitions: the number of partitions of rooms.
     package init(_ content: GroupContent, partitions: Int) {
         self.content = content
-        hasRooms = content.cut.group.partition.map { Int($0.rawValue) < partitions }
+        timeline = content.cut.group.partition.map { PartitionTimeline(hasRooms: Int($0.rawValue) < partitions) }
+        timelineEnd = content.after?.index ?? 0
     }
 
     package mutating func begin(_ file: LogFile) throws(BackupDamage) {
@@ -57,22 +55,13 @@ package struct GroupVerifier {
             // Entries after `last` were overwritten by later segments.
             for entry in entries where entry.index <= file.last {
                 if entry.index == content.cut.index { lastEntry = entry }
-                guard hasRooms != nil, firstTime == nil, entry.kind == .command else { continue }
-                if let time = try? RestoredCluster.time(of: entry), time > 0 { firstTime = time }
+                guard entry.index > timelineEnd, entry.index <= content.cut.index else { continue }
+                timeline?.add(entry)
+                timelineEnd = entry.index
             }
         case .state(let bytes):
-            guard let hasRooms, snapshotTime == nil else { return }
-            snapshotTime = GroupVerifier.time(ofSnapshot: bytes, hasRooms: hasRooms)
-        }
-    }
-
-    /// Reads the timestamp from the header of a partition's snapshot. It comes after the format version, the partition
-    /// number (rooms only) and the index of the last entry.
-    package static func time(ofSnapshot state: [UInt8], hasRooms: Bool) -> Timestamp {
-        state.dropFirst().withUnsafeBytes { raw in
-            var reader = ByteReader(raw)
-            for _ in 0..<(hasRooms ? 2 : 1) { _ = try? reader.readVarint() }
-            return (try? reader.readVarint()) ?? 0
+            timeline?.add(snapshot: bytes)
+            timelineEnd = file.last
         }
     }
 }

@@ -65,6 +65,8 @@ package final class NodeRestore {
     private let disk = PosixDisk()
     private let target: any RestoreDirectory
     private var headers: [BackupHeader] = []
+    /// The points in time that the backups cover, up to the first one that reaches `until`.
+    private var coverage = BackupCoverage()
     /// For each group: one full part, followed by its increments.
     private var parts: [GroupID: [Part]] = [:]
     /// Partitions that need no later backup, and the last entry of each group once the log is made.
@@ -110,12 +112,7 @@ package final class NodeRestore {
         case .group(let content):
             try endFile()
             group = nil
-            // An earlier backup already covers `until`. A later snapshot must not replace its log.
-            if let until, content.after == nil, content.cut.group != .control,
-                headers.dropLast().last.map({ until <= $0.cut.time }) == true
-            {
-                settled.insert(content.cut.group)
-            }
+            if isCovered, content.cut.group != .control { settled.insert(content.cut.group) }
             guard !settled.contains(content.cut.group) else { return }
             if let after = content.after {
                 guard parts[content.cut.group]?.last?.content.cut == after else {
@@ -142,6 +139,27 @@ package final class NodeRestore {
             self.file?.offset += bytes.count
             self.bytes += bytes.count
         case .manifest: try endFile()
+        }
+    }
+
+    /// Call this after the last piece of each backup.
+    package func end(_ backup: VerifiedBackup) { if !isCovered { coverage.add(backup.span) } }
+
+    /// The backups so far reach `until`. A later snapshot, or another region's data, must not replace their logs.
+    private var isCovered: Bool { until.map { $0 <= coverage.latest } ?? false }
+
+    private func checkCoverage(of until: Timestamp) throws {
+        let advice = "`vencejo backup check DIR` lists the points in time that your backups cover"
+        switch coverage.verdict(on: until) {
+        case .covered: break
+        case .beforeFirstWrite: throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
+        case .tooEarly(let earliest):
+            throw RestoreRefusal("this backup can only be restored from \(UTCText.of(earliest + 999)) on: \(advice)")
+        case .tooLate:
+            throw RestoreRefusal(
+                "the cluster was not the primary, and may have lacked writes from before \(UTCText.of(until)): leave "
+                    + "out --until to restore all that it had. \(advice)"
+            )
         }
     }
 
@@ -198,9 +216,9 @@ package final class NodeRestore {
         for cut in last.cut.groups where !settled.contains(cut.group) && parts[cut.group]?.last?.content.cut != cut {
             throw RestoreRefusal("the backup has no \(cut.group)")
         }
+        if let until { try checkCoverage(of: until) }
         let store = try target.openLog()
         let logs = RestoredLogs(store, last.cut)
-        var hasOlder = false
         for cut in last.cut.groups {
             for (index, part) in (parts[cut.group] ?? []).enumerated() {
                 let (content, folder) = (part.content, staging(part.backup))
@@ -217,13 +235,8 @@ package final class NodeRestore {
             }
             ends[cut.group] = cut.index
             if let until, let partition = cut.group.partition, let own = parts[cut.group]?.last?.content.cut {
-                let (end, isOlder) = try logs.lastEntry(of: partition, upTo: own.index, until: until)
-                ends[cut.group] = end
-                hasOlder = hasOlder || isOlder
+                ends[cut.group] = try logs.lastEntry(of: partition, upTo: own.index, until: until)
             }
-        }
-        if let until, !hasOlder {
-            throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         }
         var contents = try contents(of: logs, in: store)
         let identity = try begin(store, last.cut, counting: &contents)
@@ -234,7 +247,7 @@ package final class NodeRestore {
             backups: headers.count,
             groups: last.cut.groups.count,
             bytes: bytes,
-            time: min(until ?? .max, last.cut.time),
+            time: min(until ?? .max, coverage.latest),
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,

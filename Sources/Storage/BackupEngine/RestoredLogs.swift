@@ -1,6 +1,5 @@
 import BackupFormat
 import Broker
-import Console
 import Keys
 import LogStorage
 import Primitives
@@ -80,30 +79,21 @@ package struct RestoredLogs: Sendable {
         }
     }
 
-    /// Returns a partition's last entry written at or before `until`, and whether it has any data that old.
-    func lastEntry(of partition: PartitionID, upTo end: LogIndex, until: Timestamp) throws -> (
-        index: LogIndex, isOlder: Bool
-    ) {
+    /// Returns a partition's last entry written at or before `until`, which the backups must cover.
+    func lastEntry(of partition: PartitionID, upTo end: LogIndex, until: Timestamp) throws -> LogIndex {
         let group = GroupID(partition: partition)
-        let snapshot = try store.newestSnapshot(group: group)
-        let time = snapshot.map { GroupVerifier.time(ofSnapshot: $0.state, hasRooms: hasRooms(partition)) } ?? 0
-        guard time <= until else {
-            throw RestoreRefusal(
-                "\(group) can only be restored from \(UTCText.of(time + 999)) on: `vencejo backup check DIR` lists the "
-                    + "points in time that your backups cover"
-            )
+        var timeline = PartitionTimeline(hasRooms: hasRooms(partition))
+        var last: LogIndex = 0
+        if let snapshot = try store.newestSnapshot(group: group) {
+            timeline.add(snapshot: snapshot.state)
+            last = snapshot.descriptor.index
         }
-        var (last, isOlder) = (snapshot?.descriptor.index ?? 0, snapshot != nil)
         try readEntries(of: group, last + 1, end) { entry in
-            if entry.kind == .command {
-                let time = try RestoredCluster.time(of: entry)
-                if time > until { return false }
-                // A new cluster writes its first settings before it knows the time.
-                if time > 0 { isOlder = true }
-            }
+            timeline.add(entry)
+            guard timeline.newest <= until else { return false }
             last = entry.index
             return true
         }
-        return (last, isOlder)
+        return last
     }
 }

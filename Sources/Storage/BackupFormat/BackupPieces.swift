@@ -38,6 +38,8 @@ package struct BackupHeader: Equatable, Sendable {
     package var clusterID: String?
     /// The time of the backup that this one continues.
     package var sinceTime: Timestamp?
+    /// Only for a standby, since version 0.5.0: it had all writes of the primary up to this time, or 0 if unknown.
+    package var completeUntil: Timestamp?
     package var site = BackupSite(addresses: [])
 
     package init(id: UInt64, since: UInt64? = nil, program: String, cut: ClusterCut) {
@@ -63,6 +65,7 @@ package struct BackupHeader: Equatable, Sendable {
             var text = program
             if let clusterID { text += " cluster=\(clusterID)" }
             if let sinceTime { text += " since=\(sinceTime)" }
+            if let completeUntil { text += " complete=\(completeUntil)" }
             if let site = site.text { text += " site=\(site)" }
             return text
         }
@@ -74,6 +77,7 @@ package struct BackupHeader: Equatable, Sendable {
             program = String(words.first ?? "")
             clusterID = field("cluster=")
             sinceTime = field("since=").flatMap { Timestamp($0) }
+            completeUntil = field("complete=").flatMap { Timestamp($0) }
             site = BackupSite(text: field("site="))
         }
     }

@@ -66,7 +66,7 @@ package struct RestoreJob {
 
     private func read(into restore: NodeRestore) throws -> NodeRestore.Report {
         let keys = try keySource.load()
-        for file in files { try keys.read(file, "restore") { try restore.take($0) } }
+        for file in files { restore.end(try keys.read(file, "restore") { try restore.take($0) }) }
         return try restore.finish()
     }
 

@@ -99,20 +99,3 @@ package struct RestoredCluster: Sendable {
         return StorageRequest.Item(group: GroupID(partition: partition), hardState: state, entries: entries)
     }
 }
-
-extension RestoredCluster {
-    /// When the owner wrote an entry of a partition.
-    package static func time(of entry: Entry) throws(DecodeError) -> Timestamp {
-        // Entries of rooms and of keys both start with a version and the time.
-        let outcome = entry.data.withUnsafeBytes { raw -> Result<Timestamp, DecodeError> in
-            var reader = ByteReader(raw)
-            do throws(DecodeError) {
-                _ = try reader.readByte()
-                return .success(try reader.readVarint())
-            } catch {
-                return .failure(error)
-            }
-        }
-        return try outcome.get()
-    }
-}

@@ -27,7 +27,7 @@ final class ControlAgent {
         self.context = context
         self.memberships = memberships
         self.leaderships = leaderships
-        regionPeer = RegionPeer(context)
+        regionPeer = RegionPeer(context, seen: seen)
         departure = NodeDeparture(context)
         proposal = context.settings.shared
     }

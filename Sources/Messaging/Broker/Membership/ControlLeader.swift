@@ -15,6 +15,7 @@ final class ControlLeader {
     private let memberships: MembershipChanges
     private let leaderships: LeadershipTransfers
     private let seen: NodesSeen
+    private let regionPeer: RegionPeer
 
     /// Members that are unreachable, and since when.
     private var away: [(node: NodeID, since: Instant)] = []
@@ -48,6 +49,7 @@ final class ControlLeader {
         self.memberships = memberships
         self.leaderships = leaderships
         self.seen = seen
+        self.regionPeer = regionPeer
         begunAt = context.now
     }
 
@@ -153,13 +155,10 @@ final class ControlLeader {
         context.outbox.events.append(.joinRefused(node.id, name: node.name, reason))
     }
 
-    /// Raises the feature level by one if every member supports the next level.
+    /// Raises the feature level by one if every member supports the next level, and the other region is ready for it.
     private func raiseFeatureLevel() -> Bool {
-        let next = control.featureLevel &+ 1
-        guard next > control.featureLevel, next <= min(settings.featureLevel, settings.highestFeatureLevel),
-            control.members.allSatisfy({ $0.id == settings.node || seen.featureLevel(of: $0.id) >= next })
-        else { return false }
-        return propose(.setFeatureLevel(next))
+        guard control.featureLevel < seen.supportedLevel(in: context), regionPeer.levelHold == nil else { return false }
+        return propose(.setFeatureLevel(control.featureLevel + 1))
     }
 
     /// Keeps up to five voters. Present voters stay until they leave or are gone, and the remaining members are

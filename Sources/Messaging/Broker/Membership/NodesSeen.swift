@@ -15,6 +15,15 @@ final class NodesSeen {
     /// Returns the highest feature level that the node supports, or zero if it has not reported any.
     func featureLevel(of id: NodeID) -> UInt16 { levels[id] ?? 0 }
 
+    /// Returns the highest feature level that all members support and the configuration allows.
+    func supportedLevel(in context: ShardContext) -> UInt16 {
+        var level = min(context.settings.featureLevel, context.settings.highestFeatureLevel)
+        for member in context.control.members where member.id != context.settings.node {
+            level = min(level, featureLevel(of: member.id))
+        }
+        return max(level, context.control.featureLevel)
+    }
+
     /// Takes what gossip sees at the moment. Members that are away keep the level that they last reported.
     /// Returns true if anything has changed.
     func update(

@@ -33,6 +33,8 @@ final class FeedReceiver {
     private var reportedDrain: UInt64 = 0
     private var nextPull = Instant.zero
     private var nextBroadcast = Instant.zero
+    /// Nothing is proposed before this time.
+    private var heldUntil = Instant.zero
 
     private(set) var completeUntil: Timestamp
     /// The primary no longer knows the stream, or the copy is wrong.
@@ -58,6 +60,7 @@ final class FeedReceiver {
 
     func receive(_ batch: RegionMessage.Batch, from node: NodeID, term: Term) {
         guard batch.stream == stream, !hasEnded, source == nil || source?.feed == batch.feed else { return }
+        if source == nil, hasPrimaryRestarted(by: term) { heldUntil = owner.now + settings.silenceLimit }
         source = (node, term, batch.feed, owner.now)
         let expected = batch.entries.isEmpty ? received : received + 1
         if batch.sequence == expected {
@@ -69,6 +72,14 @@ final class FeedReceiver {
             attempt += 1
             nextPull = .zero
         }
+    }
+
+    /// A primary that has restarted may have done so on older disks. If this partition had no writes to lose, only the
+    /// others can find that out, and they need a moment.
+    private func hasPrimaryRestarted(by term: Term) -> Bool {
+        let copy = owner.copy
+        return copy.mode == .following && copy.position.generation == owner.context.control.region?.generation
+            && term >= copy.position.term + RegionSettings.skippedTerms.lowerBound
     }
 
     /// An owner in this term does not know the stream.
@@ -85,7 +96,7 @@ final class FeedReceiver {
     }
 
     private func propose() {
-        while let batch = waiting.first {
+        while owner.now >= heldUntil, let batch = waiting.first {
             for entry in batch.entries[proposedEntries...] {
                 guard case .accepted = owner.replica.raft.propose(entry) else { return }
                 owner.replica.mark()

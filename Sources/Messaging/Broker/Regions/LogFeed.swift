@@ -1,3 +1,4 @@
+import BackupFormat
 import DequeModule
 import Primitives
 import Raft
@@ -189,6 +190,6 @@ final class LogFeed {
             (position.index, hasSkipped) = (entry.index, !isData)
         }
         if hasSkipped { entries.append(CopyCommand.skip(to: position).encoded) }
-        if let newest, let written = try? RestoredCluster.time(of: newest) { time = max(time, written) }
+        if let newest, let written = try? PartitionTimeline.time(of: newest) { time = max(time, written) }
     }
 }

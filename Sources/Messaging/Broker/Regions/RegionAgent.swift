@@ -67,7 +67,7 @@ final class RegionAgent {
     func status() -> RegionStatus {
         var status = RegionStatus()
         status.state = context.control.region
-        status.problem = peer.problem
+        (status.problem, status.levelHold) = (peer.problem, peer.levelHold)
         if status.state?.hasConflict == true || peer.current?.hello.state.hasConflict == true {
             status.problem = RegionLeader.conflict
         }

@@ -172,6 +172,8 @@ final class RegionLeader {
             if context.now - since > context.settings.region.silenceLimit * 3 { noteConflict() }
             return
         }
+        // A new leader may have started on older disks, which the partitions take a moment to find out.
+        guard next.recordsRevision == nil || peer.hasSteadyLeader else { return }
         let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
         let removed = copiedRows.filter { !names.contains($0.name) }
         let rows =

@@ -25,6 +25,9 @@ package struct RegionMessage: Equatable, Sendable {
         var address: String
         /// The only cluster that the sender accepts, if it has been told or has met one.
         var expectedPeer: ClusterID?
+
+        /// The feature level that the cluster could rise to.
+        var supportedLevel: UInt64 { max(featureLevel, UInt64(state.supportedLevel)) }
     }
 
     /// The state of a standby's partition. It opens a stream, acknowledges batches, and keeps the stream alive.

@@ -15,18 +15,26 @@ final class RegionPeer {
     /// The last hello of the cluster that this one is paired with, or could be.
     private(set) var last: Greeting?
     private var refusal: (reason: String, time: Instant)?
+    /// When the other cluster's control leader was first heard in its term.
+    private var termHeardAt = Instant.zero
     private let context: ShardContext
+    private let seen: NodesSeen
 
-    init(_ context: ShardContext) { self.context = context }
+    init(_ context: ShardContext, seen: NodesSeen) {
+        self.context = context
+        self.seen = seen
+    }
 
     private var state: RegionState { context.control.region ?? RegionState() }
     private func isRecent(_ time: Instant) -> Bool { context.now - time <= context.settings.region.silenceLimit }
 
     var problem: String? { refusal.flatMap { isRecent($0.time) ? $0.reason : nil } }
     /// The other cluster's hello, if it is recent and acceptable.
-    var current: Greeting? { last.flatMap { isRecent($0.time) && mismatch(with: $0) == nil ? $0 : nil } }
+    var current: Greeting? { last.flatMap { isRecent($0.time) && mismatch(with: $0) == nil && !isRising ? $0 : nil } }
     /// Whether any cluster, even a refused one, waits for an answer.
-    var isCalling: Bool { problem != nil || current != nil }
+    var isCalling: Bool { problem != nil || last.map { isRecent($0.time) } ?? false }
+    /// Whether the other cluster has had the same control leader for a while.
+    var hasSteadyLeader: Bool { !isRecent(termHeardAt) }
 
     func hear(_ hello: RegionMessage.Hello, in message: RegionMessage) {
         let greeting = Greeting(cluster: message.cluster, term: message.term, hello: hello, time: context.now)
@@ -36,6 +44,7 @@ final class RegionPeer {
         if let reason { refusal = (reason, context.now) }
         guard reason == nil || message.cluster == state.peer else { return }
         if reason == nil, last == nil { refusal = nil }
+        if last?.term != message.term { termHeardAt = context.now }
         last = greeting
         if message.cluster == state.peer { context.notePeerGeneration(hello.state.generation) }
     }
@@ -58,8 +67,8 @@ final class RegionPeer {
         ] where own != other {
             return "\(name) is \(own) here and \(other) in the other cluster: create the standby with the same number"
         }
-        let own = UInt64(context.control.featureLevel)
-        let (primary, standby) = state.isSource ? (own, hello.featureLevel) : (hello.featureLevel, own)
+        let primary = state.isSource ? level : hello.featureLevel
+        let standby = state.isSource ? hello.supportedLevel : UInt64(seen.supportedLevel(in: context))
         if primary < FeatureLevel.standby {
             return "the primary is at feature level \(primary), and needs \(FeatureLevel.standby): upgrade it"
         }
@@ -72,6 +81,36 @@ final class RegionPeer {
                 : "neither cluster is a primary"
         }
         return nil
+    }
+
+    // MARK: Feature levels
+
+    private var level: UInt64 { UInt64(context.control.featureLevel) }
+
+    /// Whether the standby has yet to reach the primary's level. It copies nothing until then.
+    private var isRising: Bool {
+        guard let other = last?.hello.featureLevel else { return false }
+        return state.isSource ? other < level : level < other
+    }
+
+    /// Why this cluster must not raise its feature level, although its members support the next one.
+    ///
+    /// A standby needs its primary's level, and the two may swap roles at any time. So neither rises before both can,
+    /// and the standby goes first.
+    var levelHold: String? {
+        guard level >= FeatureLevel.standby, level < seen.supportedLevel(in: context),
+            state.peer != nil || state.role == .standby
+        else { return nil }
+        let hold = "the feature level stays at \(level)"
+        guard let last, isRecent(last.time) else {
+            let advice = state.role == .primary ? ": if it is gone for good, run `vencejo region detach`" : ""
+            return "\(hold) until the other cluster answers\(advice)"
+        }
+        guard last.hello.supportedLevel > level else {
+            return "\(hold) until the other cluster supports \(level + 1): upgrade all its nodes, and unpin its "
+                + "cluster.highest_feature_level"
+        }
+        return state.isSource && last.hello.featureLevel <= level ? "\(hold) until the standby has raised its own" : nil
     }
 
     // MARK: Sending
@@ -90,9 +129,11 @@ final class RegionPeer {
     }
 
     func makeHello(isDrained: Bool) -> RegionMessage.Hello {
-        RegionMessage.Hello(
+        var state = state
+        state.supportedLevel = seen.supportedLevel(in: context)
+        return RegionMessage.Hello(
             state: state,
-            featureLevel: UInt64(context.control.featureLevel),
+            featureLevel: level,
             partitions: UInt64(context.settings.partitions),
             keyPartitions: UInt64(context.settings.keyPartitions),
             namespacesDigest: namespacesDigest,
@@ -118,7 +159,7 @@ final class RegionPeer {
 
     /// Whether a message other than a hello comes from the paired cluster, in the current generation.
     func admits(_ message: RegionMessage) -> Bool {
-        guard message.cluster == state.peer, message.generation == state.generation else { return false }
+        guard message.cluster == state.peer, message.generation == state.generation, !isRising else { return false }
         if let expected = context.settings.region.expectedPeer, expected != message.cluster { return false }
         return problem == nil || last.map { mismatch(with: $0) == nil } ?? true
     }

@@ -29,6 +29,9 @@ package struct RegionState: Equatable, Sendable {
     var peerRevision: UInt64 = 0
     /// The revision of the primary's records that this cluster has copied in this generation.
     var recordsRevision: UInt64?
+    /// Only in a hello: the highest feature level that all members support. It travels in bits of the flags that
+    /// version 0.4.0 ignores, and is 0 from that version.
+    var supportedLevel: UInt16 = 0
 
     package init(role: Role = .primary) { self.role = role }
 
@@ -60,7 +63,8 @@ package struct RegionState: Equatable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.write(role.rawValue)
-        writer.writeVarints(generation, revision, peerRevision, (wasForced ? 1 : 0) | (hasConflict ? 2 : 0))
+        let flags: UInt64 = (wasForced ? 1 : 0) | (hasConflict ? 2 : 0)
+        writer.writeVarints(generation, revision, peerRevision, flags | UInt64(supportedLevel) << 2)
         writer.writeString(peerAddress)
         if let recordsRevision { writer.writeVarints(1, recordsRevision) } else { writer.writeVarint(0) }
         if let peer { writer.writeVarints(1, peer.high, peer.low) } else { writer.writeVarint(0) }
@@ -73,6 +77,7 @@ package struct RegionState: Equatable, Sendable {
         peerRevision = try reader.readVarint()
         let flags = try reader.readVarint()
         (wasForced, hasConflict) = (flags & 1 != 0, flags & 2 != 0)
+        supportedLevel = UInt16(truncatingIfNeeded: flags >> 2)
         peerAddress = try reader.readString(limit: RegionSettings.addressLimit, "address of a region")
         if try reader.readVarint() != 0 { recordsRevision = try reader.readVarint() }
         if try reader.readVarint() != 0 { peer = try ClusterID(high: reader.readVarint(), low: reader.readVarint()) }

@@ -17,6 +17,8 @@ package struct RegionStatus: Equatable, Sendable {
     package var state: RegionState?
     /// Why the clusters refuse each other.
     package var problem: String?
+    /// Why the feature level waits for the other cluster.
+    package var levelHold: String?
     /// The time since the other cluster was last heard, or nil if this process has never heard it.
     package var silence: Interval?
     package var hasSameNamespaces = true

@@ -87,6 +87,10 @@ final class Replicas {
             isFaulty: restored.isFaulty,
             context: context
         )
+        if restored.hardState.term > 0, context.settings.region.isConfigured || context.control.region != nil {
+            let range = RegionSettings.skippedTerms
+            replica.raft.termsToSkip = range.lowerBound + context.random.below(UInt64(range.count))
+        }
         rows[replica.row] = replica
         replica.saver.noteLoaded(bytes: restored.snapshotState.count)
         all = rows.compactMap { $0 }

@@ -468,14 +468,14 @@ final class RoomOwner: Owner {
         reply.mayBeOvertaken = !request.register
         reply.stream = state.stream(of: room, at: time)
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
-        if request.register {
-            audience.register(node, in: room, subscribers: request.subscribers)
-            reply.continuedEpochs = withState { $0.continuedEpochs(of: room) }
-        }
+        let isOtherEpoch = request.epoch != 0 && request.epoch != head.epoch
+        if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
+        if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
+        if request.register, isOtherEpoch { reply.lineage = state.lineage(of: room) }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
-        guard request.from > 0, request.from < head.next, request.limit > 0,
-            request.epoch == 0 || request.epoch == head.epoch
-        else { return context.send(.fetched(reply), to: node) }
+        guard request.from > 0, request.from < head.next, request.limit > 0, !isOtherEpoch else {
+            return context.send(.fetched(reply), to: node)
+        }
         let limit = min(Int(request.limit), context.settings.historyLimit)
         let from = max(request.from, head.first)
         reply.lineage = state.lineage(of: room)

@@ -394,7 +394,7 @@ final class RoomRelay: Relay {
         } else if room.epoch == 0 || room.epoch != reply.head.epoch {
             rooms[name]?.epoch = reply.head.epoch
             rooms[name]?.next = reply.head.next
-            if room.epoch != 0 { notify(.roomReset(name), hubs: room.hubs) }
+            if room.epoch != 0 { notify(resetNotice(for: room, reply), hubs: room.hubs) }
             if !room.isStored {
                 notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
             }
@@ -413,6 +413,14 @@ final class RoomRelay: Relay {
         }
         rooms[name]?.state = .live
         answerWaiting(name)
+    }
+
+    /// With two regions, rooms begin new epochs under their subscribers: at a forced promotion, and when the primary,
+    /// which does not know the standby's subscribers, deletes rooms.
+    private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
+        guard context.control.region != nil else { return .roomReset(reply.room) }
+        let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))
+        return .roomRestarted(reply.room, newAfter: position)
     }
 
     // MARK: Requests
@@ -500,6 +508,10 @@ final class RoomRelay: Relay {
         case .fetch(_, let hub, let fetch)?:
             if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
             requests.remove(reply.token)
+            // Hubs wait for the room's reset after such a reply, and there may be no message that would cause it.
+            if reply.status == .ok, let room = rooms[reply.room], room.state == .live, room.epoch != reply.head.epoch {
+                want(reply.room)
+            }
             let result: Result<FetchReply, RequestError> =
                 switch reply.status {
                 case .ok: .success(reply)

@@ -19,8 +19,12 @@ final class TurnAgenda {
     @inline(__always)
     func post(_ message: ShardMessage) { messages.append(message) }
 
+    /// Hands over the messages that are posted so far. Returns true if they have caused further ones.
     @inline(__always)
-    func nextMessage() -> ShardMessage? { messages.popFirst() }
+    func deliverMessages(to router: MessageRouter) -> Bool {
+        for _ in 0..<messages.count { router.handle(messages.removeFirst()) }
+        return !messages.isEmpty
+    }
 
     func schedule(_ relay: Relay) { relays.append(relay) }
     func schedule(_ replica: Replica) { replicas.append(replica) }

@@ -106,6 +106,8 @@ final class CatchUpReads {
         // A pause may have moved the subscription back, so that these are not its next messages. They are read again
         // after the pause.
         guard !registry[slot, row].isPaused else { return }
+        // The offsets of another epoch mean nothing here. The room is about to be reset.
+        guard reply.head.epoch == registry[read.room].epoch else { return }
         let next = registry[slot, row].next
         let start = max(next, reply.head.first)
         if let first = reply.publications.first?.offset, first > start { return advance(slot, row: row) }
@@ -119,7 +121,8 @@ final class CatchUpReads {
         let limit = registry[slot, row].windowLeft
         if unseen.count > limit { unseen.removeLast(unseen.count - limit) }
         deliver(unseen, to: slot, row: row)
-        advance(slot, row: row)
+        // Without progress, the next tick asks again. An owner on this shard would give the same answer immediately.
+        if registry[slot, row].next > next || next >= registry[read.room].next { advance(slot, row: row) }
     }
 
     private func deliver(_ publications: [Publication], to slot: UInt32, row: Int) {

@@ -6,7 +6,9 @@ import Rooms
 /// looks up the head of the room, and then reads the range that ends there.
 final class HistoryQueries {
     private enum Step {
-        case forwards
+        case forwards(RoomRequest.Fetch)
+        /// Reads on in the room's current epoch, which continues the client's.
+        case continuing(epoch: UInt64)
         /// Looks up the head of the room for a query in reverse order.
         case head(limit: Int, before: UInt64?)
         /// Reads the messages just before `end`.
@@ -42,7 +44,8 @@ final class HistoryQueries {
             request.epoch = since?.epoch ?? 0
             request.limit = UInt32(limit)
         }
-        send(request, for: token, step: limit > 0 && reverse ? .head(limit: limit, before: since?.offset) : .forwards)
+        let step = limit > 0 && reverse ? Step.head(limit: limit, before: since?.offset) : .forwards(request)
+        send(request, for: token, step: step)
     }
 
     /// Ignores a reply that is not for one of these queries.
@@ -66,8 +69,21 @@ final class HistoryQueries {
             send(request, for: token, step: .backwards(end: end))
         }
         var publications = reply.publications
+        var continuesFormerEpoch = false
         switch step {
-        case .forwards: break
+        case .forwards(var request):
+            guard request.epoch != 0, request.epoch != reply.head.epoch else { break }
+            let (epoch, seen) = (request.epoch, request.from - 1)
+            if seen == 0 || reply.continuedEpochs.contains(where: { $0.epoch == epoch && seen <= $0.offset }) {
+                request.epoch = reply.head.epoch
+                return send(request, for: token, step: .continuing(epoch: request.epoch))
+            }
+            // An empty page would say that there is nothing to read.
+            if reply.head.first < reply.head.next { return context.emit(.history(token, room, .failure(.badPosition))) }
+        case .continuing(let epoch):
+            // The epoch has changed once more in the meantime.
+            guard epoch == reply.head.epoch else { return context.emit(.history(token, room, .failure(.busy))) }
+            continuesFormerEpoch = true
         case .head(let limit, let before):
             let end = min(before ?? reply.head.next, reply.head.next)
             let from = max(reply.head.first, end > UInt64(limit) ? end - UInt64(limit) : 1)
@@ -85,6 +101,7 @@ final class HistoryQueries {
         var history = HistoryResult(epoch: reply.head.epoch, offset: reply.head.next - 1, publications: publications)
         history.cursor = reply.cursor ?? 0
         (history.first, history.stream) = (reply.head.first, reply.stream)
+        history.continuesFormerEpoch = continuesFormerEpoch
         context.emit(.history(token, room, .success(history)))
     }
 

@@ -19,7 +19,7 @@ final class DeliveryClassChanges {
         var deadline: Instant
     }
 
-    /// How long lagging sessions may delay a change, and how long clients have to resubscribe.
+    /// How long lagging sessions may delay a change.
     private static let timeout = Interval.seconds(60)
 
     private let context: HubContext
@@ -77,7 +77,7 @@ final class DeliveryClassChanges {
                     continue
                 }
             } else if room.epoch != 0 {
-                subscribes.expectRenewals(in: room, until: now + DeliveryClassChanges.timeout)
+                subscribes.expectRenewals(in: change.room, after: Position(epoch: room.epoch, offset: room.next - 1))
             }
             registry[change.room].policy = policy
             registrations.reset(room.name)

@@ -65,14 +65,36 @@ final class RoomRegistrations {
         return true
     }
 
+    /// Like `reset`, but clients that resubscribe without a position miss none of the messages after `position`.
+    func restart(_ name: RoomName, newAfter position: Position) {
+        guard let room = registry.room(named: name) else { return }
+        subscribes.expectRenewals(in: room, after: position)
+        reset(name)
+    }
+
+    /// Sets `Hub.writeRefusal`. Named consumers lose their subscriptions, because their acknowledgements could no
+    /// longer be stored. When they resubscribe, the refusal names the primary.
+    func refuseWrites(with refusal: RequestError?) {
+        let wasPrimary = context.writeRefusal == nil
+        context.writeRefusal = refusal
+        guard wasPrimary, refusal != nil else { return }
+        for room in registry.roomSlots {
+            for slot in registry[room].behind {
+                if let row = registry.row(slot, room), registry[slot, row].consumer != nil { cancel(slot, in: room) }
+            }
+        }
+    }
+
+    private func cancel(_ slot: UInt32, in room: HubRoomID) {
+        let name = registry[room].name
+        departures.remove(slot, from: room)
+        context.emit(.resubscribe(registry.session(slot), name))
+    }
+
     /// Cancels the room's running subscriptions, and tells their clients to resubscribe.
     func reset(_ name: RoomName) {
         guard let room = registry.room(named: name) else { return }
-        for slot in (registry[room].live + registry[room].behind) {
-            let session = registry.session(slot)
-            departures.remove(slot, from: room)
-            context.emit(.resubscribe(session, name))
-        }
+        for slot in (registry[room].live + registry[room].behind) { cancel(slot, in: room) }
         precondition(registry[room].startedCount == 0, "a position has survived the reset of its room")
         if registry.room(named: name) == room { registerAgain(room) }
     }

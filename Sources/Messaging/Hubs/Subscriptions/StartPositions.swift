@@ -157,6 +157,7 @@ final class StartPositions {
     private func finish(_ request: PendingSubscribe, row: Int, at start: Start) {
         let (slot, room) = (request.session.slot, request.room)
         let (consumer, window) = (registry[slot, row].consumer, registry[slot, row].ackWindow)
+        if consumer != nil, let refusal = context.writeRefusal { return departures.refuse(request, with: refusal) }
         guard start.hasCursor || consumer == nil else { return storeCursor(for: request, row: row, at: start) }
         var publications = start.publications
         if let window, publications.count > Int(window) { publications.removeLast(publications.count - Int(window)) }
@@ -222,6 +223,8 @@ final class StartPositions {
         guard let row = registry.row(of: request.session, in: request.room, serial: serial) else { return true }
         switch (step, result) {
         case (_, .failure(let error)): retryOrFail(request, with: error)
+        // The room is about to be reset. The subscription starts in its new epoch.
+        case (_, .success(let reply)) where reply.head.epoch != registry[request.room].epoch: registry.wait(request)
         case (.lookUpCursor, .success(let reply)):
             registry[request.session.slot, row].consumer?.details.failures = reply.failures
             chooseStart(for: request, row: row, cursor: reply.cursor, ofFormerEpoch: reply.isCursorOfFormerEpoch)

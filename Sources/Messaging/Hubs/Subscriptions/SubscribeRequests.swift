@@ -26,7 +26,9 @@ final class SubscribeRequests {
     private let counts: SubscriberCounts
     private let starts: StartPositions
     private let departures: Departures
-    /// Where subscriptions continue when clients renew them after their room has become stored.
+    /// How long clients have to resubscribe.
+    private static let renewalTime = Interval.seconds(60)
+    /// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch.
     private var renewals: [Renewal: Position] = [:]
     private var renewalDeadline = Instant.zero
 
@@ -164,11 +166,18 @@ final class SubscribeRequests {
 
     // MARK: Renewals
 
-    /// Remembers the position of the room's live sessions, which are about to be told to resubscribe.
-    func expectRenewals(in room: SessionRegistry.Room, until deadline: Instant) {
-        let position = Position(epoch: room.epoch, offset: room.next - 1)
-        for slot in room.live { renewals[Renewal(session: registry.session(slot), room: room.name)] = position }
-        renewalDeadline = deadline
+    /// Remembers where the room's sessions continue, which are about to be told to resubscribe: after `position`, or
+    /// earlier if they have not got that far.
+    func expectRenewals(in room: HubRoomID, after position: Position) {
+        func expect(_ slot: UInt32, next: UInt64) {
+            let renewal = Renewal(session: registry.session(slot), room: registry[room].name)
+            renewals[renewal] = Position(epoch: position.epoch, offset: min(position.offset, max(next, 1) - 1))
+        }
+        for slot in registry[room].live { expect(slot, next: registry[room].next) }
+        for slot in registry[room].behind {
+            if let row = registry.row(slot, room) { expect(slot, next: registry[slot, row].next) }
+        }
+        renewalDeadline = context.now + SubscribeRequests.renewalTime
     }
 
     func expireRenewals() {

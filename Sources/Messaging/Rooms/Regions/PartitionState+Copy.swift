@@ -41,7 +41,9 @@ extension PartitionState {
     /// further has seen nothing that is lost.
     package func continuedEpochs(of room: RoomName) -> [Position] {
         guard copy.renewedSeed == epochSeed, copy.formerSeed != 0 else { return [] }
-        let empty = Position(epoch: epoch(of: room, in: eras.era(of: room), seed: copy.formerSeed), offset: 0)
-        return lineage(of: room).ends + [empty]
+        // The lineage leaves out an epoch in which nothing was published.
+        let ends = lineage(of: room).ends
+        let previous = epoch(of: room, in: eras.era(of: room), seed: copy.formerSeed)
+        return ends + [Position(epoch: previous, offset: ends.last?.offset ?? 0)]
     }
 }

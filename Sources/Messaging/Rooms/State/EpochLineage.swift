@@ -22,6 +22,9 @@ package struct EpochLineage: Equatable, Sendable {
         ends = ends.filter { $0.offset >= first }.suffix(EpochLineage.limit)
     }
 
+    /// The offset after which all messages were published later than those of a former epoch.
+    package func end(of epoch: UInt64) -> UInt64 { (ends.first { $0.epoch == epoch } ?? ends.last)?.offset ?? 0 }
+
     /// Marks the messages that were published in a former epoch.
     package func mark(_ publications: inout [Publication]) {
         for index in publications.indices {

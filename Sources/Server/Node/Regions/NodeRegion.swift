@@ -52,7 +52,7 @@ struct NodeRegion: Sendable {
 
     private func problems(_ status: RegionStatus, _ expiry: CertificateExpiry?) -> [String] {
         var problems = NodeWarnings.expiry(clients: nil, mesh: nil, region: expiry)
-        if let problem = status.problem { problems.append(problem) }
+        problems += [status.problem, status.levelHold].compactMap { $0 }
         if !status.hasSameNamespaces {
             problems.append(
                 "the clusters differ in [[namespace]], limits.rooms_per_partition, limits.producers_per_room or "
@@ -110,6 +110,7 @@ struct NodeRegion: Sendable {
             node.logger.log(level: level, "\(text)")
         }
         if let problem = new.problem, problem != old.problem { note(.warning, "the clusters do not pair: \(problem)") }
+        if let hold = new.levelHold, hold != old.levelHold { note(.notice, hold) }
         guard let state = new.state else { return }
         if state.peer != old.state?.peer {
             note(.notice, state.peer.map { "paired with cluster \($0)" } ?? "the standby is detached")

@@ -81,8 +81,8 @@ final class StreamPage {
         case .beginning: return removed
         case .now: return tail
         case .after(let epoch, let offset):
-            guard offset == 0 || epoch == history.epoch else {
-                throw StreamFailure(.gone, "the room has started a new history: read again from offset -1")
+            guard offset == 0 || epoch == history.epoch || history.continuesFormerEpoch else {
+                throw StreamFailure(RequestError.badPosition)
             }
             guard offset <= tail else { throw StreamFailure(.badRequest, "the offset is past the end of the stream") }
             guard offset >= removed else {

@@ -67,6 +67,7 @@ struct StreamFailure: Error {
     init(_ error: RequestError) {
         switch error {
         case .notStored: self = .notStored
+        case .badPosition: self.init(.gone, "the room has started a new history: read again from offset -1")
         case .messageTooLarge: self.init(.contentTooLarge, error.clientError.message)
         case .timeout: self.init(.serviceUnavailable, "timeout: a write may have happened; producers can retry safely")
         default: self.init(ServerCalls.Failure(error.clientError).status, error.clientError.message)

@@ -1,13 +1,32 @@
 import BackupFormat
+import Keys
 import PeerProtocol
 import Placement
 import Primitives
 import Raft
+import Rooms
 import Testing
 
 @testable import Broker
 
 @Suite struct RestoredClusterTests {
+    @Test("the time of a snapshot is read from rooms and keys that have changed roles")
+    func snapshotTimes() throws {
+        let seal = CopyCommand.seal(revision: 1, generation: 1, isHandOver: true).encoded
+        var (rooms, keys) = (PartitionState(partition: PartitionID(0)), KeyPartition(partition: PartitionID(1)))
+        var effects: (rooms: [PartitionState.Effect], keys: [KeyPartition.Effect]) = ([], [])
+        try rooms.apply(index: 1, data: RoomEntryWriter(timestamp: 77).bytes, into: &effects.rooms)
+        try keys.apply(index: 1, data: KeyEntryWriter(timestamp: 77, randomSeed: 1).bytes, into: &effects.keys)
+        try rooms.apply(index: 2, data: seal, into: &effects.rooms)
+        try keys.apply(index: 2, data: seal, into: &effects.keys)
+        for (snapshot, hasRooms) in [(rooms.encodeSnapshot(), true), (keys.encodeSnapshot(), false)] {
+            var timeline = PartitionTimeline(hasRooms: hasRooms)
+            timeline.add(snapshot: snapshot)
+            timeline.endSnapshot()
+            #expect(timeline.floor == 77)
+        }
+    }
+
     private static let old = (1...3).map { ClusterNode(id: NodeID(UInt64($0)), name: "n\($0)") }
     private static let cut = ClusterCut(
         cluster: "shop",
@@ -69,6 +88,6 @@ import Testing
             let change = try MembershipChange(decoding: item.entries[0].data)
             #expect(change.applied(to: Membership(voters: [NodeID(1)]))?.voters == [NodeID(77)])
         }
-        #expect(try RestoredCluster.time(of: rooms.entries[1]) == 5)
+        #expect(try PartitionTimeline.time(of: rooms.entries[1]) == 5)
     }
 }

@@ -111,6 +111,8 @@ import Testing
         try pair.east.revive(1, disk)
         pair.run(3000)
         for _ in 0..<laterWrites { try pair.east.publishNow("other") }
+        // The keys had no writes to lose.
+        pair.east.executeNow("SET key other")
         pair.heal()
         pair.run(3000)
         for cluster in [pair.east, pair.west] {
@@ -120,8 +122,33 @@ import Testing
         #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
         pair.run(2000)
         #expect(pair.west.texts() == texts && pair.west.broker(1).regionStatus().problem == nil)
+        #expect(pair.west.executeNow("GET key") == "$-1\r\n")
         let saved = pair.tails.flatMap(\.entries).filter { String(decoding: $0.data, as: UTF8.self).contains("other") }
-        #expect(saved.count == laterWrites)
+        #expect(saved.count == laterWrites + 1)
+    }
+
+    @Test("a standby applies nothing from a primary that has restarted twice from the same disk")
+    func reusedTerms() throws {
+        let pair = try RegionPair(westNodes: 1)
+        let (disk, user) = (pair.east.disk(1), RecordPrefix.users + [1])
+        func restart(writing value: UInt8, times: Int) throws {
+            pair.cut()
+            try pair.east.revive(1, disk)
+            pair.run(3000)
+            for _ in 0..<times {
+                pair.east.executeNow("SET key \(value)")
+                let revision = pair.east.broker(1).control.records.revision
+                let change = ClusterRecords.Change(revision: revision, rows: [.init(name: user, value: [value])])
+                #expect(pair.east.request(1, .write(change)) == .accepted)
+            }
+            pair.heal()
+            pair.run(6000)
+        }
+        try restart(writing: 1, times: 3)
+        try restart(writing: 2, times: 20)
+        #expect(pair.west.broker(1).regionStatus().problem == RegionLeader.conflict)
+        #expect(pair.west.executeNow("GET key") == "$1\r\n1\r\n")
+        #expect(pair.west.broker(1).control.records[user] == [1])
     }
 
     @Test(

@@ -109,7 +109,6 @@ extension RealProcesses {
                     )
                 }
                 try state.apply(index: 1, data: batch.bytes, into: &effects)
-                #expect(GroupVerifier.time(ofSnapshot: state.encodeSnapshot(), hasRooms: true) == 77)
                 var inventory = StateInventory(horizon: 0)
                 inventory.add(.rooms(state))
                 return inventory

@@ -8,7 +8,12 @@ extension RealProcesses {
     @Suite(.enabled(if: Python.has("centrifuge, redis, websockets"), "needs centrifuge-python and redis-py"))
     struct RegionDrillTests {
         private func run(_ drill: String) async throws {
-            let result = try await Python.run("Examples/regions.py", [try Executable.vencejo(), drill], within: 400)
+            let result = try await Executable.run(
+                Python.executable,
+                [Python.script("Examples/regions.py"), try Executable.vencejo(), drill],
+                environment: Executable.environment(["VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":")]),
+                within: 400
+            )
             #expect(result.exit == .code(0), "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
 
@@ -26,6 +31,20 @@ extension RealProcesses {
 
         @Test("a standby catches up after an outage, and a failed switch-over leaves the primary in place", .thorough)
         func outage() async throws { try await run("outage") }
+
+        @Test("a restore to a point in time gives that moment or refuses, before and after a switch-over")
+        func pointInTime() async throws { try await run("point_in_time") }
+
+        @Test("subscribers, streams and history continue across deletions and a forced promotion", .thorough)
+        func readers() async throws { try await run("readers") }
+
+        @Test(
+            "either region can be upgraded from 0.4.0 first",
+            .thorough,
+            .enabled(if: !ReleaseTests.previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
+            arguments: ["primary_first", "standby_first", "earlier_backups"]
+        )
+        func upgrade(drill: String) async throws { try await run(drill) }
 
         @Test("centrifuge-python recovers and publishes in the other region", .thorough)
         func sdk() async throws { try await run("sdk") }

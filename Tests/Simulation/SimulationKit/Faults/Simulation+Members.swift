@@ -27,8 +27,10 @@ extension Simulation {
     /// Most clusters start on the current version, and the rest on an earlier release.
     static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
         let newest = FeatureLevel.newest
-        guard !options.changesLog, !options.rollsBack, !options.restoresMajority, !options.hasStandby else {
-            return newest
+        guard !options.changesLog, !options.rollsBack, !options.restoresMajority else { return newest }
+        // Each region draws for itself, so either may be upgraded first.
+        if options.hasStandby {
+            return options.planted == nil && SplitMix64.mix(~seed) % 3 == 0 ? FeatureLevel.standby : newest
         }
         // The assertions of later levels would crash the process before the checker finds a planted bug.
         guard options.planted == nil else { return options.hasLocks ? newest : 1 }

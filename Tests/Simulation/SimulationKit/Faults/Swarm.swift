@@ -150,7 +150,7 @@ struct Swarm {
         shards = shards.map { min($0, 3) }
         // A switch-over needs all groups of both clusters to work at the same time.
         faultSpacing = faultSpacing * random.pick([1, 2, 4])
-        broker.region.startsAsStandby = isStandby
+        (broker.region.startsAsStandby, broker.region.address) = (isStandby, isStandby ? "west" : "east")
         broker.region.retainedBytes = random.pick([0, 5000, 1 << 30, 1 << 30])
         broker.region.batchBytes = random.pick([1000, 256 << 10])
         broker.region.windowBytes = random.pick([4000, 8 << 20])

@@ -48,6 +48,7 @@ final class RegionSimulation {
             for client in side.clients { client.begin() }
             if side.options.rollsBack { for node in side.nodes { side.takeImage(of: node) } }
             side.scheduleFault()
+            side.scheduleUpgrade()
         }
         let end = now + sides[0].swarm.faultPhase * 2
         while isGood, now < end {
@@ -128,7 +129,9 @@ final class RegionSimulation {
             side.healNodes()
             for client in side.clients { client.windDown() }
         }
-        guard converge() else { return }
+        guard converge(), wait("both regions raise their level", until: { sides.allSatisfy(\.isUpgraded) }) else {
+            return
+        }
         let standby = state(0).role == .primary ? 1 : 0
         let isPromoted = wait("the standby is promoted") {
             if state(standby).role == .standby { sides[standby].request(.region(.promote)) }

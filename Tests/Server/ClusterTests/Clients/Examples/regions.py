@@ -1,6 +1,7 @@
 """Drills for a primary cluster and its standby. Usage: regions.py VENCEJO [DRILL ...]"""
 
 import json
+import os
 import re
 import signal
 import subprocess
@@ -13,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import redis
-from starter import API_KEY, ROOT, Starter, main
+from starter import API_KEY, PROGRAM, ROOT, SkippedError, Starter, main
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
@@ -48,6 +49,16 @@ class Region(Starter):
             "region.secret": SECRET, "region.move_clients_after": "1s", "region.switchover_timeout": "40s",
         }
 
+    def install(self, program):
+        (self.folder / "vencejo").unlink()
+        (self.folder / "vencejo").symlink_to(program)
+
+    def start_node(self, index):
+        self.nodes[index] = self.spawn("vencejo", "serve", "--node", f"n{index + 1}")
+
+    def level(self):
+        return json.loads(self.http(9000, "/status")[1])["featureLevel"]
+
     def certificate(self):
         """Runs the command of the manual, and returns the settings for its files."""
         page = (ROOT / "docs/operations/regions.md").read_text()
@@ -78,7 +89,7 @@ class Region(Starter):
             self.start_node(index)
         for index, node in self.nodes.items():
             self.await_url(f"http://localhost:{9000 + 10 * index}{path}", node)
-        until(lambda: json.loads(self.http(9000, "/status")[1])["featureLevel"] >= 4)
+        until(lambda: self.level() >= 4)
 
     def signal(self, number):
         for node in self.nodes.values():
@@ -94,6 +105,8 @@ class Region(Starter):
     def http(self, port, path, body=None, method=None):
         with closing(HTTPConnection(self.host, port, timeout=30)) as connection:
             headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
+            if port == 9000 and "admin.password" in self.settings:
+                headers["Authorization"] = "Bearer " + self.settings["admin.password"]
             connection.request(method or ("POST" if body else "GET"), path, body and json.dumps(body), headers)
             response = connection.getresponse()
             return response.status, response.read().decode()
@@ -356,10 +369,155 @@ def sdk(east):
     assert re.findall(r'"data": "(\w+)"', log.read_text()) == ["seen", "missed", "own"]
 
 
+def release(version):
+    for program in filter(None, os.environ.get("VENCEJO_PREVIOUS", "").split(":")):
+        if subprocess.check_output([program, "--version"], text=True).strip() == version:
+            return program
+    raise SkippedError(f"VENCEJO_PREVIOUS names no binary of {version}")
+
+
+def upgrade(east, is_primary_first):
+    west = east.add_standby()
+    first, second = (east, west) if is_primary_first else (west, east)
+    for region in (east, west):
+        region.install(release("0.4.0"))
+        region.start()
+    west.catch_up()
+    for region in (east, west):
+        region.kill()
+    first.install(PROGRAM)
+    first.start()
+    first.says("feature level stays at 4 until the other cluster answers")
+    second.start()
+    first.says("upgrade all its nodes")
+    for number, (primary, standby) in enumerate([(west, east), (east, west)], 1):
+        primary.catch_up()
+        primary.promote()
+        assert primary.publish("orders", f"order {number}")["offset"] == primary.redis().incr("orders") == number
+        standby.catch_up()
+        assert standby.history("orders") == primary.history("orders") and standby.redis().get("orders") == str(number)
+    assert (east.level(), west.level()) == (4, 4)
+
+    second.kill()
+    second.install(PROGRAM)
+    second.start()
+    until(lambda: east.level() == west.level() > 4, lambda: east.status() + west.status())
+    east.publish("orders", "upgraded")
+    west.catch_up()
+    assert west.history("orders") == east.history("orders") and "warning" not in east.status() + west.status()
+
+
+def primary_first(east):
+    upgrade(east, is_primary_first=True)
+
+
+def standby_first(east):
+    upgrade(east, is_primary_first=False)
+
+
+def point_in_time(east, program=PROGRAM):
+    """`program` runs the clusters and takes the backups."""
+    west = east.add_standby()
+
+    def write(primary, value):
+        """Returns a whole second at which this was the value."""
+        primary.publish("orders", value)
+        primary.redis().set("balance", value)
+        second = int(time.time() + 1.1)
+        time.sleep(second + 0.1 - time.time())
+        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second)), value
+
+    def verify(region, name, restored, refused):
+        file = region.folder / f"{name}.backup"
+        region.run("vencejo", "backup", "--to", file)
+        for moment, value in restored + refused:
+            with Region() as fresh:
+                del fresh.settings["region.address"], fresh.settings["region.secret"]
+                fresh.write()
+                promise = fresh.run("vencejo", "backup", "check", file)
+                ranges = re.findall(r"every moment from (\S+) to (\S+Z)", promise)
+                said = fresh.run("vencejo", "restore", file, "--node", "n1", "--until", moment, check=False)
+                is_restored = (moment, value) in restored
+                assert any(start <= moment <= end for start, end in ranges) == is_restored, (name, moment, promise)
+                assert ("backup check" not in said) == is_restored, (name, moment, said)
+                if is_restored:
+                    fresh.start()
+                    assert until(lambda fresh=fresh: fresh.redis().get("balance")) == value
+                    assert fresh.history("orders")[1][-1][1] == value
+
+    for region in (east, west):
+        region.install(program)
+        region.settings["admin.password"] = "an-admin-password-of-the-tests"
+    east.start()
+    unseen = write(east, "before the standby")
+    write(east, "in its first snapshot")
+    west.start()
+    west.catch_up()
+    copied = write(east, "copied")
+    write(east, "copied later")
+    west.catch_up()
+    west.kill()
+    missed = write(east, "missed")
+    write(east, "missed later")
+    east.kill()
+    west.start()
+    verify(west, "standby", restored=[copied], refused=[unseen, missed])
+
+    east.start()
+    west.catch_up()
+    verify(west, "current", restored=[copied, missed], refused=[unseen])
+    west.promote()
+    good = write(west, "good")
+    write(west, "damaged")
+    verify(west, "promoted", restored=[missed, good], refused=[unseen])
+    for region in (east, west):
+        east.catch_up()
+        region.redis().save()
+        verify(region, "saved", restored=[], refused=[good])
+
+
+def earlier_backups(east):
+    point_in_time(east, release("0.4.0"))
+
+
+def readers(east):
+    west = east.add_standby()
+    for region in (east, west):
+        # Near this limit, expired rooms are deleted at once.
+        region.settings |= {"cluster.partitions": 1, "limits.rooms_per_partition": 16}
+        region.tables += '[[namespace]]\nprefix = "short"\nretention = { time = "1s" }\n'
+        region.start()
+    subscriber = west.enter_context(west.redis().pubsub())
+    subscriber.subscribe("inbox")
+    assert subscriber.get_message(timeout=30)["type"] == "subscribe"
+    plain = west.socket("/ws?user=ann&room=inbox")
+    plain.recv(30)
+    positions = [until(lambda n=n: east.api("publish", f"short{n}", data=1).get("result")) for n in range(14)]
+    until(lambda: east.history("short0")[0] != positions[0]["epoch"])
+
+    def receive(text):
+        assert subscriber.get_message(timeout=30)["data"] == plain.recv(30) == json.dumps(text)
+
+    position = east.publish("inbox", "first")
+    receive("first")
+    with closing(HTTPConnection(west.host, 8000, timeout=30)) as connection:
+        connection.request("GET", "/streams/inbox?offset=-1")
+        offset = connection.getresponse().headers["Stream-Next-Offset"]
+    east.kill()
+    west.promote("--force")
+    west.publish("inbox", "second")
+    receive("second")
+    assert west.http(8000, f"/streams/inbox?offset={offset}") == (200, '["second"]')
+    page = west.api("history", "inbox", limit=10, since=position)["result"]
+    assert [each["data"] for each in page["publications"]] == ["second"]
+    assert west.api("history", "inbox", limit=10, since=position | {"offset": 2})["error"]["code"] == 112
+
+
 def larger_standby(east):
     switch_over(east, standby_size=3)
 
 
 if __name__ == "__main__":
-    DRILLS = [switch_over, larger_standby, region_loss, refusals, outage, sdk]
+    DRILLS = [switch_over, larger_standby, region_loss, refusals, outage, sdk, readers, point_in_time]
+    DRILLS += [primary_first, standby_first, earlier_backups]
     main({drill.__name__: (drill, Region) for drill in DRILLS})
