@@ -155,6 +155,7 @@ final class RoomRelay: Relay {
                 send(.acknowledge(partition, cursors.take()))
             }
         }
+        requests.postpone(until: now + context.settings.requestTimeout)
         for token in requests.tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
     }
 
@@ -448,8 +449,9 @@ final class RoomRelay: Relay {
     }
 
     /// Sends a request to the owner as soon as there is one, and repeats it until it is answered.
-    private func ask(_ question: Question, until deadline: Instant = .distantFuture) {
-        send(request: requests.add(question, until: min(deadline, now + context.settings.requestTimeout)))
+    private func ask(_ question: Question, until deadline: Instant? = nil) {
+        let usual = now + context.settings.requestTimeout
+        send(request: requests.add(question, until: min(deadline ?? usual, usual), atMost: deadline))
     }
 
     private func send(request token: UInt64) {
@@ -508,6 +510,7 @@ final class RoomRelay: Relay {
         case .fetch(_, let hub, let fetch)?:
             if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
             requests.remove(reply.token)
+            if reply.status == .ok { requests.noteServed(reply.token) }
             // Hubs wait for the room's reset after such a reply, and there may be no message that would cause it.
             if reply.status == .ok, let room = rooms[reply.room], room.state == .live, room.epoch != reply.head.epoch {
                 want(reply.room)

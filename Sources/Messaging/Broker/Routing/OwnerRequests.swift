@@ -6,12 +6,16 @@ struct OwnerRequests<Question> {
     private struct Row {
         var question: Question
         var deadline: Instant
+        /// `postpone` moves the deadline no further than this.
+        var limit: Instant
         /// Nil if the request has to be sent, or sent again, when there is an owner.
         var sentAt: Instant?
     }
 
     private var rows: [UInt64: Row] = [:]
     private var nextToken: UInt64
+    /// The oldest request that `noteServed` has named since the last `postpone`.
+    private var oldestServed: UInt64?
 
     /// After a restart of this node, an owner may still answer a request from before it. Tokens therefore start at a
     /// random number, so that such an answer matches no new request. It has only 48 bits, to keep the encoded tokens
@@ -24,13 +28,26 @@ struct OwnerRequests<Question> {
     var isEmpty: Bool { rows.isEmpty }
     subscript(token: UInt64) -> Question? { rows[token]?.question }
 
-    mutating func add(_ question: Question, until deadline: Instant) -> UInt64 {
+    mutating func add(_ question: Question, until deadline: Instant, atMost limit: Instant? = nil) -> UInt64 {
         defer { nextToken += 1 }
-        rows[nextToken] = Row(question: question, deadline: deadline)
+        rows[nextToken] = Row(question: question, deadline: deadline, limit: limit ?? deadline)
         return nextToken
     }
 
     mutating func remove(_ token: UInt64) { rows[token] = nil }
+
+    mutating func noteServed(_ token: UInt64) { oldestServed = min(token, oldestServed ?? token) }
+
+    /// Gives more time to the requests that are queued behind one that was served. They have waited for their turn, and
+    /// not for an owner that has stopped.
+    mutating func postpone(until deadline: Instant) {
+        guard let served = oldestServed.take() else { return }
+        var row = rows.startIndex
+        while row != rows.endIndex {
+            if rows.keys[row] > served { rows.values[row].deadline = min(deadline, rows.values[row].limit) }
+            row = rows.index(after: row)
+        }
+    }
 
     func isSent(_ token: UInt64) -> Bool { rows[token]?.sentAt != nil }
     /// The request was sent more than `timeout` ago and is not answered.
