@@ -207,11 +207,17 @@ final class ShardContext {
         outbox.storage.append(.read(token: token, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes))
     }
 
+    /// Reads as many of these entries as are in about `maxBytes` of a log, and at least one. They are in log order.
+    func read(_ replica: Replica, each entries: [LogIndex], maxBytes: Int, then: @escaping ([Entry]?) -> Void) {
+        let token = reads.add(PendingLogReads.Read(replica: replica, completion: then))
+        outbox.storage.append(.readEach(token: token, group: replica.group, entries: entries, maxBytes: maxBytes))
+    }
+
     /// - Parameter entries: nil if the disk failed.
     func completeRead(_ token: UInt64, with entries: [Entry]?) {
         guard let read = reads.remove(token) else { return assertionFailure("nobody requested these entries") }
         if entries == nil { read.replica.markDamaged() }
-        read.completion(entries)
+        withExtendedLifetime(read.replica) { read.completion(entries) }
     }
 
     // MARK: Regions

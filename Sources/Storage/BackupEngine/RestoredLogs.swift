@@ -69,11 +69,10 @@ package struct RestoredLogs: Sendable {
         case .log(var scan):
             let group = GroupID(partition: state.partition)
             while !scan.isComplete {
-                guard scan.index <= state.applied else { throw missingEntry(of: group, at: scan.index) }
-                try readEntries(of: group, scan.index, min(scan.furthest, state.applied)) { entry in
-                    while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) }
-                    return !scan.isComplete && scan.index == entry.index + 1
-                }
+                let wanted = scan.wanted(upTo: state.applied)
+                let entries = try store.read(group: group, each: wanted, maxBytes: RestoredLogs.readBytes)
+                guard !entries.isEmpty else { throw missingEntry(of: group, at: scan.index) }
+                for entry in entries { while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) } }
             }
             return scan.publications
         }

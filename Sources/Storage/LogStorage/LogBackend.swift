@@ -30,6 +30,7 @@ protocol LogBackend: AnyObject, Sendable {
 
     func flushStep() throws(StorageError) -> [FlushedGroup]
     func read(group: GroupID, from: LogIndex, upTo: LogIndex, maxBytes: Int) throws(StorageError) -> [Entry]
+    func read(group: GroupID, each indexes: [LogIndex], maxBytes: Int) throws(StorageError) -> [Entry]
     func beginSnapshot(group: GroupID, descriptor: SnapshotDescriptor) throws(StorageError) -> SnapshotFile
     func endSnapshot(_ file: SnapshotFile, _ outcome: Result<Void, DiskError>) throws(StorageError)
     func newestSnapshot(group: GroupID) throws(StorageError) -> (descriptor: SnapshotDescriptor, state: [UInt8])?

@@ -60,6 +60,7 @@ final class MiniCluster {
     private(set) var readsHeld: [() -> Void] = []
     /// How many reads of the log were asked for.
     private(set) var reads = 0
+    private(set) var bytesRead = 0
     /// States are encoded when `encodings` are called.
     var holdsEncodings = false
     private(set) var encodings: [() -> Void] = []
@@ -199,6 +200,20 @@ final class MiniCluster {
     }
 
     private func store(_ id: NodeID, _ broker: Broker, _ request: StorageRequest) {
+        func read(_ token: UInt64, of group: GroupID, from: LogIndex, maxBytes: Int, isWanted: (LogIndex) -> Bool) {
+            var taken: [Entry] = []
+            var bytes = 0
+            for entry in logs[id]?[group] ?? [] where entry.index >= from && isWanted(entry.index) {
+                if !taken.isEmpty, bytes + entry.data.count > maxBytes { break }
+                bytes += entry.data.count
+                taken.append(entry)
+            }
+            let found = taken.first?.index == from ? taken : []
+            reads += 1
+            bytesRead += bytes
+            let answer = { broker.onEntriesRead(token: token, found) }
+            if holdsReads { readsHeld.append(answer) } else { answer() }
+        }
         switch request {
         case .append(let ticket, let items, let isKeysOnly):
             if !isKeysOnly { syncedNodes.insert(id) }
@@ -209,17 +224,9 @@ final class MiniCluster {
             }
             broker.onDurable(ticket: ticket)
         case .read(let token, let group, let from, let upTo, let maxBytes):
-            var taken: [Entry] = []
-            var bytes = 0
-            for entry in logs[id]?[group] ?? [] where entry.index >= from && entry.index <= upTo {
-                if !taken.isEmpty, bytes + entry.data.count > maxBytes { break }
-                bytes += entry.data.count
-                taken.append(entry)
-            }
-            let found = taken.first?.index == from ? taken : []
-            reads += 1
-            let answer = { broker.onEntriesRead(token: token, found) }
-            if holdsReads { readsHeld.append(answer) } else { answer() }
+            read(token, of: group, from: from, maxBytes: maxBytes) { $0 <= upTo }
+        case .readEach(let token, let group, let entries, let maxBytes):
+            read(token, of: group, from: entries[0], maxBytes: maxBytes, isWanted: Set(entries).contains)
         case .saveSnapshot(let group, let descriptor, let state):
             saves.append((id, group))
             broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: state.encoded().count)

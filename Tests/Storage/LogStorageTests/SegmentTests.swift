@@ -26,6 +26,22 @@ struct SegmentTests {
         }
     }
 
+    @Test("chosen entries are read from segments and from memory, up to the first that is missing")
+    func chosen() throws {
+        let (store, _) = try openStore(SimulatedDisk())
+        try SegmentTests.fill(store, 1, 300)
+        try store.append([LogItem(group: group(1), hardState: nil, entries: sampleEntries(group(1), 301...304))])
+        let all = sampleEntries(group(1), 1...304)
+        let wanted: [LogIndex] = [1, 2, 17, 120, 121, 299, 302, 304]
+        #expect(
+            try store.read(group: group(1), each: wanted + [305], maxBytes: .max) == wanted.map { all[Int($0) - 1] }
+        )
+        let few = try store.read(group: group(1), each: wanted, maxBytes: 1).map(\.index)
+        #expect(few.starts(with: [1, 2]) && wanted.starts(with: few) && few.count < wanted.count, "one whole block")
+        #expect(try store.read(group: group(1), each: [305], maxBytes: .max).isEmpty)
+        #expect(try store.read(group: group(9), each: [1], maxBytes: .max).isEmpty)
+    }
+
     @Test("entries move into segments that survive without the write-ahead files that held them")
     func flush() throws {
         let disk = SimulatedDisk()

@@ -150,6 +150,7 @@ final class RaftDriver {
             if replica.raft.role == .leader { replica.owner?.propose() }
         }
         if replica.group != .control, !replica.isFaulty { replica.saver.consider() }
+        replica.roomOwner?.indexer.proceed()
     }
 
     private func process(_ replica: Replica) {

@@ -1,11 +1,15 @@
+import DequeModule
 import PeerProtocol
 import Primitives
 import Rooms
 
-/// The histories that an owner is reading from its log, and who waits for them.
+/// The histories that an owner has to read from its log, and who waits for them.
 ///
 /// Requests for the same range share one read. On a slow disk, relays time out and retry. Separate reads would slow the
 /// disk down further, and none of them would ever finish in time.
+///
+/// Nodes take turns, and each node's parts are read in the order of its requests. A relay can therefore tell from the
+/// answers to its earlier requests that a later one is still advancing.
 struct HistoryReads {
     /// Equal parts have the same messages.
     struct Part: Hashable {
@@ -19,105 +23,71 @@ struct HistoryReads {
         var readsHeld = false
     }
 
-    struct Requester {
+    struct Request: Hashable {
         var node: NodeID
+        var token: UInt64
+    }
+
+    struct Requester {
         /// The answer without its messages.
         var reply: FetchReply
         /// Nobody waits for longer: the relay has asked again, or has given up.
         var deadline: Instant
     }
 
-    private var requesters: [Part: [Requester]] = [:]
-    private(set) var count = 0
+    private var requesters: [Request: Requester] = [:]
+    private var requests: [Part: [Request]] = [:]
+    /// The parts that `takeNext` has not returned yet.
+    private var queued: Set<Part> = []
+    /// No queue is empty. A part is in the queue of each node that wants it.
+    private var queues: Deque<(node: NodeID, parts: Deque<Part>)> = []
 
-    /// Returns true if the part is not being read yet.
-    mutating func join(_ part: Part, _ requester: Requester) -> Bool {
-        count += 1
-        requesters[part, default: []].append(requester)
-        return requesters[part]?.count == 1
+    var count: Int { requesters.count }
+    var hasQueued: Bool { !queued.isEmpty }
+
+    /// Returns true if the request is a repetition. It then keeps its place.
+    mutating func renew(_ request: Request, until deadline: Instant) -> Bool {
+        requesters[request]?.deadline = deadline
+        return requesters[request] != nil
+    }
+
+    mutating func join(_ part: Part, _ request: Request, _ requester: Requester) {
+        assert(requesters[request] == nil, "a request waits for one part")
+        requesters[request] = requester
+        if requests[part] == nil { queued.insert(part) }
+        let isKnown = requests[part]?.last?.node == request.node
+        requests[part, default: []].append(request)
+        guard !isKnown, queued.contains(part) else { return }
+        if let row = queues.firstIndex(where: { $0.node == request.node }) {
+            queues[row].parts.append(part)
+        } else {
+            queues.append((request.node, [part]))
+        }
+    }
+
+    /// The part to read next.
+    mutating func takeNext() -> Part? {
+        while var queue = queues.popFirst() {
+            let part = queue.parts.removeFirst()
+            if !queue.parts.isEmpty { queues.append(queue) }
+            if queued.remove(part) != nil { return part }
+        }
+        return nil
     }
 
     func isAwaited(_ part: Part, at now: Instant) -> Bool {
-        requesters[part]?.contains { $0.deadline > now } ?? false
+        requests[part]?.reversed().contains { requesters[$0]?.deadline ?? now > now } ?? false
     }
 
     /// Ends the read, and returns those who still wait for it.
-    mutating func finish(_ part: Part, at now: Instant) -> [Requester] {
-        let all = requesters.removeValue(forKey: part) ?? []
-        count -= all.count
-        assert(requesters.isEmpty == (count == 0), "only waiting readers count against the limit")
-        return all.filter { $0.deadline > now }
-    }
-}
-
-extension RoomOwner {
-    /// Reads a history that is no longer in memory. `reply` is the answer without its messages.
-    func readLog(_ scan: LogScan, from: UInt64, limit: Int, readsHeld: Bool, _ reply: FetchReply, for node: NodeID) {
-        guard histories.count < context.settings.pendingFetches else {
-            var reply = reply
-            reply.status = .busy
-            return context.send(.fetched(reply), to: node)
+    mutating func finish(_ part: Part, at now: Instant) -> [(node: NodeID, reply: FetchReply)] {
+        var waiting: [(node: NodeID, reply: FetchReply)] = []
+        for request in requests.removeValue(forKey: part) ?? [] {
+            guard let requester = requesters.removeValue(forKey: request), requester.deadline > now else { continue }
+            waiting.append((request.node, requester.reply))
         }
-        let part = HistoryReads.Part(
-            room: reply.room,
-            epoch: reply.head.epoch,
-            from: from,
-            limit: limit,
-            end: reply.mayBeOvertaken ? min(from + UInt64(limit), reply.head.next) : nil,
-            readsHeld: readsHeld
-        )
-        let deadline = now + context.settings.resendAfter * 2
-        if histories.join(part, HistoryReads.Requester(node: node, reply: reply, deadline: deadline)) {
-            read(scan, upTo: state.applied, part)
-        }
-    }
-
-    private func read(_ scan: LogScan, upTo: LogIndex, _ part: HistoryReads.Part) {
-        context.read(replica, from: scan.index, upTo: min(upTo, scan.furthest), maxBytes: 512 << 10) { entries in
-            self.proceed(scan, upTo: upTo, part, entries)
-        }
-    }
-
-    private func proceed(_ scan: LogScan, upTo: LogIndex, _ part: HistoryReads.Part, _ entries: [Entry]?) {
-        guard isServing, let entries else { return answer(part, nil) }
-        var scan = scan
-        do throws(DecodeError) {
-            for entry in entries {
-                while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) }
-            }
-        } catch {
-            return replica.fail(at: scan.index, "log read: \(error)")
-        }
-        if !scan.isComplete, !entries.isEmpty, scan.index <= upTo, histories.isAwaited(part, at: now) {
-            return read(scan, upTo: upTo, part)
-        }
-        state.cache(scan)
-        answer(part, entries.isEmpty && scan.publications.isEmpty ? nil : scan)
-    }
-
-    /// - Parameter scan: nil if the log could not be read.
-    private func answer(_ part: HistoryReads.Part, _ scan: LogScan?) {
-        let requesters = histories.finish(part, at: now)
-        guard !requesters.isEmpty else { return }
-        // Retention may have removed messages during the read, so the head is computed again. If the room was deleted,
-        // the messages belong to its former epoch.
-        let time = max(state.now, context.wall)
-        let head = part.readsHeld ? state.head(of: part.room) : state.head(of: part.room, at: time)
-        let publications = scan?.publications.filter { $0.offset >= head.first } ?? []
-        for requester in requesters {
-            var reply = requester.reply
-            if let scan, head.epoch == part.epoch {
-                // A plain read keeps the end that the room had when it was requested. Otherwise the reader would assume
-                // that the reply covers the messages published since.
-                let next = part.end == nil ? head.next : max(reply.head.next, head.first)
-                reply.head = RoomHead(epoch: head.epoch, first: head.first, next: next)
-                reply.publications = publications
-                reply.pass(part.from, upTo: scan.reached)
-            } else {
-                reply.status = .busy
-            }
-            context.send(.fetched(reply), to: requester.node)
-        }
+        assert(requests.isEmpty == requesters.isEmpty, "only waiting readers count against the limit")
+        return waiting
     }
 }
 

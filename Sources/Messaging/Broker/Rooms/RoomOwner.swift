@@ -21,7 +21,8 @@ final class RoomOwner: Owner {
     private var tables: TableKeeper?
     private var batch: RoomEntryWriter?
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
-    var histories = HistoryReads()
+    private var histories: HistoryReader!
+    private(set) var indexer: RoomIndexer!
     private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
     private var deletions = RoomDeletions()
@@ -49,6 +50,8 @@ final class RoomOwner: Owner {
         self.state = state
         audience = Audience(context.settings.channelNames)
         super.init(replica, context)
+        histories = HistoryReader(self)
+        indexer = RoomIndexer(self)
     }
 
     /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
@@ -490,7 +493,7 @@ final class RoomOwner: Owner {
             reply.publications = publications
             reply.pass(from, upTo: head.next)
             context.send(.fetched(reply), to: node)
-        case .log(let scan): readLog(scan, from: from, limit: limit, readsHeld: readsHeld, reply, for: node)
+        case .log: histories.read(from: from, limit: limit, readsHeld: readsHeld, reply, for: node)
         }
     }
 

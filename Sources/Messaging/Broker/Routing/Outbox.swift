@@ -88,6 +88,9 @@ package enum StorageRequest: Sendable {
     case append(ticket: UInt64, items: [Item], isKeysOnly: Bool)
     /// Read entries `from...upTo` (about `maxBytes`, at least one), then call `onEntriesRead(token, entries)`.
     case read(token: UInt64, group: GroupID, from: LogIndex, upTo: LogIndex, maxBytes: Int)
+    /// Read the first of these entries, which are in log order, and further ones until about `maxBytes` of the log have
+    /// been read or one is missing. Then call `onEntriesRead(token, entries)`.
+    case readEach(token: UInt64, group: GroupID, entries: [LogIndex], maxBytes: Int)
     /// Save a snapshot of the state machine, then call `onSnapshotSaved`. `state` is a copy that shares its storage, so
     /// another thread may encode it.
     case saveSnapshot(group: GroupID, descriptor: SnapshotDescriptor, state: SnapshotState)
@@ -130,7 +133,7 @@ package indirect enum SnapshotState: Sendable {
     /// Hands the encoded state over, piece by piece.
     package func encode(_ take: ([UInt8]) -> Void) {
         switch self {
-        case .rooms(let state): take(state.encodeSnapshot())
+        case .rooms(let state): take(state.encodeSnapshot(withIndex: state.savesIndex))
         case .keys(let state): state.encodeSnapshot(take)
         }
     }

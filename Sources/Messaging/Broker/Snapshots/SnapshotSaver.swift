@@ -34,6 +34,15 @@ final class SnapshotSaver {
     var heldForStandby: LogIndex?
     /// Bytes of all entries that this process has applied.
     private(set) var appliedBytes = 0
+    /// The size of the index by room in the last snapshot.
+    private var indexBytes = 0
+    /// False if a restart would have to rebuild the index from the log.
+    private var isIndexSaved = true
+
+    /// Each snapshot writes the whole index, so it waits until the log has grown or shrunk by this much. A page or less
+    /// costs nothing.
+    private var indexSpacing: Int { 16 * max(0, indexBytes - 4096) }
+    private var savesIndex: Bool { context.featureLevel >= FeatureLevel.roomIndex }
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
     /// A snapshot of rooms contains their tables and scheduled messages, too.
@@ -64,7 +73,15 @@ final class SnapshotSaver {
     }
 
     /// The state machine has been loaded from a snapshot of this size.
-    func noteLoaded(bytes: Int) { lastSizes = (bytes, keyBytes ?? 0) }
+    func noteLoaded(bytes: Int) {
+        lastSizes = (bytes, keyBytes ?? 0)
+        replica.roomOwner?.withState { (isIndexSaved, indexBytes) = ($0.hasIndex, $0.hasIndex ? $0.indexBytes : 0) }
+    }
+
+    func noteIndexRebuilt() {
+        isIndexSaved = false
+        replica.mark()
+    }
 
     /// The size of the keys in memory, or in a snapshot if that is more.
     ///
@@ -95,7 +112,7 @@ final class SnapshotSaver {
             isSavedToDrop = true
             return save()
         }
-        if behind > 0, isReplayLong || relievesFullDisk { return save() }
+        if behind > 0, isReplayLong || relievesFullDisk || isIndexDue { return save() }
         guard behind > 0, behind >= context.settings.snapshotEntries || bytesSince >= context.settings.snapshotBytes
         else { return }
         // A snapshot contains all keys, so it waits until the log has grown by the size of the keys at the last
@@ -104,8 +121,13 @@ final class SnapshotSaver {
         if let bytes = keyBytes, bytesSince < max(context.settings.keySnapshotBytes, min(bytes, savedKeyBytes)) {
             return
         }
-        guard bytesSince >= roomBytes / 2 else { return }
+        guard bytesSince >= roomBytes / 2 + indexSpacing else { return }
         save()
+    }
+
+    private var isIndexDue: Bool {
+        !isIndexSaved && savesIndex && replica.roomOwner?.withState { $0.hasIndex } == true
+            && context.hub.budget.allows(.cleanup)
     }
 
     /// True if the disk is full and a snapshot frees more than it writes. It must not wait, or a sweep would copy
@@ -113,7 +135,7 @@ final class SnapshotSaver {
     private var relievesFullDisk: Bool {
         guard context.disk == .full, let owner = replica.roomOwner else { return false }
         let (floor, belowFloor) = owner.withState { ($0.logFloor, $0.bytesBelowFloor) }
-        return floor > replica.raft.firstIndex && belowFloor - savedBelowFloor >= max(4 << 20, roomBytes)
+        return floor > replica.raft.firstIndex && belowFloor - savedBelowFloor >= max(4 << 20, roomBytes + indexBytes)
     }
 
     /// True if the log contains expired data that a snapshot would free. With little traffic, the regular snapshots
@@ -129,7 +151,8 @@ final class SnapshotSaver {
             // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count
             // four times, because they may wait for months.
             let (freed, scheduled) = owner.withState { ($0.bytesBelowFloor - savedBelowFloor, $0.scheduledBytes) }
-            let rounds = freed >= roomBytes ? 1 : 1 + (roomBytes + 3 * scheduled) >> 20
+            let cost = roomBytes + indexSpacing
+            let rounds = freed >= cost ? 1 : 1 + (cost + 3 * scheduled) >> 20
             return context.now - savedAt >= context.settings.cleanup * UInt64(rounds)
         case .keys(let owner):
             // Each snapshot writes all keys, so the more there are, the less often it is taken.
@@ -142,7 +165,7 @@ final class SnapshotSaver {
     /// Saves the current state of the state machine. The log is compacted when the snapshot is on disk.
     func save() {
         precondition(!isSaving, "a replica saves one snapshot at a time")
-        guard let state = replica.snapshot, let applied = replica.applied, applied > 0,
+        guard var state = replica.snapshot, let applied = replica.applied, applied > 0,
             let term = replica.raft.term(at: applied)
         else { return }
         isSaving = true
@@ -153,6 +176,11 @@ final class SnapshotSaver {
             savedBelowFloor = rooms.bytesBelowFloor
             // While another thread encodes the state, the next entry has to copy its lists.
             context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
+        }
+        if case .rooms(var rooms) = state {
+            rooms.savesIndex = savesIndex
+            (isIndexSaved, indexBytes) = (savesIndex && rooms.hasIndex, savesIndex ? rooms.indexBytes : 0)
+            state = .rooms(rooms)
         }
         bytesBeingSaved = bytesSince
         effortSince = 0

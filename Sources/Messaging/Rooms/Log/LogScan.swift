@@ -6,6 +6,9 @@ import Primitives
 /// Log entries do not contain the offsets of publishes, because these are assigned when an entry is applied. The scan
 /// therefore counts forward from an anchor, and skips publishes that were rejected. Moved messages carry their offsets,
 /// but are in other parts of the log. The scan reads one such part, or *leg*, after another.
+///
+/// With the room's `MessageIndex`, the scan begins at the entry of its first message, and skips all entries that have
+/// none of the room.
 package struct LogScan: Sendable {
     /// A contiguous part of the log that contains messages of the room.
     private struct Leg {
@@ -32,7 +35,14 @@ package struct LogScan: Sendable {
     private let maxBytes: Int
     private var leg: Leg
     private var legs: Deque<Leg>
-    private let rejected: [PartitionState.Rejected]
+    /// The entries of the messages in the leg that was not moved, from offset `firstIndexed` on.
+    private var entries: [LogIndex] = []
+    private var firstIndexed: UInt64 = 0
+    /// False if the scan may have to search entries of other rooms.
+    package private(set) var isIndexed = true
+    private let averageBytes: Int
+    private let rejected: Deque<PartitionState.Rejected>
+    private let clocks: [LogIndex: Timestamp]
     let copy: CopyState
     private var bytes = 0
     private var clock: Timestamp
@@ -43,12 +53,11 @@ package struct LogScan: Sendable {
     /// Returns nil if the room has no messages in the log.
     init?(
         _ room: PartitionState.Room,
+        of state: PartitionState,
         from: UInt64,
         horizon: Timestamp,
         limit: Int,
-        maxBytes: Int,
-        rejected: Deque<PartitionState.Rejected>,
-        copy: CopyState
+        maxBytes: Int
     ) {
         let anchors = room.anchors
         var low = 0
@@ -59,12 +68,13 @@ package struct LogScan: Sendable {
         }
         guard !anchors.isEmpty else { return nil }
         var legs: Deque<Leg> = []
+        var inPlace: Int?
         for row in low..<anchors.count {
             let anchor = anchors[row]
             if let last = legs.indices.last {
                 let isSameRun =
                     anchor.isMoved && legs[last].index == anchor.index && legs[last].ordinal == anchor.ordinal
-                if isSameRun || !anchor.isMoved && !legs[last].isMoved { continue }
+                if isSameRun { continue }
                 legs[last].end = anchor.offset
                 // This is enough for one scan. The caller can start another one.
                 if legs.count == LogScan.legsMax { break }
@@ -79,6 +89,10 @@ package struct LogScan: Sendable {
                     isMoved: anchor.isMoved
                 )
             )
+            if !anchor.isMoved {
+                inPlace = row
+                break
+            }
         }
         guard let first = legs.popFirst() else { return nil }
         self.room = room.name
@@ -89,31 +103,80 @@ package struct LogScan: Sendable {
         self.limit = limit
         self.maxBytes = maxBytes
         self.legs = legs
-        self.copy = copy
+        copy = state.copy
         leg = first
         index = first.index
         nextOffset = first.offset
         clock = first.clock
-        let oldest = legs.reduce(first.index) { min($0, $1.index) }
-        self.rejected = rejected.filter { $0.index >= oldest }
+        rejected = state.rejected
+        clocks = state.indexing.clocks
+        averageBytes = Int((room.bytes - anchors[low].bytesBefore) / (room.next - anchors[low].offset)) + 1
+        if let inPlace { lookUp(in: room, fromAnchor: inPlace) }
     }
 
     private static let legsMax = 64
 
-    /// The last entry that is worth reading ahead. After a moved run, the scan may continue anywhere. Runs that were
-    /// moved one after the other are close to each other, though, with those of other rooms in between.
-    package var furthest: LogIndex {
-        guard leg.isMoved else { return .max }
-        var last = index
-        for next in legs {
-            guard next.index >= last, next.index - last <= LogScan.nearby else { break }
-            if !next.isMoved { return .max }
-            last = next.index
-        }
-        return last
+    /// Copies the part of the room's index that the scan can need.
+    private mutating func lookUp(in room: PartitionState.Room, fromAnchor row: Int) {
+        firstIndexed = room.anchors[row].offset
+        isIndexed = firstIndexed >= room.firstIndexed
+        guard isIndexed else { return }
+        // Expired messages do not count towards the limit.
+        let fresh = room.anchors[row...].first { $0.timestamp >= horizon }?.offset ?? room.next
+        let start = max(from, fresh)
+        let count = Int(start - firstIndexed) + min(limit, Int(room.next - start))
+        let number = Int(firstIndexed - room.firstIndexed)
+        entries = room.index.entries(of: number..<(number + count))
+        guard !leg.isMoved, let wanted = entry(of: max(from, firstIndexed)) else { return }
+        index = wanted
+        nextOffset += UInt64(entries.firstIndex(of: wanted) ?? 0)
     }
 
-    private static let nearby: LogIndex = 64
+    private func entry(of offset: UInt64) -> LogIndex? {
+        offset >= firstIndexed && offset - firstIndexed < entries.count ? entries[Int(offset - firstIndexed)] : nil
+    }
+
+    /// Whether an error of `consume` may be due to the index.
+    package var usesIndex: Bool { !entries.isEmpty }
+
+    /// About how many more messages the scan will take.
+    private var expectedCount: Int {
+        guard !isComplete else { return 0 }
+        return min(limit - publications.count, max(0, maxBytes - bytes - 1) / averageBytes + 1, Int(end - nextOffset))
+    }
+
+    /// About how much memory the messages will take when the scan is complete.
+    package var expectedBytes: Int { bytes + expectedCount * (averageBytes + 64) }
+
+    /// The most entries that `wanted` lists of a part of the log without an index.
+    package static let wantedMax = 4096
+
+    /// The entries that are worth reading together: `index`, and those that the scan expects to need after it, as long
+    /// as they are in log order.
+    package func wanted(upTo last: LogIndex) -> [LogIndex] {
+        guard !isComplete, index <= last else { return [] }
+        let mayBeExpired = clock < horizon ? PartitionState.anchorInterval : 0
+        let stop = max(from, nextOffset) + UInt64(expectedCount) + mayBeExpired
+        var list = [index]
+        func add(_ entry: LogIndex) -> Bool {
+            if entry > list[list.count - 1], entry <= last { list.append(entry) }
+            return entry == list[list.count - 1]
+        }
+        for (number, leg) in ([leg] + legs).enumerated() where leg.offset < stop {
+            let start = max(leg.offset, nextOffset)
+            if leg.isMoved {
+                guard add(leg.index) else { break }
+            } else if entry(of: start) != nil {
+                for offset in start..<max(start, stop) {
+                    guard let entry = entry(of: offset), add(entry) else { break }
+                }
+            } else {
+                var entry = number == 0 ? index : leg.index
+                while list.count < LogScan.wantedMax, add(entry) { entry += 1 }
+            }
+        }
+        return list
+    }
 
     /// The scan has covered all offsets below this one.
     package var reached: UInt64 { nextOffset }
@@ -141,10 +204,12 @@ package struct LogScan: Sendable {
         if nextOffset < leg.end {
             // An entry always contains the whole of a moved run.
             guard !leg.isMoved || isComplete else { throw .malformed("a moved run is not where it should be") }
-            index += 1
+            guard !isComplete else { return }
+            index = self.entry(of: nextOffset) ?? index + 1
+            guard index > entry.index else { throw .malformed("a message is not where the index has it") }
         } else if let next = legs.popFirst() {
             leg = next
-            index = next.index
+            index = self.entry(of: next.offset) ?? next.index
             nextOffset = next.offset
             clock = next.clock
         }
@@ -156,7 +221,7 @@ package struct LogScan: Sendable {
         _ entryIndex: LogIndex
     ) throws(DecodeError) {
         var reader = CommandReader(raw, data, lookingFor: room)
-        clock = max(clock, try reader.readTimestamp())
+        clock = max(clock, try reader.readTimestamp(), clocks[entryIndex] ?? 0)
         while !isComplete, nextOffset < leg.end, let command = try reader.next() {
             switch command {
             case .publish(let ordinal, let command):
@@ -166,6 +231,8 @@ package struct LogScan: Sendable {
                     try reader.skipInCommand(to: leg.ordinal)
                 } else if rejected.contains(index: entryIndex, ordinal: reader.commandOrdinal) {
                     try reader.skipInCommand(to: .max)
+                } else if entry(of: nextOffset) ?? entryIndex != entryIndex {
+                    throw .malformed("a message is missing from the index")
                 } else {
                     take(Publication(offset: nextOffset, timestamp: clock, body: command.body))
                 }
@@ -179,14 +246,18 @@ package struct LogScan: Sendable {
         }
     }
 
-    private mutating func take(_ publication: Publication) {
-        if publication.offset >= from, publication.timestamp >= horizon {
+    private mutating func take(_ found: Publication) {
+        nextOffset = found.offset + 1
+        guard found.offset >= from else { return }
+        var publication = found
+        // A slice would keep the whole entry in memory.
+        publication.body = Array(found.body)[...]
+        if publication.timestamp >= horizon {
             publications.append(publication)
             bytes += publication.body.count
-        } else if publication.offset >= from, expired.count < PartitionState.anchorInterval {
+        } else if expired.count < PartitionState.anchorInterval {
             expired.append(publication)
         }
-        nextOffset = publication.offset + 1
     }
 }
 

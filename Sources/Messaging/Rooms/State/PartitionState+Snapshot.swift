@@ -18,7 +18,9 @@ extension PartitionState {
     /// - 7 adds how far the streams of key partitions have got.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
-    package func encodeSnapshot() -> [UInt8] {
+    ///
+    /// - Parameter withIndex: appends the index by room, which requires feature level 5 and differs between replicas.
+    package func encodeSnapshot(withIndex: Bool = false) -> [UInt8] {
         var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
         copy.encode(into: &writer)
         writer.write(format)
@@ -45,7 +47,8 @@ extension PartitionState {
         for room in rooms where room.epoch != 0 {
             for kind in kinds { encode(kind, of: room, into: &writer) }
         }
-        for kind in kinds { encode(kind, into: &writer) }
+        for kind in kinds { encode(kind, isLast: !withIndex, into: &writer) }
+        if withIndex { encodeIndex(into: &writer) }
         return writer.bytes
     }
 
@@ -90,8 +93,8 @@ extension PartitionState {
         }
     }
 
-    /// Encodes what the partition keeps for all rooms together.
-    private func encode(_ kind: StateKind, into writer: inout ByteWriter) {
+    /// Encodes what the partition keeps for all rooms together. Unused parts are left out if nothing follows them.
+    private func encode(_ kind: StateKind, isLast: Bool, into writer: inout ByteWriter) {
         switch kind {
         case .deduplication:
             relays.encode(into: &writer)
@@ -103,8 +106,10 @@ extension PartitionState {
             }
         case .scheduled:
             if hasIdentity { receipts.encode(into: &writer) }
-            if !schedule.isUnused || !tables.isEmpty { schedule.encode(into: &writer, withUsers: hasIdentity) }
-        case .tableKeys: if !tables.isEmpty { encodeTables(into: &writer) }
+            if !schedule.isUnused || !tables.isEmpty || !isLast {
+                schedule.encode(into: &writer, withUsers: hasIdentity)
+            }
+        case .tableKeys: if !tables.isEmpty || !isLast { encodeTables(into: &writer) }
         case .rooms, .messages, .cursors, .keys, .functions, .users, .revocations: break
         }
     }
@@ -229,6 +234,6 @@ extension PartitionState {
         if hasIdentity { receipts = try ScheduleReceipts(from: &reader) }
         if !reader.isAtEnd { schedule = try Schedule(from: &reader, withUsers: hasIdentity) }
         if !reader.isAtEnd { try restoreTables(from: &reader) }
-        try reader.expectEnd()
+        restoreIndex(from: &reader)
     }
 }

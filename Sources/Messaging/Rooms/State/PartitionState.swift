@@ -110,6 +110,7 @@ package struct PartitionState: Sendable {
         var ordinal: UInt32
     }
 
+    var indexing = Indexing()
     var tails: RoomTails
     package var tailBytes: Int { tails.bytes }
 
@@ -201,7 +202,8 @@ package struct PartitionState: Sendable {
         guard version == RoomEntryWriter.version else {
             throw .unknown(field: "command batch version", value: UInt64(version))
         }
-        now = max(now, try reader.readVarint())
+        let time = try reader.readVarint()
+        if time < now { indexing.clocks[index] = now } else { now = time }
         if format > PartitionState.firstFormat { noteWritten(bytes: data.count, at: index, isMove: false) }
         var ordinal: UInt32 = 0
         var movedRuns: UInt32 = 0
@@ -545,6 +547,7 @@ package struct PartitionState: Sendable {
     private mutating func dropBelowFloor() {
         let floor = logFloor
         copy.trim(below: floor)
+        trimClocks(below: floor)
         while let oldest = rejected.first, oldest.index < floor { rejected.removeFirst() }
         while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
     }
@@ -652,15 +655,7 @@ package struct PartitionState: Sendable {
             }
             return .publications(result)
         }
-        let scan = LogScan(
-            rooms[slot],
-            from: from,
-            horizon: horizon,
-            limit: limit,
-            maxBytes: maxBytes,
-            rejected: rejected,
-            copy: copy
-        )
+        let scan = LogScan(rooms[slot], of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
         return scan.map { TailRead.log($0) } ?? .publications([])
     }
 

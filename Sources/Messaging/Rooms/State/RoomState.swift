@@ -30,6 +30,8 @@ extension PartitionState {
         var lastTime: Timestamp = 0
         /// Sorted by offset. Moved runs come first.
         var anchors: Deque<Anchor> = []
+        /// The entries of the newest messages, up to `next`. Moved runs need none, because their anchors name the entry.
+        var index = MessageIndex()
         var producers = ProducerRegistry()
         var cursors = RoomCursors()
         var lineage = EpochLineage()
@@ -86,6 +88,16 @@ extension PartitionState {
             return low < anchors.count ? anchors[low] : nil
         }
 
+        /// The offset of the first message in `index`.
+        var firstIndexed: UInt64 { next - UInt64(index.count) }
+
+        var isIndexed: Bool { firstInPlace.map { $0.offset >= firstIndexed } ?? true }
+
+        mutating func trimIndex() {
+            let needed = next - (firstInPlace?.offset ?? next)
+            index.keepLast(Int(needed))
+        }
+
         /// Approximate size of the retained messages in the log.
         @inline(__always) var retainedBytes: Int { anchors.first.map(size(from:)) ?? 0 }
 
@@ -128,6 +140,7 @@ extension PartitionState {
                     Anchor(offset: offset, index: index, ordinal: ordinal, timestamp: now, bytesBefore: bytes)
                 )
             }
+            self.index.append(index)
             next = offset + 1
             bytes += UInt64(bodyLength)
             lastTime = now
@@ -143,11 +156,13 @@ extension PartitionState {
                 lastTime = max(lastTime, publication.timestamp)
             }
             next += UInt64(publications.count)
+            self.index = MessageIndex()
         }
 
         /// Drops all messages. The next one has this offset.
         mutating func skip(to offset: UInt64) {
             anchors.removeAll()
+            index = MessageIndex()
             (first, next) = (offset, offset)
         }
 
@@ -239,8 +254,10 @@ extension PartitionState {
         }
 
         private mutating func dropAnchors() {
+            let count = anchors.count
             while anchors.count > 1, anchors[1].offset <= first { anchors.removeFirst() }
             if first == next { anchors.removeAll() }
+            if anchors.count < count { trimIndex() }
         }
 
         /// Replaces everything that the room had below entry `upTo` by the runs in entry `index`. Their positions there
@@ -275,6 +292,7 @@ extension PartitionState {
             // Messages that were not moved have expired.
             first = max(first, anchors.first?.offset ?? next)
             dropAnchors()
+            trimIndex()
         }
     }
 }

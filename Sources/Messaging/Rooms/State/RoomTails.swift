@@ -96,7 +96,6 @@ struct RoomTails: Sendable {
         else { return }
         tails[slot].messages.prepend(contentsOf: missing)
         tails[slot].first = first
-        for offset in first..<end { tails[slot].detach(offset) }
         kept.append(Row(slot: Int32(slot), bytes: Int32(clamping: bytes), offset: end - 1))
         evict()
     }

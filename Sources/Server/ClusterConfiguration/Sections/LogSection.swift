@@ -112,7 +112,8 @@ extension ClusterConfiguration.Log {
             16...100_000_000,
             """
             Log entries between snapshots of a partition. Fewer means faster startup and more disk writes. For Redis \
-            keys, the log must also have grown by their size at the last snapshot, and by at least 64 MiB.
+            keys, the log must also have grown by their size at the last snapshot, and by at least 64 MiB. For rooms, \
+            it must have grown by 16 times the size of their index.
             """
         ),
         .size(

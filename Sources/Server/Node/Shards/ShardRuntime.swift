@@ -310,6 +310,10 @@ final class ShardRuntime: @unchecked Sendable {
             writer.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes) { [self] result in
                 post(.entriesRead(token: token, try? result.get()))
             }
+        case .readEach(let token, let group, let entries, let maxBytes):
+            writer.read(group: group, each: entries, maxBytes: maxBytes) { [self] result in
+                post(.entriesRead(token: token, try? result.get()))
+            }
         case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
             writer.runAtLowPriority({ state.encoded() }) { [self] bytes in

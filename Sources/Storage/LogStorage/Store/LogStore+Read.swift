@@ -32,6 +32,47 @@ extension LogStore {
         return entries
     }
 
+    /// Reads the entries with these ascending indexes, and only the blocks that hold them. Stops before an entry that
+    /// the log does not have, or at the end of the block with which `maxBytes` are reached.
+    package func read(group: GroupID, each indexes: [LogIndex], maxBytes: Int) throws(StorageError) -> [Entry] {
+        assert(zip(indexes, indexes.dropFirst()).allSatisfy { $0 < $1 }, "the indexes are in log order")
+        var entries: [Entry] = []
+        var wanted = indexes[...]
+        var left = max(1, maxBytes)
+        while left > 0, let next = wanted.first {
+            let location = try locked { (state) throws(StorageError) in
+                state.locate(group, next, upTo: next, maxBytes: 1)
+            }
+            switch location {
+            case .nowhere: return entries
+            case .memory(let found):
+                entries.append(contentsOf: found)
+                left -= found[0].data.count
+                wanted.removeFirst()
+            case .segment(let segment, let slot):
+                do throws(FileReadError) {
+                    let reader = try reader(of: segment, group: group)
+                    while left > 0, let next = wanted.first, next <= segment.end {
+                        for entry in try reader.block(segment.blockPosition(of: next), of: segment) {
+                            left -= entry.data.count
+                            guard entry.index == wanted.first, entry.index <= segment.end else { continue }
+                            entries.append(entry)
+                            wanted.removeFirst()
+                        }
+                    }
+                } catch {
+                    throw report(error, reading: segment, group: group, slot: slot)
+                }
+            }
+        }
+        return entries
+    }
+
+    private func reader(of segment: Segment, group: GroupID) throws(FileReadError) -> SegmentReader<D> {
+        guard !segment.isDamaged else { throw .damaged(offset: 0) }
+        return try SegmentReader(disk, path: "\(directory.group(group, segment.header.incarnation))/\(segment.name)")
+    }
+
     private func read(
         _ segment: Segment,
         slot: Int,
@@ -42,9 +83,7 @@ extension LogStore {
         into entries: inout [Entry]
     ) throws(StorageError) {
         do throws(FileReadError) {
-            guard !segment.isDamaged else { throw .damaged(offset: 0) }
-            let path = "\(directory.group(group, segment.header.incarnation))/\(segment.name)"
-            let reader = try SegmentReader(disk, path: path)
+            let reader = try reader(of: segment, group: group)
             let end = min(upTo, segment.end)
             var position = segment.blockPosition(of: next)
             while next <= end, entries.isEmpty || left > 0 {

@@ -185,6 +185,18 @@ package final class LogWriter: Sendable {
         }
     }
 
+    /// See `LogStore.read`.
+    package func read(
+        group: GroupID,
+        each indexes: [LogIndex],
+        maxBytes: Int,
+        completion: @escaping Completion<[Entry]>
+    ) {
+        request(completion) { (store) throws(StorageError) in
+            try store.read(group: group, each: indexes, maxBytes: maxBytes)
+        }
+    }
+
     /// See `LogStore.saveSnapshot`. `encode` is called on a thread of its own, so that a large snapshot neither blocks
     /// an event loop nor takes its processor.
     package func saveSnapshot(

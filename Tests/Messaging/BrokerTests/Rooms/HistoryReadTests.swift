@@ -75,6 +75,77 @@ struct HistoryReadTests {
         for client in clients { #expect(client.received["long:a"]?.map(\.offset) == (1...20).map { UInt64($0) }) }
     }
 
+    /// Gives each room `count` messages, each in an entry of its own, with 20 kB of another room after every round.
+    private func spread(_ count: Int, over rooms: [String], _ cluster: MiniCluster) {
+        let publisher = MiniClient(cluster, on: 1)
+        for number in 0..<count {
+            for room in rooms {
+                publisher.publish(room, "\(number)")
+                cluster.settle()
+            }
+            publisher.publish("long:busy", String(repeating: "x", count: 20_000))
+            cluster.run(milliseconds: 10)
+        }
+    }
+
+    @Test("pages and catch-up reads skip the entries of other rooms")
+    func skipping() throws {
+        let cluster = try cluster()
+        spread(80, over: ["long:a"], cluster)
+        let client = MiniClient(cluster, on: 2)
+        let before = cluster.bytesRead
+        let last = client.history("long:a", limit: 20, reverse: true)
+        let middle = client.history("long:a", since: Position(epoch: 0, offset: 50), limit: 20)
+        client.subscribe("long:a", SubscribeOptions(fromBeginning: true))
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(offsets(client, last) == Array((61...80).reversed()))
+        #expect(offsets(client, middle) == Array(51...70))
+        #expect(client.received["long:a"]?.map(\.offset) == Array(1...80))
+        #expect(cluster.bytesRead - before < 20_000)
+    }
+
+    @Test("reads wait for a slow disk without timing out, and another node's read does not wait for all of them")
+    func queued() throws {
+        let cluster = try cluster()
+        let rooms = (0..<60).map { "long:\($0)" }
+        spread(10, over: rooms, cluster)
+        let (crowd, single) = (MiniClient(cluster, on: 1), MiniClient(cluster, on: 2))
+        cluster.holdsReads = true
+        let commands = rooms.dropLast().map { crowd.history($0, limit: 10, reverse: true) }
+        cluster.run(milliseconds: 100)
+        let late = single.history(rooms[59], limit: 10, reverse: true)
+        var seconds = 0
+        while !cluster.readsHeld.isEmpty, seconds < 100 {
+            cluster.run(milliseconds: 2000)
+            cluster.releaseReads()
+            cluster.run(milliseconds: 10)
+            seconds += 2
+        }
+        MiniClient.deliver(cluster, [crowd, single])
+        #expect(seconds > 15, "the queue outlasts the timeout of a request")
+        let expected: [UInt64] = Array((1...10).reversed())
+        #expect(commands.allSatisfy { offsets(crowd, $0) == expected })
+        #expect(offsets(single, late) == expected)
+    }
+
+    @Test("a replica that was filled from a snapshot builds its index from the log")
+    func filled() throws {
+        let cluster = try cluster()
+        spread(30, over: ["long:a"], cluster)
+        let owner = try #require(cluster.owner(of: "long:a"))
+        let follower = owner % 3 + 1
+        try cluster.restart(follower, hasLostRecords: true)
+        cluster.run(milliseconds: 10_000)
+        let state = try #require(cluster.broker(follower).partitionState(PartitionID(0)))
+        #expect(cluster.events.contains { if case .snapshotInstalled = $0.1 { true } else { false } })
+        guard case .log(let scan) = state.read(RoomName("long:a"), from: 11, limit: 20, maxBytes: .max) else {
+            Issue.record("the messages are not cached")
+            return
+        }
+        #expect(state.hasIndex && scan.wanted(upTo: state.applied).count == 20)
+    }
+
     @Test("a history that nobody waits for any more is not read to its end")
     func abandoned() throws {
         let cluster = try cluster { $0.fetchBytes = 8 << 20 }

@@ -21,8 +21,8 @@ extension Simulation {
             // It has a thread of its own, so other jobs do not wait for it.
             let job = SimulatedNode.Job(shard: shard, request: request)
             schedule(node, .edge(shard: shard) { [unowned self] _ in execute(job, node) }, after: LockClient.slowTime)
-        case .read, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand, .installSnapshot,
-            .dropLog, .discard:
+        case .read, .readEach, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand,
+            .installSnapshot, .dropLog, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))
             if !node.isWorking {
                 node.isWorking = true
@@ -167,15 +167,9 @@ extension Simulation {
     private func execute(_ job: SimulatedNode.Job, _ node: SimulatedNode) {
         guard let store = node.store else { return }
         let broker = node.brokers[job.shard]
-        switch job.request {
-        case .append, .free: break
-        case .runSlowCommand(let command):
-            sometimes.note(.slowCommand)
-            command.run()
-            broker.onSlowCommandDone(command)
-        case .read(let token, let group, let from, let upTo, let maxBytes):
+        func answer(_ token: UInt64, of group: GroupID, read: () throws(StorageError) -> [Entry]) {
             do throws(StorageError) {
-                let entries = try store.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes)
+                let entries = try read()
                 sometimes.note(.readFromDisk)
                 oracle.check(entries, of: group, at: node, simulation: self)
                 func cachedBytes() -> Int { group.partition.flatMap(broker.partitionState)?.tailBytes ?? 0 }
@@ -190,6 +184,21 @@ extension Simulation {
                 } else {
                     storageFailed(error, node, "read")
                 }
+            }
+        }
+        switch job.request {
+        case .append, .free: break
+        case .runSlowCommand(let command):
+            sometimes.note(.slowCommand)
+            command.run()
+            broker.onSlowCommandDone(command)
+        case .read(let token, let group, let from, let upTo, let maxBytes):
+            answer(token, of: group) { () throws(StorageError) in
+                try store.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes)
+            }
+        case .readEach(let token, let group, let entries, let maxBytes):
+            answer(token, of: group) { () throws(StorageError) in
+                try store.read(group: group, each: entries, maxBytes: maxBytes)
             }
         case .saveSnapshot(let group, let descriptor, let state):
             do throws(StorageError) {
