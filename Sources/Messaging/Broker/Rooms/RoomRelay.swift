@@ -63,6 +63,9 @@ final class RoomRelay: Relay {
     /// True if some room may be `.wanted`.
     private var hasWanted = false
     private var requests: OwnerRequests<Question>
+    private var backlog = FetchBacklog()
+    /// A local owner answers within the call that sends a request, which must not recurse.
+    private var isSendingBacklog = false
     private var patterns = NodePatterns()
     private var lastPublish: Instant
     private var cursors = CursorBatch()
@@ -135,6 +138,7 @@ final class RoomRelay: Relay {
         presence?.degraded()
         for name in order where rooms[name]?.isStored == false { answerWaiting(name) }
         for token in requests.tokens { fail(token, .noQuorum) }
+        failBacklog(.noQuorum, after: .zero)
     }
 
     private func send(_ message: PeerMessage) {
@@ -144,6 +148,10 @@ final class RoomRelay: Relay {
     override func tick() {
         super.tick()
         presence?.tick()
+        if !backlog.isEmpty {
+            failBacklog(.timeout, after: context.settings.requestTimeout)
+            sendBacklog()
+        }
         guard !requests.isEmpty || hasWanted || cursorsDue != nil || lifecycle != nil else { return }
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
@@ -429,10 +437,27 @@ final class RoomRelay: Relay {
     override func requestReceipt() { ask(.receipt) }
 
     func fetch(_ fetch: RoomRequest.Fetch, hub: Int) {
-        guard requests.count < context.settings.pendingFetches, !isDegraded else {
+        guard requests.count + backlog.count < context.settings.pendingFetches, !isDegraded else {
             let error = isDegraded ? RequestError.noQuorum : .busy
             return context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         }
+        if !backlog.hold(fetch, hub: hub, inFlight: requests.count, at: now) { send(fetch, hub: hub) }
+    }
+
+    private func sendBacklog() {
+        guard !isSendingBacklog else { return }
+        isSendingBacklog = true
+        while let row = backlog.takeNext(inFlight: requests.count) { send(row.fetch, hub: row.hub) }
+        isSendingBacklog = false
+    }
+
+    private func failBacklog(_ error: RequestError, after timeout: Interval) {
+        while let row = backlog.take(stalledFor: timeout, at: now) {
+            context.notify(.fetched(token: row.fetch.token, row.fetch.room, .failure(error)), to: row.hub)
+        }
+    }
+
+    private func send(_ fetch: RoomRequest.Fetch, hub: Int) {
         var request = FetchRequest(
             partition: partition,
             token: 0,
@@ -510,7 +535,6 @@ final class RoomRelay: Relay {
         case .fetch(_, let hub, let fetch)?:
             if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
             requests.remove(reply.token)
-            if reply.status == .ok { requests.noteServed(reply.token) }
             // Hubs wait for the room's reset after such a reply, and there may be no message that would cause it.
             if reply.status == .ok, let room = rooms[reply.room], room.state == .live, room.epoch != reply.head.epoch {
                 want(reply.room)
@@ -522,6 +546,10 @@ final class RoomRelay: Relay {
                 case .busy, .notOwner: .failure(.busy)
                 }
             context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)
+            guard reply.status == .ok else { return }
+            requests.noteServed(reply.token)
+            backlog.noteAnswer(inFlight: requests.count, at: now)
+            sendBacklog()
         default: break
         }
     }

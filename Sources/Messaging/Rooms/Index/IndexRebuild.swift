@@ -1,7 +1,7 @@
 import DequeModule
 import Primitives
 
-/// Finds the entries of the messages that are missing from the indexes of a partition's rooms, in one pass over the log.
+/// Finds the messages that are missing from the indexes of a partition's rooms, in one pass over the log.
 /// It counts each room's messages from its first anchor that was not moved, as `LogSweep` does.
 struct IndexRebuild: Sendable {
     /// The messages of a room that are older than its index.

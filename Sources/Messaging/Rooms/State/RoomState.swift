@@ -30,7 +30,7 @@ extension PartitionState {
         var lastTime: Timestamp = 0
         /// Sorted by offset. Moved runs come first.
         var anchors: Deque<Anchor> = []
-        /// The entries of the newest messages, up to `next`. Moved runs need none, because their anchors name the entry.
+        /// The entries of the newest messages, up to `next`. For moved runs, the anchors name the entry.
         var index = MessageIndex()
         var producers = ProducerRegistry()
         var cursors = RoomCursors()
