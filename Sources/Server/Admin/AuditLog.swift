@@ -357,7 +357,7 @@ extension AuditLog: DenialAudit {
     package func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?) {
         var entry = Entry(action == .publish ? .publish : .read, what: room.description, client: identity.address)
         let user = String(decoding: identity.user, as: UTF8.self)
-        if identity.isAuthenticated { entry.user = user } else { entry.unprovenUser = user }
+        if identity.hasProvenName { entry.user = user } else { entry.unprovenUser = user }
         if identity.isBackend { entry.via = "api" }
         if let name = identity.key?.name, !name.isEmpty { entry.via = "api:\(name)" }
         if let refusal { entry.refusal = "\(refusal)" }

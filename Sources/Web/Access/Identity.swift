@@ -8,6 +8,7 @@ package struct Identity: Equatable, Sendable {
         var key: BackendKey?
         var isBackend = false
         var isAuthenticated = false
+        var isVouchedFor = false
         var roles: [String] = []
         var rooms: [RoomName] = []
         var details: [RoomName: RoomDetails] = [:]
@@ -37,6 +38,8 @@ package struct Identity: Equatable, Sendable {
     /// The identity is verified by a token. Otherwise `user` is only the client's own claim, and its single role is
     /// `anonymous`. The same applies to clients that a backend admits as guests.
     package var isAuthenticated: Bool { $credentials?.isAuthenticated ?? false }
+    /// `user` is more than the client's own claim, so revocations apply to it.
+    package var hasProvenName: Bool { $credentials.map { $0.isAuthenticated || $0.isVouchedFor } ?? false }
     package var roles: [String] { $credentials?.roles ?? [] }
     /// The rooms that the client is subscribed to on connect, in addition to those that every client gets.
     package var rooms: [RoomName] { $credentials?.rooms ?? [] }
@@ -75,6 +78,13 @@ package struct Identity: Equatable, Sendable {
             end: claims.end,
             issued: claims.issued
         )
+    }
+
+    /// Gives a guest the name that a backend has signed for it. Its permissions stay those of a guest.
+    package mutating func vouch(for name: [UInt8], since issued: Timestamp) {
+        user = name
+        credentials.isVouchedFor = true
+        credentials.issued = issued
     }
 
     /// Applies the result of the refresh hook. What it leaves out stays as it is.

@@ -34,4 +34,12 @@ package enum PolicyRefusal: Int, CaseIterable, Sendable {
     case hook
     /// The room has low priority, and the cluster is shedding load.
     case overload
+    /// The user was revoked after the client had been identified.
+    case revoked
+    /// The client's credentials or the hook's consent have expired.
+    case expired
+    /// `limits.rooms_per_connection`.
+    case roomLimit
+    /// Only a backend with an API key may do this.
+    case backendOnly
 }

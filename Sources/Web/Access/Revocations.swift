@@ -13,6 +13,11 @@ package struct Revocations: Equatable, Sendable {
         return issued ?? 0 <= time
     }
 
+    /// The issue time for credentials that are known to be new. A revocation may reach into the future.
+    package func issueTime(for user: [UInt8], at now: Timestamp) -> Timestamp {
+        max(now, times[user].map { $0 + 1 } ?? 0)
+    }
+
     /// Whether the user has been revoked, or revoked again, since the `former` state.
     package func hasRevoked(_ user: [UInt8], since former: Revocations) -> Bool {
         times[user].map { $0 != former.times[user] } ?? false

@@ -37,21 +37,31 @@ package final class AddressRates: AddressQuota {
         take(.upgrade, perSecond: upgrades, from: address, at: now)
     }
 
-    package func takePublish(of identity: Identity, isCritical: Bool, at now: Instant) -> Bool {
-        let limit = identity.isBackend ? 0 : roles.publishesPerAddress(identity, else: publishes)
-        return take(
-            .publish(perSecond: limit, isCritical: isCritical),
-            perSecond: limit,
-            from: identity.address,
-            at: now
-        )
+    package func takePublish(of identity: Identity, count: Int = 1, isCritical: Bool, at now: Instant) -> Bool {
+        let limit = publishLimit(of: identity)
+        let activity = Activity.publish(perSecond: limit, isCritical: isCritical)
+        return take(activity, count: count, perSecond: limit, from: identity.address, at: now)
     }
 
-    private func take(_ activity: Activity, perSecond: Int, from address: String, at now: Instant) -> Bool {
-        guard perSecond > 0, let client = IPAddress(address), !proxies.contains(where: { $0.contains(client) }) else {
-            return true
-        }
+    package func publishBurst(of identity: Identity) -> Int? {
+        let limit = publishLimit(of: identity)
+        return limit > 0 && limitedClient(at: identity.address) != nil ? limit : nil
+    }
+
+    private func publishLimit(of identity: Identity) -> Int {
+        identity.isBackend ? 0 : roles.publishesPerAddress(identity, else: publishes)
+    }
+
+    private func limitedClient(at address: String) -> IPAddress? {
+        IPAddress(address).flatMap { client in proxies.contains { $0.contains(client) } ? nil : client }
+    }
+
+    private func take(_ activity: Activity, count: Int = 1, perSecond: Int, from address: String, at now: Instant)
+        -> Bool
+    {
+        guard perSecond > 0, let client = limitedClient(at: address) else { return true }
         let key: Key = client.isVersion4 ? .address(client, activity) : .network(client.high, activity)
-        return buckets.withLock { $0.take(RateLimit(perSecond: perSecond, burst: perSecond), for: key, at: now) }
+        let rate = RateLimit(perSecond: perSecond, burst: perSecond)
+        return buckets.withLock { $0.take(rate, count: count, for: key, at: now) }
     }
 }

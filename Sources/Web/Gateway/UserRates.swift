@@ -17,10 +17,14 @@ package final class UserRates: PublishQuota {
         self.roles = roles
     }
 
-    package func take(_ identity: Identity, at now: Instant) -> Bool {
-        let perSecond = roles.publishesPerUser(identity, else: perSecond)
-        guard perSecond > 0 else { return true }
+    package func take(_ identity: Identity, count: Int = 1, at now: Instant) -> Bool {
+        guard let perSecond = burst(of: identity) else { return true }
         let rate = RateLimit(perSecond: perSecond, burst: perSecond)
-        return buckets.withLock { $0.take(rate, for: identity.user, at: now) }
+        return buckets.withLock { $0.take(rate, count: count, for: identity.user, at: now) }
+    }
+
+    package func burst(of identity: Identity) -> Int? {
+        let limit = roles.publishesPerUser(identity, else: perSecond)
+        return limit > 0 ? limit : nil
     }
 }

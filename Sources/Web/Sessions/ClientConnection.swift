@@ -69,6 +69,9 @@ package final class ClientConnection: ByteStreamHandler {
 
     func start() { state = .http(HTTPExchange(self)) }
 
+    /// The HTTP request that waits for its answer.
+    var request: HTTPRequest? { if case .http(let exchange) = state { exchange.request } else { nil } }
+
     /// The transport of the session.
     var transport: any SessionTransport { $extras?.transport ?? edge.webSockets }
 

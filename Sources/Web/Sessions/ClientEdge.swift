@@ -17,7 +17,8 @@ import WebSocket
 /// Confined to one thread.
 package final class ClientEdge {
     package let configuration: GatewayConfiguration
-    let broker: any EdgeBroker
+    let broker: any SessionBroker
+    let rooms: GatedRooms
     // Derived once, because a computed property of `configuration` may copy all of it.
     let knowsUsers: Bool
     let verifiesTokens: Bool
@@ -87,6 +88,7 @@ package final class ClientEdge {
         heartbeat = Heartbeat(pingInterval: configuration.pingInterval, pingTimeout: configuration.pingTimeout)
         context = EdgeContext(configuration: configuration, loop: loop, broker: broker)
         namespaces = context.namespaces
+        rooms = context.rooms
         inflater = namespaces.deflates ? MessageInflater() : nil
         router = HTTPRouter(configuration)
         webSockets = WebSocketTransport(maxMessageSize: configuration.maxSize)
@@ -97,7 +99,13 @@ package final class ClientEdge {
         authenticator = ClientAuthenticator(context: context, sessions: sessions)
         policy = AccessPolicy(context: context)
         backends = HookBackends(context: context)
-        gate = RoomGate(context: context, policy: policy, backends: backends, clientIDs: clientIDs)
+        gate = RoomGate(
+            context: context,
+            authenticator: authenticator,
+            policy: policy,
+            backends: backends,
+            clientIDs: clientIDs
+        )
         dispatcher = PublicationDispatcher(context: context, sessions: sessions)
         presence = PresenceAnnouncer(context: context, sessions: sessions, deferred: deferred)
         rosterMaps = RosterMaps(context: context, sessions: sessions, presence: presence)
@@ -191,11 +199,8 @@ package final class ClientEdge {
         return UInt64(lastRequest)
     }
 
-    /// Requests a page of history from the broker, or returns why it cannot. The caller has checked that the client may
-    /// read the room.
-    func requestHistory(_ request: HistoryRequest, by identity: Identity, _ token: RequestToken) -> ClientError? {
-        let room = RoomName(request.channel)
-        policy.audit(.read, room, by: identity)
+    /// Requests a page of history from the broker, or returns why it cannot.
+    func requestHistory(_ request: HistoryRequest, _ pass: RoomPass, _ token: RequestToken) -> ClientError? {
         var since: Position?
         if let wanted = request.since {
             switch wanted.epoch {
@@ -205,24 +210,27 @@ package final class ClientEdge {
             }
         }
         let limit = min(request.limit ?? .max, configuration.historyPage)
-        broker.history(token, room: room, since: since, limit: limit, reverse: request.reverse)
+        rooms.history(token, pass, since: since, limit: limit, reverse: request.reverse)
         return nil
     }
 
-    /// Closes the sessions of newly revoked users. See `ClientAuthenticator.use` for the result.
+    /// Ends the sessions and requests of newly revoked users. See `ClientAuthenticator.use` for the result.
     package func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
         readClocks()
         defer { finishInput() }
-        for reader in streams.readers where reader.identity.isAuthenticated {
-            if revocations.cover(reader.identity.user, since: reader.identity.issued) { reader.expel() }
-        }
-        return authenticator.use(revocations)
+        return authenticator.use(revocations, requests: connections.identifiedRequests)
     }
 
     // MARK: Server API calls about connections
 
     private var calls: SessionCallHandler {
-        SessionCallHandler(context: context, sessions: sessions, streams: streams, dispatcher: dispatcher)
+        SessionCallHandler(
+            context: context,
+            connections: connections,
+            sessions: sessions,
+            streams: streams,
+            dispatcher: dispatcher
+        )
     }
 
     package func execute(_ call: SessionCall) -> EdgeAnswer {

@@ -80,6 +80,7 @@ extension ClientSession {
             get { $terms?.sharesCursor ?? false }
             set { terms.sharesCursor = newValue }
         }
+        var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
         var hasData: Bool { $terms?.details.data.isEmpty == false }
         var mayPublish: Bool { $terms?.details.mayPublish ?? false }
         var ackWindow: UInt32? {
@@ -151,11 +152,5 @@ extension ClientSession {
         let former = memberships.remove(at: row)
         departed(from: former)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
-    }
-
-    /// Fails a subscription without calling the broker, because its namespace is at its connection limit.
-    final func refuseForQuota(_ membership: Membership) {
-        edge.policy.deny(.read, membership.name, to: identity, because: .namespaceQuota)
-        dialect.joined(membership.pending ?? 0, membership.name, .failure(.namespaceFull))
     }
 }

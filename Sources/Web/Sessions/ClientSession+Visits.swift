@@ -59,8 +59,9 @@ extension ClientSession {
         }
         guard membership.stay == .keyed else { return }
         let key = dialect.connectionID
-        edge.broker.change(
+        edge.rooms.change(
             .nobody,
+            RoomPass(exempt: .departure, membership.name),
             PublishCommand(membership.name, MessageBody(removing: key), TableTerms([.present(key)]))
         )
         edge.calledBroker()

@@ -81,6 +81,9 @@ class ClientSession {
         extras.tokenDeadline = expiry.schedule(claims.end)
     }
 
+    /// Adopts a name that a backend has signed for a guest.
+    final func vouch(for name: [UInt8], since issued: Timestamp) { identity.vouch(for: name, since: issued) }
+
     /// Adopts the result of the refresh hook.
     final func extend(by result: HookResult) {
         identity.refresh(by: result)
@@ -154,17 +157,28 @@ class ClientSession {
 
     // MARK: Rooms
 
-    final var clientSideRooms: Int { (0..<memberships.count).count { !memberships[$0].isServerSide } }
-
-    /// Subscribes to a room at the broker.
+    /// Subscribes to a room at the broker, if the gate admits that. A subscription above a limit fails as if the broker
+    /// had refused it.
     final func join(_ membership: Membership, _ options: SubscribeOptions) {
         guard !hasEnded else { return }
-        memberships.append(membership)
-        guard connection.acquirePermit(inNamespace: membership.namespace) else { return refuseForQuota(membership) }
-        edge.policy.audit(.read, membership.name, by: identity)
-        edge.broker.subscribe(
+        let pass: RoomPass
+        do throws(RoomRefusal) {
+            defer { memberships.append(membership) }
+            let addsRoom = !membership.isServerSide && !options.takesOver
+            pass = try gate.admit(
+                .subscribe(connection),
+                in: membership.name,
+                grant: membership.grant,
+                addsRoom: addsRoom
+            )
+        } catch {
+            // Any other refusal means that the client's credentials have changed since it was screened.
+            guard let limit = error.limit else { return close(error.disconnect ?? .insufficientState) }
+            return dialect.joined(membership.pending ?? 0, membership.name, .failure(limit))
+        }
+        edge.rooms.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
-            room: membership.name,
+            pass,
             options: membership.map == .keys
                 ? options : options.applying(edge.namespaces[membership.namespace].recovery, membership.details)
         )

@@ -1,11 +1,11 @@
 import Hubs
 import Rooms
 
-/// What the client edge needs from a shard's hub. `Hub` conforms to it, and tests use a fake.
+/// The calls to a shard's hub that need no permission, because they only concern sessions and the rooms they are in.
 ///
 /// Every call may produce directives. They arrive through `ClientEdge.handle`, either right after the call or later in
 /// the turn, but never during the call.
-package protocol EdgeBroker: AnyObject {
+package protocol SessionBroker: AnyObject {
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
@@ -18,6 +18,38 @@ package protocol EdgeBroker: AnyObject {
     func isBackedUp(for priority: RoomPriority) -> Bool
     var shedder: LoadShedder { get }
 
+    /// Adds an event to the lifecycle room.
+    func report(_ visit: VisitChange, in room: RoomName)
+    /// Takes effect immediately. Returns false if the session was not subscribed.
+    func unsubscribe(_ session: SessionID, room: RoomName) -> Bool
+    /// Like `EdgeBroker.history`, but the result also has the stored cursor of the session's named consumer.
+    func unacknowledged(_ token: RequestToken, room: RoomName, since: Position, limit: Int)
+    /// Returns how many messages were acknowledged for the first time.
+    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
+    /// Stores the session's named cursor immediately, with these failed attempts unless it knows of later ones. Returns
+    /// false if it has none, or below feature level 4.
+    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
+    /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
+    func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
+    func unfollowRoster(_ serial: UInt64)
+
+    /// The connection's queue is empty. Its paused rooms catch up from the log.
+    func sessionWritable(_ session: SessionID)
+    /// The connection's queue is full. The session has all messages of this stored room below `nextOffset`, and gets no
+    /// more until `sessionWritable`. The offset is needed because one outbox may contain several broadcasts. The
+    /// broker's own position is then ahead of what the connection got.
+    func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64)
+
+    /// The slots of the sessions that get `.broadcast`.
+    func liveSubscribers(of room: HubRoomID) -> [UInt32]
+    func roomName(of room: HubRoomID) -> RoomName
+    func policy(of room: HubRoomID) -> NamespacePolicy
+    func policy(for room: RoomName) -> NamespacePolicy
+}
+
+/// What the client edge needs from a shard's hub. `Hub` conforms to it, and tests use a fake. Within the edge, only
+/// `GatedRooms` has these calls.
+package protocol EdgeBroker: SessionBroker {
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
     func publish(
         _ token: RequestToken,
@@ -35,43 +67,16 @@ package protocol EdgeBroker: AnyObject {
     func change(_ token: RequestToken, _ command: PublishCommand)
     /// Answered by `.channels`.
     func table(_ token: RequestToken, query: TableQuery)
-    /// Adds an event to the lifecycle room.
-    func report(_ visit: VisitChange, in room: RoomName)
     /// Answered by `.subscribed`.
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
-    /// Takes effect immediately. Returns false if the session was not subscribed.
-    func unsubscribe(_ session: SessionID, room: RoomName) -> Bool
     /// Answered by `.history`.
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
-    /// Like `history`, but the result also has the stored cursor of the session's named consumer.
-    func unacknowledged(_ token: RequestToken, room: RoomName, since: Position, limit: Int)
-    /// Returns how many messages were acknowledged for the first time.
-    func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64
-    /// Stores the session's named cursor immediately, with these failed attempts unless it knows of later ones. Returns
-    /// false if it has none, or below feature level 4.
-    func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
-    /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
-    func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     /// Answered by `.presenceAnswered`.
     func presence(_ token: RequestToken, query: PresenceQuery)
     /// Sets a member's presence data. Returns false if the session is not a member of the room.
     func describe(_ session: SessionID, room: RoomName, by data: ArraySlice<UInt8>) -> Bool
     /// The room's members and then their changes arrive as `.roster` with the returned number.
     func followRoster(of room: RoomName) -> UInt64
-    func unfollowRoster(_ serial: UInt64)
-
-    /// The connection's queue is empty. Its paused rooms catch up from the log.
-    func sessionWritable(_ session: SessionID)
-    /// The connection's queue is full. The session has all messages of this stored room below `nextOffset`, and gets no
-    /// more until `sessionWritable`. The offset is needed because one outbox may contain several broadcasts. The
-    /// broker's own position is then ahead of what the connection got.
-    func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64)
-
-    /// The slots of the sessions that get `.broadcast`.
-    func liveSubscribers(of room: HubRoomID) -> [UInt32]
-    func roomName(of room: HubRoomID) -> RoomName
-    func policy(of room: HubRoomID) -> NamespacePolicy
-    func policy(for room: RoomName) -> NamespacePolicy
 }
 
 extension Hub: EdgeBroker {}

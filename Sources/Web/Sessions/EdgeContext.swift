@@ -6,7 +6,8 @@ import Primitives
 final class EdgeContext {
     let configuration: GatewayConfiguration
     unowned let loop: any EdgeLoop
-    let broker: any EdgeBroker
+    let broker: any SessionBroker
+    let rooms: GatedRooms
     let shedder: LoadShedder
     let namespaces: NamespaceIndex
     private(set) var limits: ClientLimits
@@ -23,6 +24,7 @@ final class EdgeContext {
         self.configuration = configuration
         self.loop = loop
         self.broker = broker
+        rooms = GatedRooms(broker)
         shedder = broker.shedder
         limits = ClientLimits(configuration)
         namespaces = NamespaceIndex(

@@ -139,6 +139,8 @@ package struct GatewayConfiguration: Sendable {
     package var origins = OriginPatterns([])
     /// At `/streams`, a room that was never used is not found, instead of being an empty stream.
     package var hasStrictStreams = false
+    /// At `/streams`, clients may append, but not change a stream in a way that makes others' appends fail.
+    package var protectsStreams = false
     /// The files that the gateway serves.
     package var files: [StaticFile] = []
 

@@ -39,8 +39,8 @@ protocol SessionProtocol: ClientSession {
 
     /// The id by which other clients and backends know the connection.
     var connectionID: [UInt8] { get }
-    /// Backends' calls about this user apply to the session, although it has not authenticated as that user.
-    func hasAlias(_ user: ArraySlice<UInt8>) -> Bool
+    /// Further users that a backend has vouched for. Revocations and calls about them apply to the session too.
+    var aliases: [[UInt8]] { get }
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult)
     func left(_ room: HubRoomID)
     /// Ends a subscription that the client is no longer entitled to.
@@ -78,7 +78,7 @@ extension SessionProtocol {
     func tableWasRead(_ number: UInt64, _ result: Result<ChannelReply, RequestError>) {}
 
     var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
-    func hasAlias(_ user: ArraySlice<UInt8>) -> Bool { false }
+    var aliases: [[UInt8]] { [] }
     func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {}
     func left(_ room: HubRoomID) {}
     func expel(from room: RoomName, _ reason: UnsubscribeCode) { _ = dismiss(from: room) }

@@ -130,7 +130,9 @@ package final class TokenKeys: TokenVerifier {
         if !rules.issuer.isEmpty, members.string("iss") != rules.issuer {
             throw TokenRefusal(.issuer, "the token is from another issuer: iss")
         }
-        return try TokenClaims(members, rolesIn: rules.roles)
+        let claims = try TokenClaims(members, rolesIn: rules.roles)
+        if let end = claims.end, end <= time { throw TokenRefusal(.expired, "the token has expired: expire_at") }
+        return claims
     }
 
     /// A token with a key id is only checked against that key, unless the keys have no ids.

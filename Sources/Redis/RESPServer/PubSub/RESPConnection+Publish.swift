@@ -73,6 +73,7 @@ extension RESPConnection {
         let room = shard.room(kind, name)
         if let limit = shard.settings.messageLimits.exceeded(by: payload.count, in: room) {
             reportIncident(.refusals, in: room, "publish: over max_message_size")
+            shard.node.actions.refused?(.limit) { "\(client.address): its message to \(room) is over max_message_size" }
             return .failure(.messageTooLarge(limit: limit))
         }
         if kind == .channel { audit(name, isPublish: true) }

@@ -9,6 +9,7 @@ extension ClusterConfiguration {
         package var takesProxyHeaders = false
         package var base64JSON = EncodedJSON.auto
         package var hasStrictStreams = false
+        package var protectsStreams = false
         package var rpcURL = ""
         package var forwardsHeadersToRPC = false
         package var rpcRoutes: [String] = []
@@ -213,6 +214,14 @@ extension ClusterConfiguration.Gateway {
             """
             At `/streams`, answer 404 for a room that was never used, as the Durable Streams protocol prescribes. \
             Otherwise such a room is an empty JSON stream, so clients can wait for its first message.
+            """
+        ),
+        .boolean(
+            "protect_streams",
+            \.protectsStreams,
+            """
+            At `/streams`, only backends with an API key may close or delete a stream, give it a content type or a \
+            lifetime, or send `Stream-Seq`. Otherwise any client that may publish can make later appends fail.
             """
         ),
     ]

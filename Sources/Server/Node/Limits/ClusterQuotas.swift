@@ -74,14 +74,23 @@ final class ClusterQuotas: ClusterQuota {
 
     func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)? { permit(quota(.namespaceConnections, prefix)) }
 
-    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal? {
+    func publishRefusal(of identity: Identity, count: Int = 1, inNamespace prefix: [UInt8], at now: Instant)
+        -> PolicyRefusal?
+    {
         var wanted = quota(.namespacePublishes, prefix)
         let perUser = roles.publishesPerUser(identity, else: publishesPerUser)
         if perUser > 0, !identity.user.isEmpty { wanted.append((QuotaKey(.userPublishes, identity.user), perUser)) }
         let rates = wanted.map { (key: $0.key, rate: RateLimit(perSecond: $0.limit, burst: $0.limit)) }
-        guard !rates.isEmpty, let empty = ledger.withLock({ $0.publish(rates, at: now) }) else { return nil }
+        guard !rates.isEmpty, let empty = ledger.withLock({ $0.publish(rates, count: count, at: now) }) else {
+            return nil
+        }
         refusals[Int(empty.kind.rawValue)].increment()
         return empty.kind == .userPublishes ? .userQuota : .namespaceQuota
+    }
+
+    func bursts(of identity: Identity, inNamespace prefix: [UInt8]) -> (user: Int?, namespace: Int?) {
+        let perUser = identity.user.isEmpty ? 0 : roles.publishesPerUser(identity, else: publishesPerUser)
+        return (perUser > 0 ? perUser : nil, limits[QuotaKey(.namespacePublishes, prefix)])
     }
 
     /// Returns the quota of a role or a namespace, or nothing.

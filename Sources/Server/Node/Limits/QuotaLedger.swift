@@ -103,12 +103,13 @@ struct QuotaLedger: Sendable {
 
     // MARK: Rates
 
-    /// Takes a token from every bucket. If one is empty, takes nothing and returns its key.
-    mutating func publish(_ rates: [(key: QuotaKey, rate: RateLimit)], at now: Instant) -> QuotaKey? {
-        if let empty = rates.first(where: { !buckets.hasToken($0.rate, for: $0.key, at: now) }) { return empty.key }
+    /// Takes `count` tokens from every bucket. If one has too few, takes nothing and returns its key.
+    mutating func publish(_ rates: [(key: QuotaKey, rate: RateLimit)], count: Int = 1, at now: Instant) -> QuotaKey? {
+        let empty = rates.first { !buckets.hasToken($0.rate, count: count, for: $0.key, at: now) }
+        if let empty { return empty.key }
         for (key, rate) in rates {
-            spend(rate.interval, of: key, at: now)
-            noteChange(of: key, spending: rate.interval)
+            spend(rate.interval * UInt64(count), of: key, at: now)
+            noteChange(of: key, spending: rate.interval * UInt64(count))
         }
         return nil
     }

@@ -234,6 +234,7 @@ extension GatewayConfiguration {
         trustedProxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }
         takesProxyHeaders = configuration.gateway.takesProxyHeaders
         hasStrictStreams = configuration.gateway.hasStrictStreams
+        protectsStreams = configuration.gateway.protectsStreams
         quota = setup.quota
         clusterQuota = setup.clusterQuotas
         refusalLog = setup.refusalLog

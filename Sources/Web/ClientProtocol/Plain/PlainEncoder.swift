@@ -76,6 +76,8 @@ package enum PlainEncoder {
         if !id.isEmpty { object.value("id", id, &out) }
         object.number("code", UInt64(error.code), &out)
         object.text("message", error.message, &out)
+        // The server's own codes say whether they are temporary, and those of applications do not.
+        if error.isTemporary, error.code >= 400 { object.value("temporary", Array("true".utf8)[...], &out) }
         object.end(&out)
     }
 

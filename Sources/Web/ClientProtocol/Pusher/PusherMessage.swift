@@ -69,8 +69,13 @@ package enum PusherMessage {
 
     // MARK: Events
 
-    package static func append(_ publication: OutgoingPublication, room: ArraySlice<UInt8>, to out: inout [UInt8]) {
-        let event = PusherEvent(tags: publication.tags)
+    package static func append(
+        _ publication: OutgoingPublication,
+        from sender: (user: ArraySlice<UInt8>, client: ArraySlice<UInt8>)? = nil,
+        room: ArraySlice<UInt8>,
+        to out: inout [UInt8]
+    ) {
+        let event = PusherEvent(tags: publication.tags, sender: sender)
         var fields = JSONObjectWriter(&out)
         fields.text("event", event.name[...], &out)
         fields.text("channel", PusherChannel.name(ofRoom: room), &out)

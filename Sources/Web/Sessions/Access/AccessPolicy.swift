@@ -3,10 +3,8 @@ import ClientProtocol
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
-/// Applies the namespaces' policies to the requests of all client protocols, and counts refusals. It refuses what needs
-/// the consent of a hook, which only `RoomGate` can obtain.
+/// Looks up what the namespaces' policies say, and counts and records refusals. The `RoomGate` makes the decisions.
 final class AccessPolicy {
     private let context: EdgeContext
     /// The broadcast room, or none.
@@ -37,11 +35,7 @@ final class AccessPolicy {
         context.diagnostics.refused(action, in: room, to: identity, because: reason)
     }
 
-    /// Returns why a client may not read a room (subscribe, see its history, or keep a cursor), or nil if it may.
-    func readRefusal(of room: RoomName, by identity: Identity) -> ClientError? {
-        refusal(of: .read, in: room, by: identity)
-    }
-
+    /// Returns why the identity's own permissions do not allow an action, or nil if they do.
     func refusal(of action: Action, in room: RoomName, by identity: Identity) -> ClientError? {
         decide(action, in: room, by: identity).map { refuse(action, room, to: identity, because: $0) }
     }
@@ -60,24 +54,17 @@ final class AccessPolicy {
     {
         context.metrics.refuse(reason)
         audit(action, room, by: identity, refusal: reason)
-        guard reason == .hook else { return .permissionDenied }
-        return ClientError(code: 103, message: "permission denied: a hook guards this room, so this needs auth.api_key")
-    }
-
-    /// Returns why a client may not query a room's presence, or nil if it may.
-    ///
-    /// - Parameter hasToken: the client joined the room with a subscription token.
-    func presenceRefusal(of room: RoomName, by identity: Identity, hasToken: Bool = false) -> ClientError? {
-        if !hasToken, let refusal = refusal(of: .presence, in: room, by: identity) { return refusal }
-        let isEnabled = context.namespaces[context.namespaces.row(of: room)].presence.answers
-        guard isEnabled || context.configuration.pusherApps.contains(where: { $0.hasPresence(in: room) }) else {
-            return ClientError(
-                code: 108,
-                message: "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
-            )
-        }
-        audit(.presence, room, by: identity)
-        return nil
+        let detail =
+            switch reason {
+            case .hook: ": a hook guards this room, so this needs auth.api_key"
+            case .reservedRoom: ": only the nodes write to this room"
+            case .backendOnly: ": this needs auth.api_key"
+            default: ""
+            }
+        return ClientError(
+            code: ClientError.permissionDenied.code,
+            message: ClientError.permissionDenied.message + detail
+        )
     }
 
     /// Returns the rooms that every connection of this client is subscribed to, without those that it may not read.
@@ -92,61 +79,11 @@ final class AccessPolicy {
         return names.allSatisfy(mayRead) ? names : names.filter(mayRead)
     }
 
-    /// Returns why a publication with a payload of `bytes` bytes is refused. Returns nil if it is accepted; it has then
-    /// used one token of the allowance. A backend with the API key may publish to any room, within the size and rate
-    /// limits.
-    ///
-    /// - Parameter beforeHook: the caller asks the publish hook next, and records the access if it agrees.
-    func publishRefusal(
-        of room: RoomName,
-        bytes: Int,
-        isKeyed: Bool = false,
-        by identity: Identity,
-        beforeHook: Bool = false,
-        _ allowance: inout PublishAllowance
-    ) -> (error: ClientError, status: HTTPStatus)? {
-        let row = context.namespaces.row(of: room)
-        let rules = context.namespaces[row]
-        if let reason = Access.decide(identity, .publish, room, under: rules.access), reason != .hook || !beforeHook {
-            return (refuse(.publish, room, to: identity, because: reason), .forbidden)
-        }
-        if isOwn(room) {
-            context.metrics.refuse(.reservedRoom)
-            audit(.publish, room, by: identity, refusal: .reservedRoom)
-            return (ClientError(code: 103, message: "permission denied: only the nodes write to this room"), .forbidden)
-        }
-        if isKeyed != rules.isKeyed {
-            let error = isKeyed ? ClientError.notKeyed : RequestError.keyed.clientError
-            context.diagnostics.refused(identity, in: room, "publish: \(error.message)")
-            return (error, .badRequest)
-        }
-        if bytes > rules.maxMessageSize, let error = sizeRefusal(of: bytes, in: room, by: identity) {
-            return (error, .contentTooLarge)
-        }
-        if let error = rateRefusal(in: room, namespace: row, by: identity, &allowance) {
-            return (error, .tooManyRequests)
-        }
-        // A publisher that is neither paused nor rejected must not use up the rate of those that are.
-        if context.shedder.isEnabled, allowance.canPause || context.shedder.priority(of: room) == .low {
-            allowance.admission = context.shedder.admit(room, bytes: bytes)
-            if allowance.admission?.isRejected == true { return (shed(.publish, room, of: identity), .tooManyRequests) }
-        }
-        if !beforeHook { audit(.publish, room, by: identity) }
-        return nil
-    }
-
     /// Counts and traces a request that overload has displaced. It is no denial, so it stays out of the audit log.
     func shed(_ action: Action, _ room: RoomName, of identity: Identity) -> ClientError {
         context.metrics.refuse(.overload)
         context.diagnostics.refused(action, in: room, to: identity, because: .overload)
         return .overloaded
-    }
-
-    func sizeRefusal(of bytes: Int, in room: RoomName, by identity: Identity) -> ClientError? {
-        let limit = context.namespaces[context.namespaces.row(of: room)].maxMessageSize
-        guard bytes > limit else { return nil }
-        deny(.publish, room, to: identity, because: .messageSize)
-        return ClientError(code: 107, message: "message too large: \(bytes) bytes, the limit of this room is \(limit)")
     }
 
     /// Returns an error if a request has fields of Centrifugo that are not supported and would change its meaning.
@@ -165,47 +102,12 @@ final class AccessPolicy {
         return reasons.isEmpty ? nil : PublishRequest.refusal(of: reasons)
     }
 
-    /// Takes a token from each rate limit, from the narrowest to the widest. Returns the error of the first one that is
-    /// exceeded.
-    func rateRefusal(in room: RoomName, namespace: Int32, by identity: Identity, _ allowance: inout PublishAllowance)
-        -> ClientError?
-    {
-        func refuse(_ reason: PolicyRefusal, _ message: String) -> ClientError {
-            deny(.publish, room, to: identity, because: reason)
-            return ClientError(code: 111, message: message + "; nothing was done", isTemporary: true)
-        }
-        if let rate = context.namespaces.rate(namespace), !allowance.take(rate, namespace: namespace, now: context.now)
-        {
-            return refuse(.publishRate, "too many publications: the rate of this room's namespace is exceeded")
-        }
-        if let quota = context.limits.publishQuota, !identity.user.isEmpty,
-            !quota.take(identity, at: context.now)
-        {
-            return refuse(.userRate, "too many publications of this user")
-        }
-        if let quota = context.limits.addressQuota,
-            !quota.takePublish(of: identity, isCritical: context.namespaces[namespace].isCritical, at: context.now)
-        {
-            return refuse(.addressRate, "too many publications from this address")
-        }
-        if let quota = context.configuration.clusterQuota,
-            let reason = quota.publishRefusal(
-                of: identity,
-                inNamespace: context.namespaces.prefix(namespace),
-                at: context.now
-            )
-        {
-            let owner = reason == .userQuota ? "user" : "room's namespace"
-            return refuse(reason, "too many publications: the quota of this \(owner) is used up")
-        }
-        return nil
-    }
-
     func isKeyed(_ room: RoomName) -> Bool {
         isOwn(room) || context.namespaces[context.namespaces.row(of: room)].isKeyed
     }
 
-    private func isOwn(_ room: RoomName) -> Bool {
+    /// Whether only the nodes write to the room.
+    func isOwn(_ room: RoomName) -> Bool {
         context.configuration.ownRooms.contains(room) || context.configuration.deadLetterRooms.contains(room)
     }
 
@@ -234,7 +136,7 @@ final class AccessPolicy {
 extension UserKey {
     /// An unverified user name counts as anonymous.
     fileprivate init(_ identity: Identity) {
-        let isProven = identity.isAuthenticated && !identity.user.isEmpty
+        let isProven = identity.hasProvenName && !identity.user.isEmpty
         self = identity.isBackend ? .backend : isProven ? UserKey(user: identity.user) : .anonymous
     }
 }

@@ -7,22 +7,53 @@ struct Attribution {
     let identity: Identity
     let edge: ClientEdge
 
+    /// Corrects what a client says about itself, in its tags and in its payload.
+    ///
+    /// - Parameter client: the id of the connection, here and below.
+    func correct(_ request: inout PublishRequest, client: @autoclosure () -> [UInt8]) {
+        if !request.tags.isEmpty, reachesPusherClients(request) {
+            request.tags = PusherEvent.attribute(request.tags, to: provenName, client: client())
+        }
+        correctPayload(of: &request)
+    }
+
     /// Redis mode cannot carry the sender outside the payload, so the payload itself is corrected there.
-    func correct(_ request: inout PublishRequest) {
+    func correctPayload(of request: inout PublishRequest) {
         guard !edge.namesSenders, edge.configuration.deniesByDefault, !request.isBinary, !identity.isBackend else {
             return
         }
         request.data = PlainAttribution.correct(request.data, user: identity.user[...], room: request.channel)
     }
 
-    /// - Parameter client: the id of the connection.
-    func sender(of request: PublishRequest, client: @autoclosure () -> [UInt8]) -> MessageBody.Sender? {
+    /// - Parameter roomInfo: the client's info in this room.
+    func sender(
+        of request: PublishRequest,
+        client: @autoclosure () -> [UInt8],
+        roomInfo: @autoclosure () -> [UInt8]
+    ) -> MessageBody.Sender? {
         guard edge.namesSenders, !identity.isBackend else { return nil }
-        guard identity.isGuest else {
-            return MessageBody.Sender(user: identity.user[...], client: client()[...], info: identity.info[...])
+        if identity.hasProvenName, !identity.user.isEmpty {
+            return MessageBody.Sender(
+                user: identity.user[...],
+                client: client()[...],
+                info: identity.info[...],
+                roomInfo: edge.describesSenders ? roomInfo()[...] : []
+            )
         }
         // Without a sender, the message would look like one from a backend, which may name any user.
-        let needsOne = edge.knowsUsers && PlainAttribution.isMessage(request.data)
+        let needsOne = edge.knowsUsers && (PlainAttribution.isMessage(request.data) || reachesPusherClients(request))
         return needsOne ? MessageBody.Sender(user: [], client: [], info: []) : nil
+    }
+
+    /// Names the sender to Pusher clients, for a message that cannot have the field.
+    func tagSender(of request: inout PublishRequest) {
+        guard edge.namesSenders, edge.knowsUsers, request.tags.isEmpty, reachesPusherClients(request) else { return }
+        request.tags = PusherEvent.tags(ofMessageFrom: provenName)[...]
+    }
+
+    private var provenName: [UInt8] { identity.hasProvenName ? identity.user : [] }
+
+    private func reachesPusherClients(_ request: PublishRequest) -> Bool {
+        edge.configuration.pusherApps.contains { $0.channel(of: RoomName(request.channel)) != nil }
     }
 }

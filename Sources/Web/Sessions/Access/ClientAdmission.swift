@@ -19,6 +19,17 @@ struct AdmittedClient {
 /// It either refuses the request or calls `done`. If a backend has to be asked, that happens later, and not at all if
 /// the client has left by then.
 struct ClientAdmission {
+    /// Why a client could not be identified.
+    struct Refusal: Error {
+        let status: HTTPStatus
+        let reason: String
+        var kind = ClientRefusal.credentials
+        /// The explanation for the log, if it differs from `reason`.
+        var cause: String?
+    }
+
+    typealias Answer = Result<AdmittedClient, Refusal>
+
     private let request: HTTPRequest
     private let transport: String
     private let offeredToken: ArraySlice<UInt8>?
@@ -90,10 +101,32 @@ struct ClientAdmission {
 
     // MARK: Who is it?
 
-    /// Only identifies the client, for a request that opens no session.
+    /// Only identifies the client, for a request that opens no session. From then on, revocations reach the request.
     func identify(_ done: @escaping (AdmittedClient) -> Void) {
+        logIn { answer in
+            guard request.isOpen else { return }
+            switch answer {
+            case .success(let client):
+                request.client = client
+                done(client)
+            case .failure(let refusal) where refusal.status == .unauthorized: request.refuseToken(refusal.reason)
+            case .failure(let refusal):
+                request.refuse(refusal.status, refusal.reason, as: refusal.kind, because: refusal.cause)
+            }
+        }
+    }
+
+    /// Identifies the client without answering its request. `done` is called once.
+    ///
+    /// - Parameters:
+    ///   - id: the connection's id, if it has one already.
+    ///   - leavesGuestsToRooms: a guest is not refused only because no namespace admits any.
+    func logIn(as id: [UInt8]? = nil, leavesGuestsToRooms: Bool = false, _ done: @escaping (Answer) -> Void) {
+        func refuse(_ status: HTTPStatus, _ reason: String, as kind: ClientRefusal = .credentials) {
+            done(.failure(Refusal(status: status, reason: reason, kind: kind)))
+        }
         guard edge.configuration.allowsAnonymous || edge.knowsUsers else {
-            return request.refuseToken("anonymous clients are not allowed, and this server has no keys for tokens")
+            return refuse(.unauthorized, "anonymous clients are not allowed, and this server has no keys for tokens")
         }
         let token: ArraySlice<UInt8>?
         let user: [UInt8]
@@ -102,19 +135,21 @@ struct ClientAdmission {
             // With authentication configured, the name that a client claims is ignored.
             user = edge.knowsUsers ? [] : try head.queryValue("user") ?? []
         } catch {
-            return request.refuse(error.status, error.reason)
+            return refuse(error.status, error.reason, as: .request)
         }
         guard ClientAdmission.isName(user, limit: edge.configuration.roomNameBytes - 1) else {
-            return request.refuse(.badRequest, "user must be a name without control characters")
+            return refuse(.badRequest, "user must be a name without control characters", as: .request)
         }
-        if let token { return verify(token, done) }
-        if let claims = proxiedClaims { return done(client(claims)) }
+        if let token { return done(verify(token)) }
+        if let claims = proxiedClaims { return done(.success(client(claims))) }
         // SDKs send more details, and possibly a token, in their connect command.
         if !tokenMayFollow || edge.configuration.needsTokenAtUpgrade, let authorizer = edge.authorizer {
-            return ask(authorizer, done)
+            return ask(authorizer, as: id ?? edge.clientIDs.nextUUID(), done)
         }
-        guard !needsToken else { return request.refuseToken("a token is needed: clients without one are not allowed") }
-        done(client(Identity(user: user)))
+        guard !(leavesGuestsToRooms ? edge.configuration.needsTokenAtUpgrade : needsToken) else {
+            return refuse(.unauthorized, "a token is needed: clients without one are not allowed")
+        }
+        done(.success(client(Identity(user: user))))
     }
 
     private var needsToken: Bool {
@@ -134,28 +169,27 @@ struct ClientAdmission {
         return AdmittedClient(identity: identity, claims: claims, outdated: outdated)
     }
 
-    private func verify(_ token: ArraySlice<UInt8>, _ done: (AdmittedClient) -> Void) {
+    private func verify(_ token: ArraySlice<UInt8>) -> Answer {
         do throws(TokenRefusal) {
-            done(client(try edge.authenticator.claims(of: token)))
+            return .success(client(try edge.authenticator.claims(of: token)))
         } catch {
             switch error.remedy {
             // An old cookie must not keep an SDK from sending a new token.
-            case .newToken where tokenMayFollow && !needsToken: done(client(Identity(user: []), outdated: error))
-            case .retryLater: request.refuse(.serviceUnavailable, error.text, as: .credentials)
-            case .newToken, .nothing: request.refuseToken(error.text)
+            case .newToken where tokenMayFollow && !needsToken: return .success(client(Identity(), outdated: error))
+            case .retryLater: return .failure(Refusal(status: .serviceUnavailable, reason: error.text))
+            case .newToken, .nothing: return .failure(Refusal(status: .unauthorized, reason: error.text))
             }
         }
     }
 
-    private func ask(_ authorizer: any ClientAuthorizer, _ done: @escaping (AdmittedClient) -> Void) {
-        let unknown = UnknownClient(id: edge.clientIDs.nextUUID(), head: head, transport: transport)
-        edge.authenticator.identify(unknown, using: authorizer) { answer in
-            guard request.isOpen else { return }
+    private func ask(_ authorizer: any ClientAuthorizer, as id: [UInt8], _ done: @escaping (Answer) -> Void) {
+        edge.authenticator.identify(UnknownClient(id: id, head: head, transport: transport), using: authorizer) {
+            answer in
             switch answer {
             case .success(let claims):
                 var known = client(claims)
-                known.id = unknown.id
-                done(known)
+                known.id = id
+                done(.success(known))
             case .failure(let refusal):
                 let answer: (mayReturn: Bool, reason: String) =
                     switch refusal.answer {
@@ -163,10 +197,10 @@ struct ClientAdmission {
                     case .disconnect(let disconnect): (disconnect.reconnects, disconnect.reason)
                     }
                 let status: HTTPStatus = answer.mayReturn ? .serviceUnavailable : .forbidden
-                request.refuse(status, answer.reason, as: .backend, because: refusal.cause)
+                done(.failure(Refusal(status: status, reason: answer.reason, kind: .backend, cause: refusal.cause)))
             }
             request.connection.updateReading()
-            edge.finishInput()
+            edge.backends.afterAnswer()
         }
     }
 
@@ -178,33 +212,45 @@ struct ClientAdmission {
         else { return nil }
         var claims = TokenClaims()
         claims.user = Array(user)
-        claims.issued = edge.wall
+        claims.issued = edge.authenticator.revocations.issueTime(for: claims.user, at: edge.wall)
         return claims
     }
 
     /// Programs send their token in `Authorization`. Browsers cannot do this for a WebSocket or an `EventSource`, so
     /// pages offer it as a subprotocol, or have it in a cookie. A token in the URL ends up in proxy logs.
     private func findToken() throws(HTTPError) -> ArraySlice<UInt8>? {
-        if let token = head.credentials("bearer") ?? offeredToken { return token }
+        if let token = head.credentials("bearer") {
+            // The application may have a login of its own in this header.
+            guard isReadByOthers("authorization"), refusal(of: token)?.isForeign == true else { return token }
+        }
+        if let offeredToken { return offeredToken }
         let cookie = edge.configuration.tokenCookie + [UInt8(ascii: "=")]
         if cookie.count > 1 {
             for pair in head.fields.first("cookie")?.split(separator: UInt8(ascii: ";")) ?? [] {
                 let pair = pair.drop { $0 == UInt8(ascii: " ") }
                 guard pair.starts(with: cookie) else { continue }
                 let token = pair.dropFirst(cookie.count)
+                guard edge.authorizer != nil || proxiedClaims != nil, let refusal = refusal(of: token) else {
+                    return token
+                }
                 // A stale cookie must not keep the authorizer or a trusted proxy from identifying the client.
-                return (edge.authorizer != nil || proxiedClaims != nil) && isStale(token) ? nil : token
+                return refusal.remedy != .nothing || refusal.isForeign && isReadByOthers("cookie") ? nil : token
             }
         }
         return try head.queryValue("token").map { $0[...] }
     }
 
-    private func isStale(_ token: ArraySlice<UInt8>) -> Bool {
+    /// Whether the connect hook is given this header, or a trusted proxy has identified the client.
+    private func isReadByOthers(_ header: String) -> Bool {
+        edge.authorizer != nil && edge.configuration.forwardedHeaders.passes(header) || proxiedClaims != nil
+    }
+
+    private func refusal(of token: ArraySlice<UInt8>) -> TokenRefusal? {
         do throws(TokenRefusal) {
             _ = try edge.authenticator.check(token)
-            return false
+            return nil
         } catch {
-            return error.remedy != .nothing
+            return error
         }
     }
 }

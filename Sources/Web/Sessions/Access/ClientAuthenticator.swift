@@ -11,7 +11,7 @@ final class ClientAuthenticator {
 
     private let context: EdgeContext
     private let sessions: SessionRegistry
-    private var revocations = Revocations()
+    private(set) var revocations = Revocations()
 
     init(context: EdgeContext, sessions: SessionRegistry) {
         self.context = context
@@ -73,10 +73,12 @@ final class ClientAuthenticator {
             // SDKs reuse their tokens after a reconnect, so they must be told to fetch one for the new connection.
             throw TokenRefusal(.mismatch, "the token is for another connection: client", remedy: .newToken)
         }
-        guard !revocations.cover(claims.user, since: claims.issued) else {
-            throw TokenRefusal(.revoked, "the user's tokens are revoked")
-        }
+        guard !revocations.cover(claims.user, since: claims.issued) else { throw TokenRefusal.revoked }
         return claims
+    }
+
+    func isRevoked(_ identity: Identity) -> Bool {
+        identity.hasProvenName && revocations.cover(identity.user, since: identity.issued)
     }
 
     /// Has an external authorizer identify a client. `done` is called once, asynchronously.
@@ -95,6 +97,9 @@ final class ClientAuthenticator {
             if revocations.cover(claims.user, since: claims.issued) {
                 return done(.failure(ConnectRefusal(.error(.internalError), because: "the user was just revoked")))
             }
+            if let end = claims.end, end <= context.wall {
+                return done(.failure(ConnectRefusal(.error(.expired), because: "the backend's expire_at has passed")))
+            }
             guard !claims.isGuest || context.configuration.allowsAnonymous else {
                 let cause = "the backend names no user, and no namespace admits anonymous clients"
                 return done(.failure(ConnectRefusal(.disconnect(.permissionDenied), because: cause)))
@@ -104,25 +109,34 @@ final class ClientAuthenticator {
         }
     }
 
-    /// Closes all sessions of newly revoked users, whatever the issue times of their tokens, and refuses revoked tokens
-    /// from now on.
+    /// Ends all sessions and requests of newly revoked users, whatever the issue times of their tokens, and refuses
+    /// revoked tokens from now on.
     ///
-    /// - Returns: by user, the latest issue time of these sessions' tokens that is still in the future. Their issuer's
+    /// - Returns: by user, the latest issue time of these clients' tokens that is still in the future. Their issuer's
     ///   clock is ahead, so the revocation has to be extended to cover them.
-    func use(_ revocations: Revocations) -> [[UInt8]: Timestamp] {
+    func use(_ revocations: Revocations, requests: [HTTPRequest]) -> [[UInt8]: Timestamp] {
         let former = self.revocations
         self.revocations = revocations
         var postdated: [[UInt8]: Timestamp] = [:]
-        for session in sessions.all(where: { $0.identity.isAuthenticated }) {
-            let user = session.identity.user
-            guard revocations.hasRevoked(user, since: former) else { continue }
+        func isHit(_ user: [UInt8], issued: Timestamp, arrived: Instant) -> Bool {
+            guard revocations.hasRevoked(user, since: former) else { return false }
             // A node that was cut off learns of a revocation late, when the user may have logged in again.
-            let connected =
-                context.wall - min(context.wall, (context.now - session.connection.acceptedAt).milliseconds + 1000)
-            let issued = session.identity.issued ?? 0
-            guard issued > context.wall || revocations.cover(user, since: min(connected, issued)) else { continue }
+            let connected = context.wall - min(context.wall, (context.now - arrived).milliseconds + 1000)
+            guard issued > context.wall || revocations.cover(user, since: min(connected, issued)) else { return false }
             if issued > postdated[user] ?? context.wall { postdated[user] = issued }
-            session.close(.forceDisconnect)
+            return true
+        }
+        func isHit(_ identity: Identity, arrived: Instant) -> Bool {
+            identity.hasProvenName && isHit(identity.user, issued: identity.issued ?? 0, arrived: arrived)
+        }
+        let revoked = sessions.all { session in
+            let arrived = session.connection.acceptedAt
+            return isHit(session.identity, arrived: arrived)
+                || session.dialect.aliases.contains { isHit($0, issued: context.wall, arrived: arrived) }
+        }
+        for session in revoked { session.close(.forceDisconnect) }
+        for request in requests {
+            if let client = request.client, isHit(client.identity, arrived: request.receivedAt) { request.revoke() }
         }
         return postdated
     }
@@ -144,6 +158,15 @@ final class ClientAuthenticator {
 extension TokenRefusal {
     /// Token authentication is not configured.
     fileprivate static let withoutKeys = TokenRefusal(.key, "this server has no keys for tokens")
+    static let revoked = TokenRefusal(.revoked, "the user's tokens are revoked")
+
+    /// The token may be one that the application uses for something else.
+    var isForeign: Bool {
+        switch reason {
+        case .malformed, .key, .signature, .audience, .issuer: true
+        case .expired, .early, .mismatch, .revoked: false
+        }
+    }
 
     /// The error that makes an SDK retry later or fetch a new token. Nil if neither would help.
     private var remedyError: ClientError? {

@@ -52,6 +52,8 @@ final class NamespaceIndex {
     let haveMembers: Bool
     /// True if some namespace coalesces changes.
     let coalesceAny: Bool
+    /// True if some namespace has a `publish_rate`.
+    private(set) var haveRates: Bool
 
     /// - Parameter knowsUsers: clients are authenticated.
     init(_ namespaces: [GatewayNamespace], knowsUsers: Bool = false, deniesByDefault: Bool = false) {
@@ -59,6 +61,7 @@ final class NamespaceIndex {
         if sorted.last?.prefix.isEmpty != true { sorted.append(GatewayNamespace()) }
         prefixes = sorted.map(\.prefix)
         index = PrefixIndex(prefixes)
+        haveRates = sorted.contains { $0.publishRate > 0 }
         haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(
             sorted.map { NamespaceRules($0, knowsUsers: knowsUsers, deniesByDefault: deniesByDefault) }
@@ -72,6 +75,7 @@ final class NamespaceIndex {
     /// Gives each namespace the size and rate that `namespaces` have for its prefix.
     func adoptLimits(of namespaces: [GatewayNamespace]) {
         let new = NamespaceIndex(namespaces)
+        haveRates = new.haveRates
         for (row, prefix) in prefixes.enumerated() {
             let wanted = new[new.row(of: RoomName(prefix[...]))]
             rules[row].maxMessageSize = wanted.maxMessageSize

@@ -1,35 +1,250 @@
 import Access
 import ClientProtocol
+import Hubs
 import Primitives
 import Rooms
 import WebSocket
 
-/// Decides whether a client may read a room or publish to it, whatever its protocol: first by permissions and limits,
-/// and then by asking the backend if the room's namespace has a hook.
+/// Proof that the `RoomGate` has admitted a request. `GatedRooms` takes nothing else, and only this file can make one.
+struct RoomPass {
+    /// The uses of rooms that no client has requested, and to which no rule applies. Redis clients are exempt too: they
+    /// have an edge of their own, where ACLs take the place of tokens, hooks and quotas.
+    enum Exemption {
+        /// A webhook of the configuration reads its rooms, or an event is queued for it.
+        case webhook
+        /// A message that has used up its attempts is moved to the dead-letter room of the configuration.
+        case deadLetter
+        /// The row of a client that has left is removed.
+        case departure
+        /// The node completes a request that has passed the gate, such as with the member list of a subscription.
+        case followUp
+    }
+
+    let room: RoomName
+    let mayRead: Bool
+    let mayWrite: Bool
+
+    fileprivate init(_ room: RoomName, isWrite: Bool) { (self.room, mayRead, mayWrite) = (room, !isWrite, isWrite) }
+
+    init(exempt exemption: Exemption, _ room: RoomName) { (self.room, mayRead, mayWrite) = (room, true, true) }
+}
+
+/// Decides on every subscribe, read and publish of every web protocol. `decide` has the rules, in their order.
 ///
-/// `done` is always called once. Without a hook, that happens before the method returns.
-struct RoomGate {
+/// `admit` never waits, and its pass is meant for immediate use. A request that may need a hook is first screened, then
+/// shown to the backend, and then admitted, so every rule is applied again after the wait.
+final class RoomGate {
+    /// How far a publish has come.
+    struct Progress {
+        /// It has taken its tokens from the rate limits.
+        fileprivate var isPaid = false
+        /// The number of its messages that the publish hook has accepted.
+        fileprivate var approvals = 0
+    }
+
     private let context: EdgeContext
+    private let authenticator: ClientAuthenticator
     private let policy: AccessPolicy
+    private let rates: PublishRates
     private let backends: HookBackends
     private let clientIDs: ClientIDs
 
-    init(context: EdgeContext, policy: AccessPolicy, backends: HookBackends, clientIDs: ClientIDs) {
+    init(
+        context: EdgeContext,
+        authenticator: ClientAuthenticator,
+        policy: AccessPolicy,
+        backends: HookBackends,
+        clientIDs: ClientIDs
+    ) {
         self.context = context
+        self.authenticator = authenticator
         self.policy = policy
+        rates = PublishRates(context: context, policy: policy)
         self.backends = backends
         self.clientIDs = clientIDs
     }
 
-    /// The caller of an HTTP request that has no session.
-    func caller(_ client: AdmittedClient, _ head: HTTPRequestHead, transport: String) -> HookCaller {
-        HookCaller(
-            identity: client.identity,
-            client: client.id.isEmpty ? clientIDs.nextUUID() : client.id,
-            transport: transport,
-            format: .json,
-            headers: headers(of: head)
+    // MARK: Decisions
+
+    /// Admits a request for good. What still needs the consent of a hook is refused.
+    func admit(_ request: AccessRequest, _ allowance: inout PublishAllowance) throws(RoomRefusal) -> RoomPass {
+        _ = try decide(request, isFinal: true, &allowance)
+        return RoomPass(request.room, isWrite: request.operation.action == .publish)
+    }
+
+    /// The same for a request that has no rate limit, or that was screened.
+    func admit(_ request: AccessRequest) throws(RoomRefusal) -> RoomPass {
+        var unused = PublishAllowance()
+        return try admit(request, &unused)
+    }
+
+    /// Refuses what no backend need be asked about. Returns the hook that has to agree before `admit`, if any.
+    func screen(_ request: inout AccessRequest, _ allowance: inout PublishAllowance) throws(RoomRefusal)
+        -> HookEndpoint?
+    {
+        let needsHook = try decide(request, isFinal: false, &allowance)
+        request.progress.isPaid = true
+        guard needsHook, let hooks = context.namespaces.hooks(of: request.room) else { return nil }
+        return request.operation.action == .publish ? hooks.publish : hooks.subscribe
+    }
+
+    /// The same for a request that has no rate limit.
+    @discardableResult
+    func screen(_ request: AccessRequest) throws(RoomRefusal) -> HookEndpoint? {
+        var (request, unused) = (request, PublishAllowance())
+        return try screen(&request, &unused)
+    }
+
+    /// Returns whether a hook has yet to agree. Each refusal is counted and recorded where it is made.
+    @inline(__always)
+    private func decide(_ request: AccessRequest, isFinal: Bool, _ allowance: inout PublishAllowance)
+        throws(RoomRefusal) -> Bool
+    {
+        let namespace = context.namespaces.row(of: request.room)
+        try checkCredentials(of: request)
+        let needsHook = try checkPermission(of: request, namespace, mayAskHook: !isFinal)
+        try checkRoom(of: request, namespace)
+        if !request.progress.isPaid { try chargeRates(for: request, namespace, &allowance) }
+        guard isFinal else { return needsHook }
+        try chargeSubscription(for: request, namespace)
+        if context.namespaces[namespace].isAudited { audit(request) }
+        return false
+    }
+
+    // MARK: The rules
+
+    private func checkCredentials(of request: AccessRequest) throws(RoomRefusal) {
+        if authenticator.isRevoked(request.identity) {
+            record(.revoked, of: request)
+            let error = ClientError(code: ClientError.unauthorized.code, message: TokenRefusal.revoked.text)
+            throw RoomRefusal(error, .unauthorized, closing: .forceDisconnect)
+        }
+        if !request.isFromSession, let end = request.identity.end, end <= context.wall {
+            record(.expired, of: request)
+            throw RoomRefusal(.tokenExpired, .unauthorized)
+        }
+    }
+
+    /// Returns whether the permission depends on a hook.
+    private func checkPermission(of request: AccessRequest, _ namespace: Int32, mayAskHook: Bool) throws(RoomRefusal)
+        -> Bool
+    {
+        var reason: PolicyRefusal?
+        switch request.operation {
+        case .subscribe, .read, .presence:
+            guard request.grant != .token else { return false }
+            reason = policy.decide(request.operation.action, in: request.room, by: request.identity)
+            if reason == .hook, request.grant == .hook { return false }
+        case .publish(let count, _, _):
+            reason = Access.decide(
+                request.identity,
+                .publish,
+                request.room,
+                under: context.namespaces[namespace].access
+            )
+            // The publish hook can only judge messages, so its rooms leave other writes to backends.
+            if reason == .hook, count == 0 { throw record(.hook, of: request) }
+            if reason == .hook, request.progress.approvals == count { return false }
+        // The broker only takes it from a member of the room.
+        case .describeMember: break
+        // A client that may only read must not see messages before they are due.
+        case .listScheduled:
+            reason =
+                policy.decide(.publish, in: request.room, by: request.identity)
+                ?? policy.decide(.read, in: request.room, by: request.identity)
+        case .unschedule: reason = policy.decide(.publish, in: request.room, by: request.identity)
+        case .manage:
+            reason =
+                request.identity.isBackend
+                ? policy.decide(.publish, in: request.room, by: request.identity) : .backendOnly
+        }
+        guard let reason else { return false }
+        guard reason == .hook, mayAskHook else { throw record(reason, of: request) }
+        return true
+    }
+
+    /// Checks that the room can serve the request.
+    private func checkRoom(of request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
+        switch request.operation {
+        case .publish(_, let largest, let isKeyed):
+            guard !policy.isOwn(request.room) else { throw record(.reservedRoom, of: request) }
+            guard isKeyed == context.namespaces[namespace].isKeyed else {
+                let error = isKeyed ? ClientError.notKeyed : RequestError.keyed.clientError
+                context.diagnostics.refused(request.identity, in: request.room, "publish: \(error.message)")
+                throw RoomRefusal(error, .badRequest)
+            }
+            try checkSize(largest, of: request, namespace)
+        case .presence:
+            guard !context.namespaces[namespace].presence.answers,
+                !context.configuration.pusherApps.contains(where: { $0.hasPresence(in: request.room) })
+            else { return }
+            let reason = "the room has no presence: its namespace needs presence = true, which Redis mode does not have"
+            throw RoomRefusal(ClientError(code: 108, message: reason), .badRequest)
+        case .subscribe, .read, .describeMember, .listScheduled, .unschedule, .manage: break
+        }
+    }
+
+    private func checkSize(_ bytes: Int, of request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
+        let limit = context.namespaces[namespace].maxMessageSize
+        guard bytes > limit else { return }
+        policy.deny(.publish, request.room, to: request.identity, because: .messageSize)
+        let reason = "message too large: \(bytes) bytes, the limit of this room is \(limit)"
+        throw RoomRefusal(ClientError(code: 107, message: reason), .contentTooLarge)
+    }
+
+    private func chargeRates(for request: AccessRequest, _ namespace: Int32, _ allowance: inout PublishAllowance)
+        throws(RoomRefusal)
+    {
+        switch request.operation {
+        case .publish(let count, let largest, _):
+            try rates.charge(max(1, count), for: request, namespace, &allowance)
+            try rates.shedLoad(max(1, count), ofBytes: largest, for: request, &allowance)
+        case .describeMember: try rates.charge(1, for: request, namespace, &allowance)
+        case .subscribe, .read, .presence, .listScheduled, .unschedule, .manage: break
+        }
+    }
+
+    private func chargeSubscription(for request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
+        if let held = request.heldRooms, held >= roomsPerConnection {
+            policy.deny(.read, request.room, to: request.identity, because: .roomLimit)
+            throw RoomRefusal(limit: .tooManySubscriptions)
+        }
+        if case .subscribe(let connection) = request.operation, !connection.acquirePermit(inNamespace: namespace) {
+            policy.deny(.read, request.room, to: request.identity, because: .namespaceQuota)
+            throw RoomRefusal(limit: .namespaceFull)
+        }
+    }
+
+    var roomsPerConnection: Int { context.configuration.roomsPerConnection }
+
+    /// Refuses messages that are admitted one by one, if they are more than a rate limit lets through at once.
+    func checkBurst(of count: Int, in room: RoomName, by identity: Identity) throws(RoomRefusal) {
+        try rates.checkBurst(of: count, in: room, context.namespaces.row(of: room), by: identity)
+    }
+
+    private func audit(_ request: AccessRequest) {
+        var lines = 1
+        if case .publish(let count, _, _) = request.operation { lines = max(1, count) }
+        if case .describeMember = request.operation { return }
+        for _ in 0..<lines { policy.audit(request.operation.action, request.room, by: request.identity) }
+    }
+
+    @discardableResult
+    private func record(_ reason: PolicyRefusal, of request: AccessRequest) -> RoomRefusal {
+        RoomRefusal(
+            policy.refuse(request.operation.action, request.room, to: request.identity, because: reason),
+            .forbidden
         )
+    }
+
+    // MARK: Hooks
+
+    /// The caller of an HTTP request that has no session.
+    func caller(_ client: AdmittedClient, _ request: HTTPRequest, transport: String) -> HookCaller {
+        let id = client.id.isEmpty ? clientIDs.nextUUID() : client.id
+        request.client?.id = id
+        let headers = headers(of: request.head)
+        return HookCaller(identity: client.identity, client: id, transport: transport, format: .json, headers: headers)
     }
 
     /// The headers to keep for later calls of hooks.
@@ -37,134 +252,80 @@ struct RoomGate {
         backends.needHeaders ? context.configuration.forwardedHeaders.select(from: head) : []
     }
 
-    /// Decides on a subscription, or a read of a room's history, table or presence. The grant is nil if the client's
-    /// permissions suffice.
-    func read(
-        _ room: RoomName,
-        _ action: Action = .read,
+    /// Screens a request to read, and asks the subscribe hook if necessary. The grant is nil if the client needs none.
+    /// `done` is called once. Without a hook, that happens before the method returns.
+    func consult(
+        about request: AccessRequest,
         data: ArraySlice<UInt8> = [],
-        by caller: HookCaller,
+        for caller: @autoclosure () -> HookCaller,
         _ done: @escaping (Result<RoomGrant?, RoomRefusal>) -> Void
     ) {
-        let identity = caller.identity
-        guard let reason = policy.decide(action, in: room, by: identity) else { return done(.success(nil)) }
-        guard reason == .hook, let hook = context.namespaces.hooks(of: room)?.subscribe else {
-            return done(.failure(RoomRefusal(policy.refuse(action, room, to: identity, because: reason), .forbidden)))
-        }
-        backends.call(hook, HookRequest(caller: caller, room: room, data: data)) { answer in
-            switch accepted(answer, action, room, identity) {
-            case .failure(let refusal): done(.failure(refusal))
-            case .success(let result) where result.end ?? .max <= context.wall:
-                done(.failure(RoomRefusal(.expired, .forbidden)))
-            case .success(let result):
-                done(.success(RoomGrant(details: result.details, end: result.end, source: .hook)))
-            }
+        let hook: HookEndpoint?
+        do { hook = try screen(request) } catch { return done(.failure(error)) }
+        guard let hook else { return done(.success(nil)) }
+        backends.call(hook, HookRequest(caller: caller(), room: request.room, data: data)) { [self] answer in
+            done(Result { () throws(RoomRefusal) -> RoomGrant? in try grant(in: answer, to: request) })
         }
     }
 
-    /// Decides on a publish, and returns what to publish, which the backend may have changed.
-    func publish(
-        _ request: PublishRequest,
-        by caller: HookCaller,
-        _ allowance: inout PublishAllowance,
-        _ done: @escaping (Result<PublishRequest, RoomRefusal>) -> Void
+    private func grant(in answer: HookBackends.Answer, to request: AccessRequest) throws(RoomRefusal) -> RoomGrant {
+        let result = try accepted(answer, to: request)
+        try checkCredentials(of: request)
+        guard !result.isExpired, result.end ?? .max > context.wall else {
+            record(.expired, of: request)
+            throw RoomRefusal(.expired, .forbidden)
+        }
+        return RoomGrant(details: result.details, end: result.end, source: .hook)
+    }
+
+    /// A message as the publish hook has left it, and its request with that approval.
+    typealias Reviewed = (message: PublishRequest, request: AccessRequest)
+
+    /// Shows the publish hook one message of a screened request. `done` is called once, asynchronously.
+    func review(
+        _ message: PublishRequest,
+        of request: AccessRequest,
+        at hook: HookEndpoint,
+        for caller: HookCaller,
+        _ done: @escaping (Result<Reviewed, RoomRefusal>) -> Void
     ) {
-        let (room, identity) = (RoomName(request.channel), caller.identity)
-        let hook = identity.isBackend ? nil : context.namespaces.hooks(of: room)?.publish
-        let refusal = policy.publishRefusal(
-            of: room,
-            bytes: request.data.count,
-            isKeyed: request.key != nil,
-            by: identity,
-            beforeHook: hook != nil,
-            &allowance
-        )
-        if let refusal { return done(.failure(RoomRefusal(refusal.error, refusal.status))) }
-        guard let hook else { return done(.success(request)) }
-        var question = HookRequest(caller: caller, room: room, data: request.data)
-        (question.key, question.isRemoval) = (request.key ?? [], request.isRemoval)
-        backends.call(hook, question) { answer in
-            done(accepted(answer, .publish, room, identity).flatMap { revise(request, by: $0, for: identity) })
+        var question = HookRequest(caller: caller, room: request.room, data: message.data)
+        (question.key, question.isRemoval) = (message.key ?? [], message.isRemoval)
+        backends.call(hook, question) { [self] answer in
+            done(Result { () throws(RoomRefusal) -> Reviewed in try revise(message, of: request, by: answer) })
         }
     }
 
-    private func accepted(
-        _ answer: HookBackends.Answer,
-        _ action: Action,
-        _ room: RoomName,
-        _ identity: Identity
-    ) -> Result<HookResult, RoomRefusal> {
+    private func revise(_ message: PublishRequest, of request: AccessRequest, by answer: HookBackends.Answer)
+        throws(RoomRefusal) -> Reviewed
+    {
+        let result = try accepted(answer, to: request)
+        var (message, request) = (message, request)
+        if let data = result.data {
+            try checkSize(data.count, of: request, context.namespaces.row(of: request.room))
+            (message.data, message.isBinary) = (data[...], !data.withUnsafeBytes(PayloadForm.isJSON))
+        }
+        if let tags = result.tags { message.tags = tags[...] }
+        if !result.idempotencyKey.isEmpty { message.idempotencyKey = result.idempotencyKey[...] }
+        if !result.key.isEmpty, message.key != nil { message.key = result.key }
+        request.progress.approvals += 1
+        return (message, request)
+    }
+
+    private func accepted(_ answer: HookBackends.Answer, to request: AccessRequest) throws(RoomRefusal) -> HookResult {
         switch answer {
         case .failure(let refusal):
             if refusal.isOutage {
-                context.diagnostics.traceRefusal(of: identity, in: room, refusal.cause)
+                context.diagnostics.traceRefusal(of: request.identity, in: request.room, refusal.cause)
             } else {
-                policy.refuse(action, room, to: identity, because: .hook)
+                record(.hook, of: request)
             }
-            return .failure(RoomRefusal(refusal))
+            throw RoomRefusal(refusal)
         case .success(let result):
-            guard let error = policy.refusal(ofUnsupported: result.unsupported, in: room) else {
-                return .success(result)
-            }
-            context.recordRefusal(.backend, "the result of a hook is \(error.message)", client: identity.logName)
-            return .failure(RoomRefusal(error, .badRequest))
-        }
-    }
-
-    private func revise(
-        _ request: PublishRequest,
-        by result: HookResult,
-        for identity: Identity
-    ) -> Result<PublishRequest, RoomRefusal> {
-        var request = request
-        let room = RoomName(request.channel)
-        if let data = result.data {
-            if let error = policy.sizeRefusal(of: data.count, in: room, by: identity) {
-                return .failure(RoomRefusal(error, .contentTooLarge))
-            }
-            (request.data, request.isBinary) = (data[...], !data.withUnsafeBytes(PayloadForm.isJSON))
-        }
-        if let tags = result.tags { request.tags = tags[...] }
-        if !result.idempotencyKey.isEmpty { request.idempotencyKey = result.idempotencyKey[...] }
-        if !result.key.isEmpty, request.key != nil { request.key = result.key }
-        policy.audit(.publish, room, by: identity)
-        return .success(request)
-    }
-}
-
-/// A permission for one room, beyond those that the client has anyway.
-struct RoomGrant {
-    enum Source {
-        /// A subscription token, which is valid whatever the namespace says.
-        case token
-        /// The subscribe hook, which is asked only about clients that the namespace's rules admit.
-        case hook
-    }
-
-    var details = RoomDetails()
-    /// When it expires, in milliseconds since 1970. Nil: never.
-    var end: Timestamp?
-    let source: Source
-}
-
-/// Why a client may not read a room or publish to it, in the terms of each kind of protocol.
-struct RoomRefusal: Error {
-    let error: ClientError
-    let status: HTTPStatus
-    /// The backend wants the client's session closed.
-    private(set) var disconnect: Disconnect?
-
-    init(_ error: ClientError, _ status: HTTPStatus) {
-        self.error = error
-        self.status = status
-    }
-
-    fileprivate init(_ refusal: ConnectRefusal) {
-        switch refusal.answer {
-        case .error(let error): self.init(error, error.isTemporary ? .serviceUnavailable : .forbidden)
-        case .disconnect(let disconnect):
-            self.init(ClientError(code: ClientError.permissionDenied.code, message: disconnect.reason), .forbidden)
-            self.disconnect = disconnect
+            guard let error = policy.refusal(ofUnsupported: result.unsupported, in: request.room) else { return result }
+            let client = request.identity.logName
+            context.recordRefusal(.backend, "the result of a hook is \(error.message)", client: client)
+            throw RoomRefusal(error, .badRequest)
         }
     }
 }

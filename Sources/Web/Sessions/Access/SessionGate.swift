@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Hubs
 import Primitives
 import Rooms
 
@@ -46,38 +47,125 @@ struct SessionGate {
 
     // MARK: Decisions
 
-    /// Decides on a subscription. Pass the grant to `ClientSession.admit`.
-    func subscribe(to room: RoomName, data: ArraySlice<UInt8> = [], _ done: @escaping Done<RoomGrant?>) {
-        decide(in: room, done) { edge.gate.read(room, data: data, by: caller(), $0) }
-    }
-
-    /// Decides on a read of history or presence, which a grant for a current subscription to the room covers too.
-    func query(_ action: Action, in room: RoomName, data: ArraySlice<UInt8> = [], _ done: @escaping Done<RoomGrant?>) {
-        decide(in: room, done) { answer in
-            guard !hasGrant(for: room) else { return answer(.success(nil)) }
-            edge.gate.read(room, action, data: data, by: caller(), answer)
-        }
-    }
-
-    /// Decides on a publish, and returns what to publish.
-    func publish(_ request: PublishRequest, _ done: @escaping Done<PublishRequest>) {
-        let room = RoomName(request.channel)
-        decide(in: room, done) { answer in
-            withAllowance { edge.gate.publish(request, by: caller(as: publisher(in: room)), &$0, answer) }
-        }
-    }
-
-    /// True if a decision may have to wait for a backend. Otherwise the following two methods decide the
-    /// same as `subscribe` and `publish`, without the cost of a callback.
+    /// True if a decision may have to wait for a backend. Otherwise `screenSubscription` and `admit(publishing:)` do
+    /// the same as `subscribe` and `publish`, without the cost of a callback.
     var mayAskHook: Bool { edge.namespaces.haveHooks }
 
-    func subscribeRefusal(in room: RoomName) -> ClientError? { edge.policy.readRefusal(of: room, by: session.identity) }
+    /// Obtains the grant that a subscription needs, if any. Pass it to `ClientSession.admit`, and then call `join`.
+    func subscribe(to room: RoomName, data: ArraySlice<UInt8> = [], _ done: @escaping Done<RoomGrant?>) {
+        decide(in: room, done) { consult(about: .subscribe(session.connection), in: room, data, $0) }
+    }
 
-    func publishRefusal(of request: PublishRequest) -> ClientError? {
-        let (room, bytes, isKeyed) = (RoomName(request.channel), request.data.count, request.key != nil)
-        return withAllowance {
-            edge.policy.publishRefusal(of: room, bytes: bytes, isKeyed: isKeyed, by: publisher(in: room), &$0)?.error
+    func screenSubscription(to room: RoomName) throws(RoomRefusal) {
+        try edge.gate.screen(request(.subscribe(session.connection), in: room, grant: nil))
+    }
+
+    /// Obtains the grant that a read of history or presence needs, if any. Pass it to `admit`.
+    func query(
+        _ operation: AccessRequest.Operation,
+        in room: RoomName,
+        data: ArraySlice<UInt8> = [],
+        _ done: @escaping Done<RoomGrant?>
+    ) {
+        decide(in: room, done) { consult(about: operation, in: room, data, $0) }
+    }
+
+    private func consult(
+        about operation: AccessRequest.Operation,
+        in room: RoomName,
+        _ data: ArraySlice<UInt8>,
+        _ done: @escaping Done<RoomGrant?>
+    ) {
+        edge.gate.consult(about: request(operation, in: room, grant: nil), data: data, for: caller()) { result in
+            guard !session.hasEnded, case .success(let grant?) = result else { return done(result) }
+            do throws(RoomRefusal) {
+                // The client may have sent a token with fewer permissions in the meantime.
+                try edge.gate.screen(request(operation, in: room, grant: grant.source))
+            } catch {
+                return done(.failure(error))
+            }
+            done(result)
         }
+    }
+
+    /// - Parameter addsRoom: the request counts against `limits.rooms_per_connection`.
+    func admit(
+        _ operation: AccessRequest.Operation,
+        in room: RoomName,
+        grant: RoomGrant.Source? = nil,
+        addsRoom: Bool = false
+    ) throws(RoomRefusal) -> RoomPass {
+        var request = request(operation, in: room, grant: grant)
+        if addsRoom {
+            request.heldRooms = (0..<session.memberships.count).count { !session.memberships[$0].isServerSide }
+        }
+        var allowance = borrowAllowance()
+        defer { restore(allowance) }
+        return try edge.gate.admit(request, &allowance)
+    }
+
+    private func request(_ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant.Source?)
+        -> AccessRequest
+    {
+        var request = AccessRequest(session.identity, operation, in: room)
+        (request.grant, request.isFromSession) = (grant, true)
+        switch operation {
+        // The grant for a current subscription covers these too.
+        case .read, .presence: if hasGrant(for: room) { request.grant = .token }
+        default: break
+        }
+        return request
+    }
+
+    /// Decides on a publish, and returns what to publish, which the backend may have changed.
+    func publish(_ message: PublishRequest, _ done: @escaping Done<(message: PublishRequest, pass: RoomPass)>) {
+        decide(in: RoomName(message.channel), done) { answer in
+            var (request, allowance) = (request(publishing: message), borrowAllowance())
+            do throws(RoomRefusal) {
+                let hook: HookEndpoint?
+                do {
+                    defer { restore(allowance) }
+                    hook = try edge.gate.screen(&request, &allowance)
+                }
+                guard let hook else { return answer(.success((message, try edge.gate.admit(request)))) }
+                edge.gate.review(message, of: request, at: hook, for: caller()) { result in
+                    guard !session.hasEnded else { return }
+                    do throws(RoomRefusal) {
+                        var reviewed = try result.get()
+                        reviewed.request.identity = publisher(in: reviewed.request.room)
+                        answer(.success((reviewed.message, try edge.gate.admit(reviewed.request))))
+                    } catch {
+                        answer(.failure(error))
+                    }
+                }
+            } catch {
+                answer(.failure(error))
+            }
+        }
+    }
+
+    func admit(publishing message: PublishRequest) throws(RoomRefusal) -> RoomPass {
+        var allowance = borrowAllowance()
+        defer { restore(allowance) }
+        return try edge.gate.admit(request(publishing: message), &allowance)
+    }
+
+    @inline(__always)
+    private func request(publishing message: PublishRequest) -> AccessRequest {
+        var request = AccessRequest(publisher(in: RoomName(message.channel)), publishing: message)
+        request.isFromSession = true
+        return request
+    }
+
+    var attribution: Attribution { Attribution(identity: session.identity, edge: edge) }
+
+    /// The sender of a message from this client.
+    func sender(of message: PublishRequest) -> MessageBody.Sender? {
+        attribution.sender(of: message, client: session.dialect.connectionID, roomInfo: info(in: message.channel))
+    }
+
+    private func info(in room: ArraySlice<UInt8>) -> [UInt8] {
+        session.memberships.first { !$0.details.info.isEmpty && $0.name.bytes == room }?.details.info ?? []
     }
 
     private func publisher(in room: RoomName) -> Identity {
@@ -85,25 +173,18 @@ struct SessionGate {
         return isGranted ? session.identity.asPublisher : session.identity
     }
 
-    /// Passes a copy of the allowance, so that `body` is free to use the session's state.
-    private func withAllowance<Value>(_ body: (inout PublishAllowance) -> Value) -> Value {
+    /// Returns a copy of the allowance, so that the gate is free to use the session's state.
+    @inline(__always)
+    private func borrowAllowance() -> PublishAllowance {
         var allowance = session.extras.hasGateState ? session.extras.gate.allowance : PublishAllowance()
-        allowance.canPause = true
-        let result = body(&allowance)
-        if let admission = allowance.admission.take() { edge.throttle.apply(admission, to: session) }
-        if !allowance.isUnused { session.extras.gate.allowance = allowance }
-        return result
+        (allowance.isOfSession, allowance.admission) = (true, nil)
+        return allowance
     }
 
-    /// Returns why an action is refused that is only subject to the rate limits of publishes.
-    func rateRefusal(in room: RoomName) -> ClientError? {
-        let namespace = edge.namespaces.row(of: room)
-        return edge.policy.rateRefusal(
-            in: room,
-            namespace: namespace,
-            by: session.identity,
-            &session.extras.gate.allowance
-        )
+    @inline(__always)
+    private func restore(_ allowance: PublishAllowance) {
+        if let admission = allowance.admission { edge.throttle.apply(admission, to: session) }
+        if !allowance.isUnused { session.extras.gate.allowance = allowance }
     }
 
     /// A subscription token, the subscribe hook or the server API has admitted the client to the room.
@@ -149,7 +230,15 @@ struct SessionGate {
         _ done: @escaping Done<Value>,
         ask: @escaping (@escaping Done<Value>) -> Void
     ) {
-        guard mayAskHook else { return ask(done) }
+        if mayAskHook { wait(in: room, done, for: ask) } else { ask(done) }
+    }
+
+    /// Holds back the session's later commands in the room until `ask` has answered.
+    func wait<Value>(
+        in room: RoomName,
+        _ done: @escaping Done<Value>,
+        for ask: @escaping (@escaping Done<Value>) -> Void
+    ) {
         inOrder(room) {
             var isAsking = true
             var immediate: Result<Value, RoomRefusal>?

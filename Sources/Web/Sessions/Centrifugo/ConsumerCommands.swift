@@ -188,9 +188,9 @@ final class ConsumerCommands: CommandHandler {
         let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
             SplitMix64.mix($0 &+ UInt64($1))
         }
-        edge.broker.publish(
+        edge.rooms.publish(
             ask(about: membership.room),
-            room: RoomName(known.rules.deadLetterRoom),
+            RoomPass(exempt: .deadLetter, RoomName(known.rules.deadLetterRoom)),
             body: MessageBody(payload: letter.json[...]).encoded()[...],
             producer: nil,
             idempotencyKey: Array("dead-\(String(digest, radix: 16))-\(publication.offset)".utf8)[...],

@@ -46,7 +46,7 @@ final class MapSubscriptions: CommandHandler {
 
     private func keep(_ grant: RoomGrant, for channel: RoomName, _ kind: MapRequest.Kind) {
         grants = grants.filter { edge.now < $0.value.deadline }
-        guard grants.count < edge.configuration.roomsPerConnection else { return }
+        guard grants.count < edge.gate.roomsPerConnection else { return }
         grants[channel.compacted()] = (grant, kind, edge.now + MapSubscriptions.grantLifetime)
     }
 
@@ -81,8 +81,7 @@ final class MapSubscriptions: CommandHandler {
         if !edge.policy.isKeyed(room) {
             reply(id, .notKeyed)
         } else if request.map.phase == .state {
-            edge.policy.audit(.read, room, by: identity)
-            session.queries.table(id, query(room, request.map))
+            session.queries.table(id, query(room, request.map), grant: grant)
         } else if request.position.epoch == .none {
             reply(id, .unrecoverablePosition)
         } else {
@@ -95,15 +94,13 @@ final class MapSubscriptions: CommandHandler {
 
     private func followRoster(_ id: UInt32, _ request: SubscribeRequest, of room: RoomName, _ grant: RoomGrant?) {
         let (channel, kind) = (RoomName(request.channel), request.map.kind)
-        if let refusal = edge.policy.presenceRefusal(of: room, by: identity, hasToken: true) {
-            return reply(id, refusal)
-        }
         guard !session.memberships.contains(where: { $0.name == channel }) else { return reply(id, .alreadySubscribed) }
-        guard session.clientSideRooms < edge.configuration.roomsPerConnection else {
-            return reply(id, RequestError.tooManySubscriptions.clientError)
+        let pass: RoomPass
+        do { pass = try session.gate.admit(.presence, in: room, grant: grant?.source, addsRoom: true) } catch {
+            return reply(id, error.error)
         }
         guard request.map.phase == .state else { return catchUp(id, request, grant) }
-        guard let map = edge.rosterMaps.findOrCreate(channel, kind, of: room) else {
+        guard let map = edge.rosterMaps.findOrCreate(channel, kind, pass) else {
             return reply(id, .tooManyRequests)
         }
         guard !map.isComplete else { return sendPage(id, request.map, of: map) }

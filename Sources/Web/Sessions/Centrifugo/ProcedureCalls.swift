@@ -50,13 +50,13 @@ struct ProcedureCalls: CommandHandler {
     /// Some SDKs cannot read a result without data.
     private func confirm(_ id: UInt32) { send(Array("{}".utf8), to: id) }
 
-    /// It counts as a publication, because it may be pushed to everyone in the room.
     private func describeMember(of room: RoomName, by data: ArraySlice<UInt8>) throws(ClientError) {
         let limit = Int(edge.namespaces[edge.namespaces.row(of: room)].presence.dataBytes)
         guard limit > 0 else { throw ClientError(code: 108, message: "the room's namespace needs presence_data") }
         guard data.count <= limit else { throw RequestError.messageTooLarge(limit: limit).clientError }
-        if let refusal = session.gate.rateRefusal(in: room) { throw refusal }
-        guard edge.broker.describe(session.id, room: room, by: data) else {
+        let pass: RoomPass
+        do { pass = try session.gate.admit(.describeMember, in: room) } catch { throw error.error }
+        guard edge.rooms.describe(session.id, pass, by: data) else {
             throw ClientError(code: 103, message: "subscribe to the room first")
         }
         edge.calledBroker()

@@ -42,20 +42,28 @@ struct PublishCommands: CommandHandler {
         }
         let token = RequestToken(session: session.id, command: UInt64(id) | form.tag)
         guard session.gate.mayAskHook else {
-            if let error = session.gate.publishRefusal(of: request) { return reply(id, error) }
-            return accept(id, request, mode, token)
+            do { accept(id, request, try session.gate.admit(publishing: request), mode, token) } catch {
+                reply(id, error.error)
+            }
+            return
         }
         session.gate.publish(request) { decision in
             switch decision {
-            case .success(let request): accept(id, request, mode, token)
+            case .success(let admitted): accept(id, admitted.message, admitted.pass, mode, token)
             case .failure(let refusal): reply(id, refusal.error)
             }
         }
     }
 
-    private func accept(_ id: UInt32, _ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) {
+    private func accept(
+        _ id: UInt32,
+        _ request: PublishRequest,
+        _ pass: RoomPass,
+        _ mode: TableCall.KeyMode,
+        _ token: RequestToken
+    ) {
         do throws(ClientError) {
-            try submit(request, mode, token)
+            try submit(request, pass, mode, token)
             session.asked()
         } catch {
             reply(id, error)
@@ -67,40 +75,35 @@ struct PublishCommands: CommandHandler {
         guard request.unsupported.isEmpty else {
             throw PublishRequest.refusal(of: request.unsupported.map(\.description))
         }
-        Attribution(identity: identity, edge: edge).correct(&request)
+        session.gate.attribution.correct(&request, client: session.clientID)
         if request.key != nil, let rules = tableRules(of: request) { request.key = try rowKey(of: request, rules) }
     }
 
-    private func submit(_ request: PublishRequest, _ mode: TableCall.KeyMode, _ token: RequestToken) throws(ClientError)
+    private func submit(_ request: PublishRequest, _ pass: RoomPass, _ mode: TableCall.KeyMode, _ token: RequestToken)
+        throws(ClientError)
     {
-        let room = RoomName(request.channel)
         guard request.key != nil, let rules = tableRules(of: request) else {
-            return edge.broker.publish(
+            return edge.rooms.publish(
                 token,
-                room: room,
-                body: request.encodedBody(from: sender(of: request, in: room)),
+                pass,
+                body: request.encodedBody(from: session.gate.sender(of: request)),
                 producer: request.producerStamp,
                 idempotencyKey: request.idempotencyKey,
                 author: edge.policy.author(identity, of: request)
             )
         }
         // The client may have been unsubscribed while the hook was deciding.
-        var command = request.change(try rowKey(of: request, rules), mode, rules, from: sender(of: request, in: room))
-        if rules.clientKey == .client, let row = joinedRow(room) { session.memberships[row].stay = .keyed }
+        var command = request.change(
+            try rowKey(of: request, rules),
+            mode,
+            rules,
+            from: session.gate.sender(of: request)
+        )
+        if rules.clientKey == .client, let row = joinedRow(pass.room) { session.memberships[row].stay = .keyed }
         // Only backends may keep a key for longer than the namespace says.
         if rules.timeToLive > 0, request.timeToLive > rules.timeToLive { command.terms?.timeToLive = rules.timeToLive }
         command.author = edge.policy.author(identity, of: request)
-        edge.broker.change(token, command)
-    }
-
-    private func sender(of request: PublishRequest, in room: RoomName) -> MessageBody.Sender? {
-        var sender = Attribution(identity: identity, edge: edge).sender(of: request, client: session.clientID)
-        if edge.describesSenders, !identity.isGuest,
-            let membership = session.memberships.first(where: { !$0.details.info.isEmpty && $0.name == room })
-        {
-            sender?.roomInfo = membership.details.info[...]
-        }
-        return sender
+        edge.rooms.change(token, pass, command)
     }
 
     // MARK: Keyed rooms

@@ -16,7 +16,7 @@ final class RoomQueries: CommandHandler {
             case history(HistoryRequest)
             /// Without a page, only the counts.
             case presence(RoomName, PageRequest?)
-            case table(TableQuery)
+            case table(TableQuery, RoomGrant?)
         }
 
         let id: UInt32
@@ -35,35 +35,41 @@ final class RoomQueries: CommandHandler {
     // MARK: Commands
 
     func history(_ id: UInt32, _ request: HistoryRequest) {
-        session.gate.query(.read, in: RoomName(request.channel)) { [self] decision in
-            if case .failure(let refusal) = decision { return reply(id, refusal.error) }
-            start(Query(id: id, subject: .history(request)))
-        }
+        start(Query(id: id, subject: .history(request)), .read, in: RoomName(request.channel))
     }
 
     /// - Parameter page: nil asks for the counts.
     func presence(_ id: UInt32, _ room: RoomName, _ page: PageRequest?) {
-        session.gate.query(.presence, in: room) { [self] decision in
-            if case .failure(let refusal) = decision { return reply(id, refusal.error) }
-            if let error = edge.policy.presenceRefusal(of: room, by: identity, hasToken: true) {
-                return reply(id, error)
+        start(Query(id: id, subject: .presence(room, page)), .presence, in: room)
+    }
+
+    /// - Parameter grant: that of the subscription which the page belongs to.
+    func table(_ id: UInt32, _ query: TableQuery, grant: RoomGrant?) {
+        start(Query(id: id, subject: .table(query, grant)), .read, in: query.room, grant: grant)
+    }
+
+    private func start(_ query: Query, _ operation: AccessRequest.Operation, in room: RoomName) {
+        session.gate.query(operation, in: room) { [self] decision in
+            switch decision {
+            case .success(let grant): start(query, operation, in: room, grant: grant)
+            case .failure(let refusal): reply(query.id, refusal.error)
             }
-            start(Query(id: id, subject: .presence(room, page)))
         }
     }
 
-    /// The caller has checked that the client may read the room.
-    func table(_ id: UInt32, _ query: TableQuery) { start(Query(id: id, subject: .table(query))) }
-
-    private func start(_ query: Query) {
+    private func start(_ query: Query, _ operation: AccessRequest.Operation, in room: RoomName, grant: RoomGrant?) {
+        let pass: RoomPass
+        do { pass = try session.gate.admit(operation, in: room, grant: grant?.source) } catch {
+            return reply(query.id, error.error)
+        }
         let token = RequestToken(session: session.id, command: edge.nextRequestNumber())
         switch query.subject {
         case .history(let request):
-            if let error = edge.requestHistory(request, by: identity, token) { return reply(query.id, error) }
-        case .presence(let room, let page):
+            if let error = edge.requestHistory(request, pass, token) { return reply(query.id, error) }
+        case .presence(_, let page):
             let members = page.map { PresenceQuery(room, $0, bytes: replyBytes) }
-            edge.broker.presence(token, query: members ?? PresenceQuery(room: room))
-        case .table(let rows): edge.broker.table(token, query: rows)
+            edge.rooms.presence(token, pass, query: members ?? PresenceQuery(room: room))
+        case .table(let rows, _): edge.rooms.table(token, pass, query: rows)
         }
         inFlight[token.command] = query
         session.asked()
@@ -82,7 +88,7 @@ final class RoomQueries: CommandHandler {
             switch query.subject {
             case .history(let request): history(query.id, request)
             case .presence(let room, let page): presence(query.id, room, page)
-            case .table: start(query)
+            case .table(let rows, let grant): table(query.id, rows, grant: grant)
             }
             session.answered()
         }

@@ -26,7 +26,7 @@ struct SubscribeCommands: CommandHandler {
         guard request.map.kind == .none else { return session.maps.step(id, request, token: token) }
         guard token == nil else { return subscribe(id, request, grant: token) }
         guard session.gate.mayAskHook else {
-            if let error = session.gate.subscribeRefusal(in: room) { return reply(id, error) }
+            do { try session.gate.screenSubscription(to: room) } catch { return reply(id, error.error) }
             return subscribe(id, request, grant: nil)
         }
         session.gate.subscribe(to: room, data: request.data) { [request] decision in
@@ -64,8 +64,6 @@ struct SubscribeCommands: CommandHandler {
             guard session.memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
             stay = session.takeOver(row)
             options.takesOver = true
-        } else if session.clientSideRooms >= edge.configuration.roomsPerConnection {
-            return reply(id, RequestError.tooManySubscriptions.clientError)
         }
         join(name, request, options, for: UInt64(id), isServerSide: false, grant: grant, stay: stay)
     }

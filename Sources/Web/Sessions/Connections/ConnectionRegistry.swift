@@ -7,6 +7,9 @@ final class ConnectionRegistry {
 
     subscript(entry: TimerWheel.Entry) -> ClientConnection? { slots[Int(entry)] }
 
+    /// The unanswered HTTP requests whose clients are known.
+    var identifiedRequests: [HTTPRequest] { slots.compactMap { $0?.request }.filter { $0.client != nil } }
+
     /// Allocates a slot, and stores the connection that `make` creates for it.
     func insert(_ make: (TimerWheel.Entry) -> ClientConnection) -> ClientConnection {
         let index: UInt32

@@ -213,7 +213,7 @@ package final class RoomForwarder {
             timeout: .endless
         )
         if number == .room { options.backlogLimit = settings.backlogLimit }
-        edge.broker.subscribe(token(number, session), room: room, options: options)
+        edge.rooms.subscribe(token(number, session), RoomPass(exempt: .webhook, room), options: options)
         edge.calledBroker()
     }
 
@@ -388,8 +388,9 @@ package final class RoomForwarder {
         }
         guard let retry else { return }
         (isBusy, isDeadLetterTurn) = (true, false)
-        edge.broker.table(
+        edge.rooms.table(
             token(.deadLetters, session),
+            RoomPass(exempt: .webhook, deadLetterRoom),
             query: TableQuery(room: deadLetterRoom, after: retry.after, limit: 1)
         )
         edge.calledBroker()
@@ -456,7 +457,8 @@ package final class RoomForwarder {
         letter.key = key
         isBusy = true
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
-        edge.broker.change(token(.deadLetterWrite, session), PublishCommand(deadLetterRoom, letter, terms))
+        let pass = RoomPass(exempt: .deadLetter, deadLetterRoom)
+        edge.rooms.change(token(.deadLetterWrite, session), pass, PublishCommand(deadLetterRoom, letter, terms))
         edge.calledBroker()
     }
 
@@ -490,8 +492,9 @@ package final class RoomForwarder {
         )
         send([event], in: session) { [self] failure in
             guard failure == nil else { return }
-            edge.broker.change(
+            edge.rooms.change(
                 .nobody,
+                RoomPass(exempt: .deadLetter, deadLetterRoom),
                 PublishCommand(deadLetterRoom, MessageBody(removing: key), TableTerms([.present(key)]))
             )
             edge.calledBroker()

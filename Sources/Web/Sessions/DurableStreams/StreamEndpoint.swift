@@ -40,7 +40,7 @@ struct StreamEndpoint {
         guard request.head.method == .get || request.head.method == .head else {
             return identify(holdsConnection: false, then: write)
         }
-        let query = try StreamQuery(request.head, isStrict: edge.configuration.hasStrictStreams)
+        let query = try StreamQuery(request, isStrict: edge.configuration.hasStrictStreams)
         // During a drain, a live read gets what is there and does not wait.
         identify(holdsConnection: query.isLive && !edge.isDraining) { read(query, for: $0) }
     }
@@ -67,7 +67,7 @@ struct StreamEndpoint {
     }
 
     private func caller(_ client: AdmittedClient) -> HookCaller {
-        edge.gate.caller(client, request.head, transport: StreamEndpoint.transport)
+        edge.gate.caller(client, request, transport: StreamEndpoint.transport)
     }
 
     private func write(for client: AdmittedClient) {
@@ -87,16 +87,17 @@ struct StreamEndpoint {
 
     private func read(_ query: StreamQuery, for client: AdmittedClient) {
         let caller = caller(client)
-        edge.gate.read(room, by: caller) { result in
+        let wanted = AccessRequest(client.identity, query.isLive ? .subscribe(request.connection) : .read, in: room)
+        edge.gate.consult(about: wanted, for: caller) { result in
             guard request.isOpen else { return }
-            switch result {
-            case .failure(let refusal): StreamFailure(refusal).send(to: request)
-            case .success(let grant):
-                guard !query.isLive || request.connection.acquirePermit(inNamespace: edge.namespaces.row(of: room))
-                else { return StreamFailure(.namespaceFull).send(to: request) }
-                edge.policy.audit(.read, room, by: client.identity)
-                let isPublic = grant == nil && isAnyone(client)
-                StreamReader(request, query, of: room, by: caller, grant: grant, isPublic: isPublic).start()
+            do throws(RoomRefusal) {
+                let grant = try result.get()
+                var granted = wanted
+                granted.grant = grant?.source
+                let (pass, isPublic) = (try edge.gate.admit(granted), grant == nil && isAnyone(client))
+                StreamReader(request, query, pass, by: caller, grant: grant, isPublic: isPublic).start()
+            } catch {
+                StreamFailure(error).send(to: request)
             }
         }
     }

@@ -70,7 +70,7 @@ final class StreamFeed {
     private func keepAlive() {
         guard status.needsTouch(at: context.wall) else { return }
         status.lastUse = context.wall
-        context.broker.perform(nextToken(), .stream(room, StreamCommand(.touch)))
+        context.rooms.perform(nextToken(), RoomPass(exempt: .followUp, room)) { .stream($0, StreamCommand(.touch)) }
     }
 
     // MARK: Reading
@@ -87,7 +87,7 @@ final class StreamFeed {
         reads[token.command] = (offset, wakeUps, readers)
         var since: Position?
         if case .after(let epoch, let offset) = offset { since = Position(epoch: epoch, offset: offset) }
-        context.broker.history(token, room: room, since: since, limit: offset == .now ? 0 : .max, reverse: false)
+        context.rooms.history(token, readers[0].pass, since: since, limit: offset == .now ? 0 : .max, reverse: false)
     }
 
     func wasRead(_ number: UInt64, _ result: Result<HistoryResult, RequestError>) {
@@ -126,7 +126,7 @@ final class StreamFeed {
         isSubscribed = true
         var options = SubscribeOptions(timeout: .endless)
         options.watchesStream = true
-        context.broker.subscribe(nextToken(), room: room, options: options)
+        context.rooms.subscribe(nextToken(), reader.pass, options: options)
     }
 
     /// Returns false if the reader was not waiting.

@@ -16,6 +16,7 @@ final class StreamMembers {
 
     private struct Entry {
         let key: Key
+        let pass: RoomPass
         let member: PresenceMember
     }
 
@@ -33,12 +34,12 @@ final class StreamMembers {
     var isEmpty: Bool { entries.isEmpty }
 
     /// Returns the member's session and connection id. Nil if the room has no presence, or the shard no capacity.
-    func enter(_ room: RoomName, as identity: Identity, client: [UInt8], details: RoomDetails)
+    func enter(_ pass: RoomPass, as identity: Identity, client: [UInt8], details: RoomDetails)
         -> (session: SessionID, client: [UInt8])?
     {
-        let rules = context.namespaces[context.namespaces.row(of: room)].presence
+        let rules = context.namespaces[context.namespaces.row(of: pass.room)].presence
         guard rules.hasMembers, !details.isHidden, !identity.isBackend else { return nil }
-        let key = Key(room: room, user: identity.user, address: identity.address)
+        let key = Key(room: pass.room, user: identity.user, address: identity.address)
         if let session = lingering[key]?.popLast()?.session, let member = entries[session]?.member {
             if member.info.elementsEqual(identity.info), member.roomInfo.elementsEqual(details.info) {
                 return (session, Array(member.client))
@@ -46,7 +47,11 @@ final class StreamMembers {
             remove(session)
         }
         guard let session = context.broker.openSession() else { return nil }
-        entries[session] = Entry(key: key, member: PresenceMember(client, identity, details, since: context.wall))
+        entries[session] = Entry(
+            key: key,
+            pass: pass,
+            member: PresenceMember(client, identity, details, since: context.wall)
+        )
         subscribe(session)
         return (session, client)
     }
@@ -75,9 +80,9 @@ final class StreamMembers {
     }
 
     private func subscribe(_ session: SessionID) {
-        guard let room = entries[session]?.key.room else { return }
+        guard let pass = entries[session]?.pass else { return }
         let token = RequestToken(session: session, command: 0)
-        context.broker.subscribe(token, room: room, options: SubscribeOptions(timeout: .endless))
+        context.rooms.subscribe(token, pass, options: SubscribeOptions(timeout: .endless))
         context.calledBroker()
     }
 

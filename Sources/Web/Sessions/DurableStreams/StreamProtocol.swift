@@ -62,7 +62,10 @@ struct StreamFailure: Error {
         self.headers = headers
     }
 
-    init(_ refusal: RoomRefusal) { self.init(refusal.status, refusal.error.message) }
+    init(_ refusal: RoomRefusal) {
+        self.init(refusal.status, refusal.error.message)
+        if !isTemporary { headers = refusal.headers }
+    }
 
     init(_ error: RequestError) {
         switch error {

@@ -52,7 +52,8 @@ struct StreamQuery {
     init() {}
 
     /// - Parameter isStrict: live reads need an offset. The protocol says so, but its Python client may omit it.
-    init(_ head: HTTPRequestHead, isStrict: Bool) throws(StreamFailure) {
+    init(_ request: HTTPRequest, isStrict: Bool) throws(StreamFailure) {
+        let head = request.head
         func value(_ name: String) throws(StreamFailure) -> [UInt8]? {
             do { return try head.queryValue(name) } catch { throw StreamFailure(error.status, error.reason) }
         }
@@ -65,8 +66,11 @@ struct StreamQuery {
         }
         cursor = try value("cursor").flatMap { StreamProtocol.number($0) } ?? 0
         var text = try value("offset")?[...]
-        // A plain `EventSource` reconnects with its first URL.
-        if mode == .events, let resumed = head.fields.first("last-event-id"), !resumed.isEmpty { text = resumed }
+        if mode == .events {
+            do { if let resumed = try request.lastEventID() { text = resumed } } catch {
+                throw StreamFailure(error.status, error.reason)
+            }
+        }
         guard let offset = text.map({ StreamOffset($0) }) ?? (isLive && isStrict ? nil : .beginning) else {
             throw StreamFailure(.badRequest, "offset must be -1, now, or the Stream-Next-Offset of an earlier response")
         }

@@ -13,7 +13,7 @@ final class StreamReader: HeldRequest, ListedClient {
     /// Below the 30 seconds after which clients and CDNs give up on a response.
     private static let longestSilence = Interval.seconds(20)
 
-    let room: RoomName
+    let pass: RoomPass
     let identity: Identity
     private(set) var listedID: [UInt8]
     private(set) var offset: StreamOffset
@@ -38,14 +38,14 @@ final class StreamReader: HeldRequest, ListedClient {
     init(
         _ request: HTTPRequest,
         _ query: StreamQuery,
-        of room: RoomName,
+        _ pass: RoomPass,
         by caller: HookCaller,
         grant: RoomGrant?,
         isPublic: Bool
     ) {
         self.request = request
         self.query = query
-        self.room = room
+        self.pass = pass
         (identity, listedID) = (caller.identity, caller.client)
         self.grant = grant
         self.isPublic = isPublic
@@ -53,6 +53,7 @@ final class StreamReader: HeldRequest, ListedClient {
     }
 
     private var edge: ClientEdge { request.edge }
+    var room: RoomName { pass.room }
     var keepsStreamAlive: Bool { query.mode != .metadata }
     var mayWait: Bool { request.isOpen && !isWindingUp && edge.now < due }
 
@@ -61,7 +62,7 @@ final class StreamReader: HeldRequest, ListedClient {
         if query.isLive {
             isWindingUp = edge.isDraining
             let details = grant?.details ?? identity.details[room] ?? RoomDetails()
-            if let entered = edge.streams.members.enter(room, as: identity, client: listedID, details: details) {
+            if let entered = edge.streams.members.enter(pass, as: identity, client: listedID, details: details) {
                 (member, listedID) = (entered.session, entered.client)
             }
             hold()

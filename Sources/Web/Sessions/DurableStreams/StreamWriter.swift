@@ -5,7 +5,7 @@ import Primitives
 import Rooms
 import WebSocket
 
-/// Carries out one write to a stream. Each message passes the `RoomGate`, and then all are stored together.
+/// Carries out one write to a stream. Its messages pass the `RoomGate` together, and are stored together.
 final class StreamWriter {
     /// A larger batch is checked over several ticks, so that other clients are served in between.
     private static let messagesPerStep = 1024
@@ -15,7 +15,8 @@ final class StreamWriter {
     private let caller: HookCaller
     private var command: StreamCommand
     private var unchecked: ArraySlice<ArraySlice<UInt8>>
-    private var isInGate = false
+    private var access: AccessRequest
+    private var hook: HookEndpoint?
     private var bytes = 0
 
     init(_ request: HTTPRequest, _ write: StreamWriteRequest, to room: RoomName, by caller: HookCaller) {
@@ -25,30 +26,39 @@ final class StreamWriter {
         command = write.command
         command.author = request.edge.policy.knownAuthor(caller.identity)
         unchecked = write.payloads[...]
+        let largest = write.payloads.lazy.map(\.count).max() ?? 0
+        access = AccessRequest(
+            caller.identity,
+            .publish(count: write.payloads.count, largest: largest, isKeyed: false),
+            in: room
+        )
     }
 
     private var edge: ClientEdge { request.edge }
     private var attribution: Attribution { Attribution(identity: caller.identity, edge: edge) }
 
     func start() {
-        // A publish hook can only judge messages, so its rooms leave other changes to backends.
-        if unchecked.isEmpty,
-            let refusal = edge.policy.publishRefusal(of: room, bytes: 0, by: caller.identity, &request.allowance)
-        {
-            return fail(refusal.status, refusal.error.message)
-        }
         let limit = edge.configuration.maxSize
         if !caller.identity.isBackend, unchecked.contains(where: { $0.count > limit }) {
             edge.policy.deny(.publish, room, to: caller.identity, because: .messageSize)
             return StreamFailure(.messageTooLarge(limit: limit)).send(to: request)
         }
-        // Clients would retry a 429 for ever.
-        if let burst = edge.namespaces.rate(edge.namespaces.row(of: room))?.burst, unchecked.count > burst {
-            edge.policy.deny(.publish, room, to: caller.identity, because: .publishRate)
-            return fail(.contentTooLarge, "at most \(burst) messages per request (the namespace's publish_burst)")
+        do throws(RoomRefusal) {
+            if edge.configuration.protectsStreams, affectsOtherWriters {
+                try edge.gate.screen(AccessRequest(caller.identity, .manage, in: room))
+            }
+            hook = try edge.gate.screen(&access, &request.allowance)
+        } catch {
+            return StreamFailure(error).send(to: request)
         }
         edge.metrics.messagesReceived += UInt64(unchecked.count)
         checkMessages()
+    }
+
+    /// Whether the write can make the plain JSON appends of others fail, or their messages disappear.
+    private var affectsOtherWriters: Bool {
+        command.closes || !command.writerSequence.isEmpty || command.action == .delete
+            || command.action == .create && command.options != StreamOptions()
     }
 
     private func fail(_ status: HTTPStatus, _ reason: String, _ headers: HTTPHeaders = []) {
@@ -69,31 +79,41 @@ final class StreamWriter {
             }
             var publish = PublishRequest(channel: room.bytes, json: payload)
             publish.isBinary = !command.options.isJSON
-            attribution.correct(&publish)
-            let accepted = command.messages.count
-            isInGate = true
-            edge.gate.publish(publish, by: caller, &request.allowance, checked)
-            isInGate = false
-            guard command.messages.count > accepted else { return false }
+            attribution.correct(&publish, client: caller.client)
+            if let hook {
+                edge.gate.review(publish, of: access, at: hook, for: caller, reviewed)
+                return false
+            }
+            guard append(publish) else { return false }
         }
         return true
     }
 
-    private func checked(_ result: Result<PublishRequest, RoomRefusal>) {
+    private func reviewed(_ result: Result<RoomGate.Reviewed, RoomRefusal>) {
         switch result {
-        case .failure(let refusal) where refusal.status == .tooManyRequests && !command.messages.isEmpty:
-            fail(refusal.status, "\(refusal.error.message): only \(command.messages.count) messages would have passed")
         case .failure(let refusal): StreamFailure(refusal).send(to: request)
-        case .success(let publish):
-            let body = publish.encodedBody(from: attribution.sender(of: publish, client: caller.client))
-            // Each message has a copy of the sender, so a small request can expand to many megabytes.
-            bytes += body.count
-            guard bytes <= 2 * edge.configuration.httpBody else {
-                return fail(.contentTooLarge, "too large with the sender of each message: send fewer per request")
-            }
-            command.messages.append(body)
-            if !isInGate { checkMessages() }
+        case .success(let reviewed):
+            access = reviewed.request
+            if append(reviewed.message) { checkMessages() }
         }
+    }
+
+    /// Returns false after refusing the request.
+    private func append(_ publish: PublishRequest) -> Bool {
+        let sender = attribution.sender(
+            of: publish,
+            client: caller.client,
+            roomInfo: caller.identity.details[room]?.info ?? []
+        )
+        let body = publish.encodedBody(from: sender)
+        // Each message has a copy of the sender, so a small request can expand to many megabytes.
+        bytes += body.count
+        guard bytes <= 2 * edge.configuration.httpBody else {
+            fail(.contentTooLarge, "too large with the sender of each message: send fewer per request")
+            return false
+        }
+        command.messages.append(body)
+        return true
     }
 
     // MARK: Storing
@@ -106,16 +126,20 @@ final class StreamWriter {
     }
 
     private func store() {
-        guard let token = token(then: stored) else { return }
+        let pass: RoomPass
+        do { pass = try edge.gate.admit(access) } catch { return StreamFailure(error).send(to: request) }
+        // A refusal would no longer be the truth.
+        request.client = nil
+        guard let token = token(then: { [self] in stored($0, pass) }) else { return }
         edge.diagnostics.publishes?.expect(token, from: caller.identity, via: StreamEndpoint.transport)
-        edge.broker.perform(token, .stream(room, command))
+        edge.rooms.perform(token, pass) { .stream($0, command) }
     }
 
-    private func stored(_ result: StreamFeed.WriteResult) {
+    private func stored(_ result: StreamFeed.WriteResult, _ pass: RoomPass) {
         switch result {
         case .success(.stream(let receipt)): respond(receipt)
         case .success(let other): StreamFailure(.refused(other)).send(to: request)
-        case .failure(.operationsUnsupported): storeWithoutState()
+        case .failure(.operationsUnsupported): storeWithoutState(pass)
         case .failure(let error): StreamFailure(error).send(to: request)
         }
     }
@@ -144,6 +168,7 @@ final class StreamWriter {
             fail(.conflict, "producer sequence gap: expected \(number)", headers)
         case .generationWithoutStart: fail(.badRequest, "a new Producer-Epoch must start with Producer-Seq: 0")
         case .forbidden:
+            edge.policy.refuse(.publish, room, to: caller.identity, because: .backendOnly)
             fail(
                 .forbidden,
                 "permission denied: others have created or written to the room, so this needs auth.api_key"
@@ -167,14 +192,15 @@ final class StreamWriter {
     // MARK: Rooms without stream state
 
     /// In Redis mode and below feature level 4, every stored room is an open JSON stream.
-    private func storeWithoutState() {
+    private func storeWithoutState(_ pass: RoomPass) {
         let isPlain =
             command.options == StreamOptions() && !command.closes && command.producer == nil
             && command.writerSequence.isEmpty
         switch command.action {
-        case .append where isPlain, .appendOrCreate where isPlain: publish(command.messages[...])
+        case .append where isPlain, .appendOrCreate where isPlain: publish(command.messages[...], pass)
         case .create where isPlain && command.messages.isEmpty:
-            StreamReader(request, StreamQuery(), of: room, by: caller, grant: nil, isPublic: false).start()
+            let metadata = RoomPass(exempt: .followUp, room)
+            StreamReader(request, StreamQuery(), metadata, by: caller, grant: nil, isPublic: false).start()
         default:
             let reason = """
                 only JSON appends without producer headers, Stream-Seq or Stream-Closed are available in Redis mode, \
@@ -185,10 +211,10 @@ final class StreamWriter {
     }
 
     /// Publishes one message after the other, so that a failure leaves no hole.
-    private func publish(_ messages: ArraySlice<ArraySlice<UInt8>>) {
+    private func publish(_ messages: ArraySlice<ArraySlice<UInt8>>, _ pass: RoomPass) {
         let token = token { [self] result in
             switch result {
-            case .success where messages.count > 1: publish(messages.dropFirst())
+            case .success where messages.count > 1: publish(messages.dropFirst(), pass)
             case .success(let outcome):
                 succeed(isNew: true, outcome.accepted?.position.map { [StreamProtocol.nextOffset($0)] } ?? [])
             case .failure(let error):
@@ -198,6 +224,6 @@ final class StreamWriter {
         }
         guard let token, let body = messages.first else { return }
         edge.diagnostics.publishes?.expect(token, from: caller.identity, via: StreamEndpoint.transport)
-        edge.broker.publish(token, room: room, body: body, producer: nil, idempotencyKey: [], author: .unknown)
+        edge.rooms.publish(token, pass, body: body, producer: nil, idempotencyKey: [], author: .unknown)
     }
 }

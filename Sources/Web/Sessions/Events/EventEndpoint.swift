@@ -46,9 +46,8 @@ struct EventEndpoint {
         do throws(HTTPError) {
             var seen: Set<RoomName> = []
             named = try head.queryValues("room").map { RoomName($0) }.filter { seen.insert($0).inserted }
-            // The header is newer, because a browser reconnects with the same URL.
-            let header = head.fields.first("last-event-id") ?? []
-            lastEventID = header.isEmpty ? ArraySlice(try head.queryValue("last_event_id") ?? []) : header
+            let original = ArraySlice(try head.queryValue("last_event_id") ?? [])
+            lastEventID = try request.lastEventID() ?? original
         } catch {
             request.refuse(error.status, error.reason)
             return nil
@@ -58,7 +57,7 @@ struct EventEndpoint {
     private var edge: ClientEdge { request.edge }
 
     private func open() {
-        let (bytes, count) = (edge.configuration.roomNameBytes, edge.configuration.roomsPerConnection)
+        let (bytes, count) = (edge.configuration.roomNameBytes, edge.gate.roomsPerConnection)
         guard named.allSatisfy({ $0.count > 0 && ClientAdmission.isName($0.bytes, limit: bytes) }) else {
             return request.refuse(.badRequest, "room must be a name of 1 to \(bytes) bytes without control characters")
         }
@@ -71,7 +70,7 @@ struct EventEndpoint {
             guard let positions = EventPositions(rooms, areNamed: !named.isEmpty, after: lastEventID) else {
                 return request.refuse(.badRequest, "Last-Event-ID must be the id of an event of these rooms, or 0")
             }
-            let caller = edge.gate.caller(client, request.head, transport: EventEndpoint.transport)
+            let caller = edge.gate.caller(client, request, transport: EventEndpoint.transport)
             authorize(caller) { grants in
                 guard !edge.isDraining else { return request.refuseAdmission() }
                 let type = HTTPStreamTransport.eventStreamType
@@ -90,9 +89,11 @@ struct EventEndpoint {
         var grants: [RoomName: RoomGrant] = [:]
         var pending = named.count
         for room in named where request.isOpen {
-            edge.gate.read(room, by: caller) { result in
+            let subscription = AccessRequest(caller.identity, .subscribe(request.connection), in: room)
+            edge.gate.consult(about: subscription, for: caller) { result in
                 switch result {
-                case .failure(let refusal): request.refuse(refusal.status, "\(room): \(refusal.error.message)")
+                case .failure(let refusal):
+                    request.refuse(refusal.status, "\(room): \(refusal.error.message)", headers: refusal.headers)
                 case .success(let grant):
                     grants[room] = grant
                     pending -= 1

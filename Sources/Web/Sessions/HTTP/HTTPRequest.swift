@@ -17,6 +17,8 @@ final class HTTPRequest {
     /// The origin of the page that sent the request. Nil if there is none, or if it is not allowed.
     let origin: String?
     var answerRefusal: HTTPRoute.RefusalAnswer?
+    /// Set while the request of an identified client can still be stopped, so that revocations reach it.
+    var client: AdmittedClient?
     private let exchange: HTTPExchange
 
     init(_ head: HTTPRequestHead, on connection: ClientConnection, _ exchange: HTTPExchange) {
@@ -72,6 +74,13 @@ final class HTTPRequest {
         }
     }
 
+    /// The id of the last event that a reconnecting `EventSource` has seen. It is newer than any position in the URL,
+    /// which stays the same. Polyfills add it as a parameter instead of a header.
+    func lastEventID() throws(HTTPError) -> ArraySlice<UInt8>? {
+        if let header = head.fields.first("last-event-id"), !header.isEmpty { return header }
+        return try head.queryValues("lastEventId").last { !$0.isEmpty }?[...]
+    }
+
     // MARK: Work
 
     /// Reads the body, or refuses the request if it is too large, compressed or malformed.
@@ -105,11 +114,16 @@ final class HTTPRequest {
     /// Lasts as long as the connection.
     var allowance: PublishAllowance {
         get { exchange.allowance }
-        set { exchange.allowance = newValue }
+        _modify { yield &exchange.allowance }
     }
 
     /// Passes the connection's timer and events to the handler until the request is answered.
     func hold(by handler: any HeldRequest) { if isOpen { exchange.hold(by: handler) } else { handler.released() } }
+
+    var isHeld: Bool { isOpen && exchange.holder != nil }
+
+    /// Ends the request of a revoked user.
+    func revoke() { if isHeld { exchange.holder?.expel() } else { refuseToken(TokenRefusal.revoked.text) } }
 
     /// Sends a part of a response that the handler writes itself, and that ends with the connection.
     func send(_ bytes: [UInt8]) { if isOpen { exchange.send(bytes) } }

@@ -8,6 +8,8 @@ protocol HeldRequest: AnyObject {
     func becameWritable()
     /// The node is draining, so the response should be completed without further waiting.
     func windUp()
+    /// The client has lost its permission.
+    func expel()
     /// The request was answered, or its connection has ended.
     func released()
 }

@@ -41,8 +41,8 @@ package struct HookCaller {
     package let format: ClientFormat
     package let headers: ForwardedHeaders.List
 
-    /// Empty unless the client is authenticated.
-    package var user: [UInt8] { identity.isAuthenticated ? identity.user : [] }
+    /// Empty unless the client is authenticated, or a backend has signed its name.
+    package var user: [UInt8] { identity.hasProvenName ? identity.user : [] }
 }
 
 /// What a backend is asked about. Members that do not apply to the hook are empty.

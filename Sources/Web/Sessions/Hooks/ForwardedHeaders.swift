@@ -17,6 +17,9 @@ package struct ForwardedHeaders: Sendable {
         self.emulated = emulated.map { $0.lowercased() }
     }
 
+    /// - Parameter name: in lower case.
+    func passes(_ name: String) -> Bool { passed.contains(name) }
+
     package func select(from head: HTTPRequestHead) -> List {
         let fields = head.fields
         return passed.filter { fields.count(of: $0) > 0 }.map { name in

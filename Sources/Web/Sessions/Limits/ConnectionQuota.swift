@@ -18,14 +18,18 @@ package protocol ConnectionQuota: AnyObject, Sendable {
 
 /// The publish rate limit per user. All shards of a node share it.
 package protocol PublishQuota: AnyObject, Sendable {
-    func take(_ identity: Identity, at now: Instant) -> Bool
+    func take(_ identity: Identity, count: Int, at now: Instant) -> Bool
+    /// The most publications that can be taken at once. Nil means unlimited.
+    func burst(of identity: Identity) -> Int?
 }
 
 /// The connect and publish rate limits per IP address. All shards of a node share them.
 package protocol AddressQuota: AnyObject, Sendable {
     func takeUpgrade(from address: String, at now: Instant) -> Bool
     /// Rooms of critical priority have an allowance of their own, which other traffic cannot use up.
-    func takePublish(of identity: Identity, isCritical: Bool, at now: Instant) -> Bool
+    func takePublish(of identity: Identity, count: Int, isCritical: Bool, at now: Instant) -> Bool
+    /// As in `PublishQuota`.
+    func publishBurst(of identity: Identity) -> Int?
 }
 
 /// The quotas that count the clients of all nodes. All shards of a node share it.
@@ -34,8 +38,11 @@ package protocol ClusterQuota: AnyObject, Sendable {
     func permit(of identity: Identity, insteadOf former: (any ConnectionPermit)?) -> (any ConnectionPermit)?
     /// Returns nil if the namespace is at its connection limit.
     func permit(inNamespace prefix: [UInt8]) -> (any ConnectionPermit)?
-    /// Counts a publication, or returns which quota is used up.
-    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal?
+    /// Counts publications, or returns which quota is used up.
+    func publishRefusal(of identity: Identity, count: Int, inNamespace prefix: [UInt8], at now: Instant)
+        -> PolicyRefusal?
+    /// The most publications that each quota takes at once. Nil means unlimited.
+    func bursts(of identity: Identity, inNamespace prefix: [UInt8]) -> (user: Int?, namespace: Int?)
 }
 
 /// Counts one connection against a quota until this object is released.

@@ -8,15 +8,15 @@ package struct RateBuckets<Key: Hashable & Sendable>: Sendable {
 
     package init() {}
 
-    package func hasToken(_ rate: RateLimit, for key: Key, at now: Instant) -> Bool {
+    package func hasToken(_ rate: RateLimit, count: Int = 1, for key: Key, at now: Instant) -> Bool {
         var copy = fullAt[key] ?? 0
-        return rate.take(&copy, now: now)
+        return rate.take(&copy, count: count, now: now)
     }
 
-    /// Returns false if there is no token.
-    package mutating func take(_ rate: RateLimit, for key: Key, at now: Instant) -> Bool {
+    /// Returns false if there are too few tokens.
+    package mutating func take(_ rate: RateLimit, count: Int = 1, for key: Key, at now: Instant) -> Bool {
         sweep(at: now)
-        return rate.take(&fullAt[key, default: 0], now: now)
+        return rate.take(&fullAt[key, default: 0], count: count, now: now)
     }
 
     /// Removes tokens that take `nanoseconds` to refill, even if that leaves a debt. The bucket is full again within

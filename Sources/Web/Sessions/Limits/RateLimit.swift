@@ -1,3 +1,4 @@
+import Access
 import Hubs
 import Primitives
 
@@ -16,11 +17,11 @@ package struct RateLimit: Equatable, Sendable {
 
     var burst: Int { Int(tolerance / interval) + 1 }
 
-    /// Takes a token from the bucket that is full at `fullAt`. Returns false if there is none.
-    package func take(_ fullAt: inout UInt64, now: Instant) -> Bool {
-        let base = max(fullAt, now.nanoseconds)
-        guard base - now.nanoseconds <= tolerance else { return false }
-        fullAt = base + interval
+    /// Takes tokens from the bucket that is full at `fullAt`. Returns false, and takes none, if it has too few.
+    package func take(_ fullAt: inout UInt64, count: Int = 1, now: Instant) -> Bool {
+        let next = max(fullAt, now.nanoseconds) + interval * UInt64(count)
+        guard next - now.nanoseconds <= tolerance + interval else { return false }
+        fullAt = next
         return true
     }
 }
@@ -30,22 +31,48 @@ package protocol NodeBucket: Sendable {
     func take(_ rate: RateLimit, at now: Instant) -> Bool
 }
 
-/// The buckets of one connection: one for each rate-limited namespace to which it has published.
+/// The buckets of one connection: one for each rate-limited namespace to which it has published. A proxy sends the
+/// requests of many clients over one HTTP connection, so there each client has its own.
 struct PublishAllowance {
+    /// A user, or a guest or backend at one address.
+    private struct Owner: Hashable {
+        let namespace: Int32
+        let user: [UInt8]
+        let address: String
+        let key: String?
+    }
+
     private var buckets: [(namespace: Int32, fullAt: UInt64)] = []
+    private var bucketsByOwner: [Owner: UInt64]?
+    /// With this many owners, the full buckets are removed.
+    private var sweepAt: Int32 = 64
     /// The load shedder's decision on the last publish, until the session has acted on it.
     var admission: LoadShedder.Admission?
     /// False for HTTP requests, which the load shedder can reject but not slow down.
-    var canPause = false
+    var isOfSession = false
 
-    var isUnused: Bool { buckets.isEmpty }
+    var isUnused: Bool { buckets.isEmpty && bucketsByOwner == nil }
 
-    mutating func take(_ rate: RateLimit, namespace: Int32, now: Instant) -> Bool {
-        var row = 0
-        while row < buckets.count, buckets[row].namespace != namespace { row += 1 }
-        if row == buckets.count { buckets.append((namespace, 0)) }
-        // A reload may have changed the rate. A bucket from before that is at worst empty.
-        buckets[row].fullAt = min(buckets[row].fullAt, now.nanoseconds + rate.tolerance + rate.interval)
-        return rate.take(&buckets[row].fullAt, now: now)
+    mutating func take(_ count: Int, _ rate: RateLimit, namespace: Int32, by identity: Identity, now: Instant) -> Bool {
+        func take(from fullAt: inout UInt64) -> Bool {
+            // A reload may have changed the rate. A bucket from before that is at worst empty.
+            fullAt = min(fullAt, now.nanoseconds + rate.tolerance + rate.interval)
+            return rate.take(&fullAt, count: count, now: now)
+        }
+        if isOfSession {
+            var row = 0
+            while row < buckets.count, buckets[row].namespace != namespace { row += 1 }
+            if row == buckets.count { buckets.append((namespace, 0)) }
+            return take(from: &buckets[row].fullAt)
+        }
+        var owners = bucketsByOwner.take() ?? [:]
+        defer { bucketsByOwner = owners }
+        if owners.count >= sweepAt {
+            owners = owners.filter { $0.value > now.nanoseconds }
+            sweepAt = Int32(clamping: max(64, 2 * owners.count))
+        }
+        let address = identity.user.isEmpty ? identity.address : ""
+        let owner = Owner(namespace: namespace, user: identity.user, address: address, key: identity.key?.name)
+        return take(from: &owners[owner, default: 0])
     }
 }

@@ -100,19 +100,38 @@ final class PlainSession: ClientSession, SessionProtocol {
         }
         var payload: [UInt8] = []
         PlainEncoder.appendMessage(content: content, user: user, room: room, to: &payload)
-        gate.publish(PublishRequest(channel: target.bytes, json: payload[...])) { [self] decision in
+        let request = PublishRequest(channel: target.bytes, json: payload[...])
+        let isComplete = room != nil && identity.isAuthenticated
+        guard gate.mayAskHook else {
+            do { publish(request, try gate.admit(publishing: request), isComplete: isComplete, id) } catch {
+                refuse(error.error, id)
+            }
+            return
+        }
+        gate.publish(request) { [self] decision in
             switch decision {
-            case .success(let request): publish(request, id)
+            case .success(let admitted): publish(admitted.message, admitted.pass, isComplete: false, id)
             case .failure(let refusal): refuse(refusal.error, id)
             }
         }
     }
 
-    private func publish(_ request: PublishRequest, _ id: ArraySlice<UInt8>) {
-        edge.broker.publish(
+    /// - Parameter isComplete: the payload is known to name its true user and room.
+    private func publish(_ request: PublishRequest, _ pass: RoomPass, isComplete: Bool, _ id: ArraySlice<UInt8>) {
+        var request = request
+        var sender = identity.isGuest ? nil : gate.sender(of: request)
+        // With a sender, clients of `/ws` get the payload with its user and room replaced. A broadcast has no room, and
+        // a guest or the publish hook may have chosen the name, so these go without.
+        if let user = sender?.user, !isComplete,
+            PlainAttribution.correct(request.data, user: user, room: request.channel) != request.data
+        {
+            sender = nil
+        }
+        if sender == nil { gate.attribution.tagSender(of: &request) }
+        edge.rooms.publish(
             RequestToken(session: self.id, command: number(for: id)),
-            room: RoomName(request.channel),
-            body: request.encodedBody(),
+            pass,
+            body: request.encodedBody(from: sender),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
@@ -158,8 +177,6 @@ final class PlainSession: ClientSession, SessionProtocol {
             takesOver = memberships[row].isServerSide && !isServerSide
             if takesOver { stay = takeOver(row) }
             failure = takesOver ? nil : .alreadySubscribed
-        } else if !isServerSide, clientSideRooms >= edge.configuration.roomsPerConnection {
-            failure = RequestError.tooManySubscriptions.clientError
         } else {
             failure = nil
         }

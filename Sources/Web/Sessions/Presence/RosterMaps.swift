@@ -24,13 +24,13 @@ final class RosterMaps {
     subscript(channel: RoomName) -> RosterMap? { byChannel[channel] }
 
     /// Returns the map of a room's members, creating it if necessary. Nil if there are too many.
-    func findOrCreate(_ channel: RoomName, _ kind: MapRequest.Kind, of room: RoomName) -> RosterMap? {
+    func findOrCreate(_ channel: RoomName, _ kind: MapRequest.Kind, _ pass: RoomPass) -> RosterMap? {
         if let known = byChannel[channel] { return known }
         guard bySerial.count < RosterMaps.countMax else { return nil }
         let map = RosterMap(
             channel,
             kind,
-            serial: context.broker.followRoster(of: room),
+            serial: context.rooms.followRoster(pass),
             epoch: context.loop.randomNumber() | 1,
             at: context.now
         )

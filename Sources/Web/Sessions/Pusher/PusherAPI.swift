@@ -105,16 +105,24 @@ final class PusherAPI {
     private func trigger(_ triggers: [PusherTrigger], respond encode: @escaping Encoder) throws(PusherError) {
         let edge = request.edge
         var calls: [ServerCall] = []
+        var batches: [Int32: (room: RoomName, count: Int)] = [:]
         // One bad event fails the request before any is published.
         for trigger in triggers {
             try app.expectRoom(of: trigger.channel, toFit: edge.configuration.roomNameBytes)
             let room = app.room(of: trigger.channel)
-            let limit = edge.namespaces[edge.namespaces.row(of: room)].maxMessageSize
+            let namespace = edge.namespaces.row(of: room)
+            batches[namespace, default: (room, 0)].count += 1
+            let limit = edge.namespaces[namespace].maxMessageSize
             guard trigger.data.count <= limit else {
                 edge.policy.deny(.publish, room, to: backend, because: .messageSize)
                 return fail(.contentTooLarge, "the event has \(trigger.data.count) bytes, and the limit is \(limit)")
             }
             calls.append(.publish(trigger.event.request(toPublish: trigger.data, in: room.bytes)))
+        }
+        for batch in batches.values where batch.count > 1 {
+            do { try edge.gate.checkBurst(of: batch.count, in: batch.room, by: backend) } catch {
+                return fail(error.status, error.error.message)
+            }
         }
         let channels = triggers.map { PusherChannelInfo($0.channel, $0.attributes) }
         let wantsInfo = channels.contains { !$0.attributes.isEmpty }

@@ -48,7 +48,13 @@ final class PusherCounts {
             context.broker.enter(session.id, room: room, as: member, watches: false)
         }
         let channel =
-            byRoom[room] ?? Channel(name, room, serial: context.broker.followRoster(of: room), now: context.now)
+            byRoom[room]
+            ?? Channel(
+                name,
+                room,
+                serial: context.rooms.followRoster(RoomPass(exempt: .followUp, room)),
+                now: context.now
+            )
         (byRoom[room], bySerial[channel.serial]) = (channel, channel)
         channel.listeners[session.id] = 0
         context.calledBroker()

@@ -1,4 +1,5 @@
 import ClientProtocol
+import Rooms
 
 /// The events that all Pusher subscribers of a room get.
 struct PusherEncoding: PushEncoding {
@@ -6,7 +7,8 @@ struct PusherEncoding: PushEncoding {
     var name: String { "pusher" }
 
     func append(_ publication: RoomPublication, to out: inout [UInt8]) {
-        PusherMessage.append(publication.outgoing, room: publication.room, to: &out)
+        let sender = publication.body.sender.map { (user: $0.user, client: $0.client) }
+        PusherMessage.append(publication.outgoing, from: sender, room: publication.room, to: &out)
     }
 
     func append(_ loss: MessageLoss, to out: inout [UInt8]) {

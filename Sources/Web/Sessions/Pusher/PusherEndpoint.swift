@@ -36,9 +36,12 @@ enum PusherEndpoint {
                 return refuse(code, "the Pusher protocol must be 5, 6 or 7", as: .request)
             }
         }
-        ClientAdmission(request).admit(as: Identity()) { client in
+        let admission = ClientAdmission(request, offeredToken: upgrade.token)
+        admission.admit(as: Identity()) { client in
             guard let link = upgrade.accept(subprotocol: nil) else { return }
-            let session = PusherSession(link, client, of: app, socketID: PusherSockets.newID(request.edge.context.loop))
+            let login = app.settings.sharesRooms && request.edge.knowsUsers ? PusherLogin(admission) : nil
+            let socketID = PusherSockets.newID(request.edge.context.loop)
+            let session = PusherSession(link, client, of: app, socketID: socketID, login: login)
             link.start(session)
             session.begin()
         }

@@ -51,7 +51,8 @@ final class PusherPresence {
         let socketID = session.connectionID[...]
         let member = PresenceMember(client: socketID, user: user.id[...], roomInfo: user.info[...], since: context.wall)
         context.broker.enter(session.id, room: room, as: member, watches: false)
-        let channel = byRoom[room] ?? Channel(name, room, serial: context.broker.followRoster(of: room))
+        let channel =
+            byRoom[room] ?? Channel(name, room, serial: context.rooms.followRoster(RoomPass(exempt: .followUp, room)))
         (byRoom[room], bySerial[channel.serial]) = (channel, channel)
         if channel.listeners[session.id] == nil { channel.newcomers[socketID] = (session.id, user.id) }
         context.calledBroker()

@@ -32,12 +32,20 @@ final class PusherSession: ClientSession, SessionProtocol {
     /// The socket id.
     let connectionID: [UInt8]
     private let app: PusherApp
+    /// Backends sign the socket id, so no signature is older than this.
+    private let openedAt: Timestamp
     private var user: PusherUser?
+    /// Nil if the app's public channels need no login.
+    private var login: PusherLogin?
+    /// The name that the client had before its current one, from a presence channel or its login.
+    private var formerName: [UInt8] = []
     private var subscriptions: [RoomName: Subscription] = [:]
     private var clientEventsFullAt: UInt64 = 0
 
-    init(_ link: SessionLink, _ client: AdmittedClient, of app: PusherApp, socketID: [UInt8]) {
+    init(_ link: SessionLink, _ client: AdmittedClient, of app: PusherApp, socketID: [UInt8], login: PusherLogin?) {
         self.app = app
+        self.login = login
+        openedAt = link.connection.edge.wall
         connectionID = socketID
         super.init(link, client, PusherEncoding())
     }
@@ -89,22 +97,55 @@ final class PusherSession: ClientSession, SessionProtocol {
             throw PusherError("this connection is signed in as another user; reconnect to change")
         }
         var claims = TokenClaims()
-        (claims.user, claims.info, claims.issued) = (app.qualified(user: signed.id), signed.info, edge.wall)
-        guard connection.acquirePermit(of: Identity(claims)) else {
-            return close(
-                Disconnect(code: Disconnect.tooManyRequests.code, reason: "this user has too many connections")
-            )
-        }
+        (claims.user, claims.info, claims.issued) = (app.qualified(user: signed.id), signed.info, openedAt)
+        // Subscriptions that the login has allowed must not outlive it.
+        claims.end = identity.end
+        guard mayBecome(Identity(claims)) else { return }
+        if user == nil, identity.isAuthenticated { formerName = identity.user }
         authenticate(claims)
-        user = signed
+        (user, login) = (signed, nil)
         send(message: PusherMessage.signedIn(userData: userData))
     }
 
-    /// Echo does not sign in, so a Laravel backend knows its users' connections only by their presence channels.
-    func hasAlias(_ name: ArraySlice<UInt8>) -> Bool {
-        guard user == nil, name.starts(with: app.settings.roomPrefix) else { return false }
-        let id = name.dropFirst(app.settings.roomPrefix.count)
-        return subscriptions.values.contains { $0.member?.id[...] == id }
+    // MARK: Names
+
+    /// Counts the connection for a user. Returns false after closing it, with a code that makes the client return.
+    private func mayBecome(_ named: Identity) -> Bool {
+        if edge.authenticator.isRevoked(named) {
+            // With a new socket id, the backend has to sign again.
+            close(Disconnect(.overCapacity, TokenRefusal.revoked.text))
+        } else if !connection.acquirePermit(of: named) {
+            close(Disconnect(code: Disconnect.tooManyRequests.code, reason: "this user has too many connections"))
+        }
+        return !hasEnded
+    }
+
+    /// Adopts the identity from the handshake, unless the client has signed in since.
+    func loggedIn(_ claims: TokenClaims) {
+        guard !hasEnded, user == nil else { return }
+        let known = identity.user
+        var named = Identity(claims)
+        if claims.user.isEmpty, !known.isEmpty { named.vouch(for: known, since: openedAt) }
+        guard mayBecome(named) else { return }
+        authenticate(claims)
+        if named.user == claims.user { formerName = known } else { vouch(for: known, since: openedAt) }
+    }
+
+    /// Echo does not sign in, so a Laravel backend knows its users' connections only by their presence channels. The
+    /// first of these names counts for limits. Returns false after closing the session.
+    private func adopt(_ member: PusherUser) -> Bool {
+        guard user == nil else { return true }
+        var named = identity
+        named.vouch(for: app.qualified(user: member.id), since: openedAt)
+        guard identity.user.isEmpty || edge.authenticator.isRevoked(named) else { return true }
+        guard mayBecome(named) else { return false }
+        vouch(for: named.user, since: openedAt)
+        return true
+    }
+
+    var aliases: [[UInt8]] {
+        let members = user == nil ? subscriptions.values.compactMap(\.member) : []
+        return members.map { app.qualified(user: $0.id) } + (formerName.isEmpty ? [] : [formerName])
     }
 
     // MARK: Client events
@@ -121,24 +162,28 @@ final class PusherSession: ClientSession, SessionProtocol {
             throw .rejected("the app's client_event_rate is exceeded")
         }
         let event = PusherEvent(name: name, excluding: connectionID, isFromClient: true, user: subscription.member?.id)
-        gate.publish(event.request(toPublish: data, in: room.bytes)) { [self] result in
+        var request = event.request(toPublish: data, in: room.bytes)
+        if app.settings.sharesRooms { gate.attribution.correctPayload(of: &request) }
+        gate.publish(request) { [self] result in
             switch result {
-            case .success(let request): publish(request, as: event, in: channel)
+            case .success(let admitted): publish(admitted.message, admitted.pass, as: event, in: channel)
             case .failure(let refusal): send(message: PusherMessage.error(.rejected(refusal.error.message)))
             }
         }
     }
 
-    private func publish(_ request: PublishRequest, as event: PusherEvent, in channel: PusherChannel) {
-        // A publish hook may have replaced the data, but the tags have to stay.
-        let body = MessageBody(payload: request.data, isJSON: !request.isBinary, tags: event.tags[...])
-        edge.broker.publish(
+    private func publish(_ request: PublishRequest, _ pass: RoomPass, as event: PusherEvent, in channel: PusherChannel)
+    {
+        var request = request
+        request.tags = event.tags(adding: request.tags)[...]
+        edge.rooms.publish(
             RequestToken(session: id, command: edge.nextRequestNumber()),
-            room: app.room(of: channel),
-            body: body.encoded()[...],
+            pass,
+            // Pusher clients learn the sender from the tags.
+            body: request.encodedBody(from: app.settings.sharesRooms ? gate.sender(of: request) : nil),
             producer: nil,
-            idempotencyKey: [],
-            author: edge.policy.author(identity)
+            idempotencyKey: request.idempotencyKey,
+            author: edge.policy.author(identity, of: request)
         )
         asked()
         // Not after the broker's answer, which a client could evade by closing its connection.
@@ -168,15 +213,30 @@ final class PusherSession: ClientSession, SessionProtocol {
                 start(subscription, in: room) { ($0.hasToken, $0.details.mayPublish) = (true, true) }
             }
         }
+        guard let login else { return subscribe(subscription, inShared: room) }
+        let proceed: SessionGate.Done<Void> = { [self] result in
+            guard !hasEnded else { return }
+            if case .failure(let refusal) = result, user == nil { return refuse(subscription, refusal) }
+            subscribe(subscription, inShared: room)
+        }
+        gate.wait(in: room, proceed) { [self] in login.admit(self, $0) }
+    }
+
+    private func subscribe(_ subscription: Subscription, inShared room: RoomName) {
         gate.subscribe(to: room) { [self] result in
             switch result {
             case .success(let grant): start(subscription, in: room) { admit(&$0, by: grant) }
-            case .failure(let refusal) where refusal.error.isTemporary:
-                close(Disconnect(.overCapacity, "a subscription cannot be authorized now"))
-            case .failure(let refusal):
-                refuse(name, refusal.status, "\(refusal.error.message): see the namespace of the shared room \(room)")
+            case .failure(let refusal): refuse(subscription, refusal, ": see the namespace of the shared room \(room)")
             }
         }
+    }
+
+    /// Pusher's clients never repeat a subscription that has failed, so a temporary refusal makes them reconnect.
+    private func refuse(_ subscription: Subscription, _ refusal: RoomRefusal, _ hint: String = "") {
+        guard !refusal.error.isTemporary else {
+            return close(Disconnect(.overCapacity, "a subscription cannot be authorized now"))
+        }
+        refuse(subscription.channel.name, refusal.status, refusal.error.message + hint)
     }
 
     private func authorized(_ channel: PusherChannel, _ auth: [UInt8], _ channelData: [UInt8]?) throws(PusherError)
@@ -209,9 +269,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             guard known.member == nil else { return edge.pusherPresence.listAgain(room, for: self) }
             return send(message: PusherMessage.subscribed(to: channel))
         }
-        guard clientSideRooms < edge.configuration.roomsPerConnection else {
-            return refuse(channel.name, .tooManyRequests, "too many channels: see limits.rooms_per_connection")
-        }
+        if let member = subscription.member, !adopt(member) { return }
         subscriptions[room] = subscription
         var membership = membership(room, for: edge.nextRequestNumber(), isServerSide: false)
         granting(&membership)
@@ -236,7 +294,11 @@ final class PusherSession: ClientSession, SessionProtocol {
         case .failure(let error):
             failed(toJoin: room)
             unsubscribe(from: room)
-            refuse(subscription.channel.name, ServerCalls.Failure(error.clientError).status, error.clientError.message)
+            guard error != .tooManySubscriptions else {
+                let reason = "too many channels: see limits.rooms_per_connection"
+                return refuse(subscription.channel.name, .tooManyRequests, reason)
+            }
+            refuse(subscription, RoomRefusal(error.clientError, ServerCalls.Failure(error.clientError).status))
         }
     }
 
@@ -263,7 +325,8 @@ final class PusherSession: ClientSession, SessionProtocol {
         let token = RequestToken(session: id, command: edge.nextRequestNumber())
         subscriptions[room]?.stage = .searchingCache(request: token.command, pagesLeft: pagesLeft - 1)
         let end = Position(epoch: 0, offset: offset)
-        edge.broker.history(token, room: room, since: end, limit: PusherSession.cacheSearch.pageSize, reverse: true)
+        let pass = RoomPass(exempt: .followUp, room)
+        edge.rooms.history(token, pass, since: end, limit: PusherSession.cacheSearch.pageSize, reverse: true)
         asked()
     }
 
@@ -326,7 +389,9 @@ final class PusherSession: ClientSession, SessionProtocol {
         leave(room)
         edge.pusherPresence.leave(self, room)
         edge.pusherCounts.leave(id, room)
-        webhook?.report(subscription.channel, as: subscription.member, isEnd: true)
+        if subscription.stage == .confirmed {
+            webhook?.report(subscription.channel, as: subscription.member, isEnd: true)
+        }
         resumeRooms()
     }
 
@@ -335,6 +400,11 @@ final class PusherSession: ClientSession, SessionProtocol {
         unsubscribe(from: room)
         refuse(channel.name, .forbidden, "the server has ended the subscription")
         return true
+    }
+
+    /// The client only subscribes again when it reconnects.
+    func expel(from room: RoomName, _ reason: UnsubscribeCode) {
+        if reason.resubscribes { close(.expired) } else { _ = dismiss(from: room) }
     }
 
     /// The protocol has no positions, so the server joins the room again.
@@ -380,7 +450,7 @@ final class PusherSession: ClientSession, SessionProtocol {
                 return PusherWebhookFeed.visitCost * subscriptions.count
             }
         }
-        subscriptions = [:]
+        (subscriptions, login) = ([:], nil)
     }
 }
 

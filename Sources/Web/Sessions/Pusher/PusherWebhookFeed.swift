@@ -21,9 +21,9 @@ struct PusherWebhookFeed {
 
     func write(_ event: PusherWebhookEvent) {
         guard wants(event.name) else { return }
-        context.broker.publish(
+        context.rooms.publish(
             .nobody,
-            room: app.settings.webhookRoom,
+            RoomPass(exempt: .webhook, app.settings.webhookRoom),
             body: MessageBody(payload: event.json[...]).encoded()[...],
             producer: nil,
             idempotencyKey: [],

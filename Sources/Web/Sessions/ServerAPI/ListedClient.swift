@@ -36,7 +36,9 @@ extension ClientSession: ListedClient {
     var listedID: [UInt8] { dialect.connectionID }
     var roomCount: Int { memberships.count }
 
-    func belongs(to user: ArraySlice<UInt8>) -> Bool { identity.user[...] == user || dialect.hasAlias(user) }
+    func belongs(to user: ArraySlice<UInt8>) -> Bool {
+        identity.user[...] == user || dialect.aliases.contains { $0[...] == user }
+    }
     func isIn(_ room: RoomName) -> Bool { memberships.contains { $0.name == room } }
 
     func describe(in record: inout ConnectionRecord) {

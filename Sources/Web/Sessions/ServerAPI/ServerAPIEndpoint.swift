@@ -79,7 +79,7 @@ struct ServerAPIEndpoint {
         }
         var identity = Identity(key: key)
         let isAudited = edge.configuration.audit != nil || edge.configuration.denials != nil
-        if !hasKey || isAudited || edge.diagnostics.publishes != nil {
+        if !hasKey || isAudited || edge.namespaces.haveRates || edge.diagnostics.publishes != nil {
             identity.address = request.clientAddress
         }
         request.call(call, by: identity, then: answer)

@@ -94,7 +94,8 @@ struct ServerCalls {
             }
             let token = RequestToken(session: run.first.session, command: run.first.command + UInt64(row))
             name(&run.steps[row])
-            let failure = ask(run.steps[row], by: run.identity, token)
+            var failure: Failure?
+            do { try ask(run.steps[row], by: run.identity, token) } catch { failure = error }
             run.outcomes.append(failure.map { .failure($0) })
             guard failure == nil else { continue }
             run.unanswered += 1
@@ -184,8 +185,8 @@ struct ServerCalls {
 
     // MARK: Requests to the broker
 
-    /// Sends a step to the broker, or returns why it is refused.
-    private mutating func ask(_ step: ServerCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+    /// Sends a step to the broker.
+    private mutating func ask(_ step: ServerCall, by identity: Identity, _ token: RequestToken) throws(Failure) {
         edge.diagnostics.publishes?.expect(token, from: identity, via: "api")
         if let key = identity.key, !step.isCovered(by: key) {
             let reason = "the call is outside the prefixes of the API key \(key.name)"
@@ -193,54 +194,56 @@ struct ServerCalls {
             if case .publish(let request) = step {
                 edge.diagnostics.traceRefusal(of: identity, in: RoomName(request.channel), "publish: \(reason)")
             }
-            return Failure(ClientError(code: 103, message: "permission denied: \(reason)"))
+            throw Failure(ClientError(code: 103, message: "permission denied: \(reason)"))
         }
         switch step {
-        case .publish(let request): return publish(request, by: identity, token)
+        case .publish(let request): try publish(request, by: identity, token)
         case .history(let request):
-            let refusal = edge.policy.readRefusal(of: RoomName(request.channel), by: identity)
-            return (refusal ?? edge.requestHistory(request, by: identity, token)).map { Failure($0) }
+            let pass = try admit(AccessRequest(identity, .read, in: RoomName(request.channel)))
+            if let error = edge.requestHistory(request, pass, token) { throw Failure(error) }
         case .presence(let channel, let page):
-            return ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
-        case .presenceStats(let channel): return ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
+            try ask(query: PresenceQuery(RoomName(channel), page), by: identity, token)
+        case .presenceStats(let channel): try ask(query: PresenceQuery(room: RoomName(channel)), by: identity, token)
         case .historyRemove(let channel):
-            guard identity.isBackend else { return refuseWithoutKey(identity) }
-            edge.policy.audit(.publish, RoomName(channel), by: identity)
-            edge.broker.perform(token, .clear(RoomName(channel)))
+            let pass = try manage(RoomName(channel), by: identity)
+            edge.rooms.perform(token, pass) { .clear($0) }
         case .scheduled(let channel, let cursor, let limit):
-            // A client with read-only access must not see scheduled messages before they are due.
-            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity)
-                ?? edge.policy.readRefusal(of: RoomName(channel), by: identity)
-            {
-                return Failure(refusal)
-            }
+            let pass = try admit(AccessRequest(identity, .listScheduled, in: RoomName(channel)))
             let place = SchedulePosition(due: cursor.due, serial: cursor.serial)
-            edge.broker.scheduled(token, room: RoomName(channel), after: place, limit: limit)
+            edge.rooms.scheduled(token, pass, after: place, limit: limit)
         case .unschedule(let channel, let id):
-            if let refusal = edge.policy.refusal(of: .publish, in: RoomName(channel), by: identity) {
-                return Failure(refusal)
-            }
-            edge.broker.perform(token, .cancel(RoomName(channel), id: Array(id)))
-        case .sessions(let call): return ask(everyNode: call, by: identity, token)
-        case .table(let call): return ask(call, by: identity, token)
+            let pass = try admit(AccessRequest(identity, .unschedule, in: RoomName(channel)))
+            edge.rooms.perform(token, pass) { .cancel($0, id: Array(id)) }
+        case .sessions(let call): if let failure = ask(everyNode: call, by: identity, token) { throw failure }
+        case .table(let call): try ask(call, by: identity, token)
         case .webhookRetry(let name):
-            guard identity.isBackend else { return refuseWithoutKey(identity) }
-            let room = RoomForwarder.deadLetterRoom(of: name)
-            guard edge.configuration.deadLetterRooms.contains(room) else {
-                return Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
+            let pass = try manage(RoomForwarder.deadLetterRoom(of: name), by: identity)
+            guard edge.configuration.deadLetterRooms.contains(pass.room) else {
+                throw Failure(ClientError(code: 102, message: "no [[webhook]] has this name"))
             }
-            edge.broker.publish(
+            edge.rooms.publish(
                 token,
-                room: room,
+                pass,
                 body: RoomForwarder.retry,
                 producer: nil,
                 idempotencyKey: [],
                 author: .unknown
             )
-        case .invalid(let error): return Failure(error)
+        case .invalid(let error): throw Failure(error)
         case .broadcast, .batch, .pipeline, .changes, .report: preconditionFailure("these consist of steps")
         }
-        return nil
+    }
+
+    private mutating func admit(_ request: AccessRequest) throws(Failure) -> RoomPass {
+        let gate = edge.gate
+        do { return try gate.admit(request, &allowance) } catch {
+            throw Failure(status: error.status, error: error.error)
+        }
+    }
+
+    private mutating func manage(_ room: RoomName, by identity: Identity) throws(Failure) -> RoomPass {
+        guard identity.isBackend else { throw refuseWithoutKey(identity) }
+        return try admit(AccessRequest(identity, .manage, in: room))
     }
 
     /// Without an API key, any request from loopback is accepted, including those that a local load balancer forwards.
@@ -271,29 +274,25 @@ struct ServerCalls {
         return nil
     }
 
-    private mutating func ask(_ call: TableCall, by identity: Identity, _ token: RequestToken) -> Failure? {
+    private mutating func ask(_ call: TableCall, by identity: Identity, _ token: RequestToken) throws(Failure) {
         let room = RoomName(call.channel)
-        guard edge.policy.isKeyed(room) else { return Failure(.notKeyed) }
+        guard edge.policy.isKeyed(room) else { throw Failure(.notKeyed) }
         let query: TableQuery
         switch call.action {
-        case .change(let request, let mode): return change(request, mode, by: identity, token)
+        case .change(let request, let mode): return try change(request, mode, by: identity, token)
         case .clear:
-            guard identity.isBackend else { return refuseWithoutKey(identity) }
-            guard !edge.configuration.ownRooms.contains(room) else {
+            guard !identity.isBackend || !edge.configuration.ownRooms.contains(room) else {
                 edge.policy.deny(.publish, room, to: identity, because: .reservedRoom)
-                return Failure(.permissionDenied)
+                throw Failure(.permissionDenied)
             }
-            edge.policy.audit(.publish, room, by: identity)
-            edge.broker.perform(token, .clearTable(room))
-            return nil
+            let pass = try manage(room, by: identity)
+            return edge.rooms.perform(token, pass) { .clearTable($0) }
         case .read(let key, let limit): query = TableQuery(room: room, after: key, limit: limit)
         case .readKey(let key): query = TableQuery(room: room, only: key)
         case .count: query = TableQuery(room: room, limit: 0)
         }
-        if let refusal = edge.policy.readRefusal(of: room, by: identity) { return Failure(refusal) }
-        edge.policy.audit(.read, room, by: identity)
-        edge.broker.table(token, query: query)
-        return nil
+        let pass = try admit(AccessRequest(identity, .read, in: room))
+        edge.rooms.table(token, pass, query: query)
     }
 
     private mutating func change(
@@ -301,48 +300,39 @@ struct ServerCalls {
         _ mode: TableCall.KeyMode,
         by identity: Identity,
         _ token: RequestToken
-    ) -> Failure? {
+    ) throws(Failure) {
         let room = RoomName(request.channel)
         if let error = edge.policy.refusal(ofUnsupported: request.unsupported.map(\.description), in: room) {
             edge.diagnostics.refused(identity, in: room, "publish: \(error.message)")
-            return Failure(error)
+            throw Failure(error)
         }
         let rules = edge.namespaces.table(edge.namespaces.row(of: room)) ?? TableRules()
         // Otherwise anyone could overwrite other clients' rows.
-        guard identity.isBackend || rules.clientKey == .any else { return refuseWithoutKey(identity) }
+        guard identity.isBackend || rules.clientKey == .any else { throw refuseWithoutKey(identity) }
         let discardsDeadLetter =
             identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
-        if !discardsDeadLetter,
-            let refusal = edge.policy.publishRefusal(
-                of: room,
-                bytes: request.data.count,
-                isKeyed: true,
-                by: identity,
-                &allowance
-            )
-        {
-            return Failure(status: refusal.status, error: refusal.error)
-        }
+        let operation: AccessRequest.Operation =
+            discardsDeadLetter ? .manage : .publish(count: 1, largest: request.data.count, isKeyed: true)
+        let pass = try admit(AccessRequest(identity, operation, in: room))
         var command = request.change(request.key ?? [], mode, rules, from: nil)
         command.author = edge.policy.author(identity, of: request)
-        edge.broker.change(token, command)
-        return nil
+        edge.rooms.change(token, pass, command)
     }
 
-    private func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) -> Failure? {
-        if let error = edge.policy.presenceRefusal(of: query.room, by: identity) { return Failure(error) }
-        edge.broker.presence(token, query: query)
-        return nil
+    private mutating func ask(query: PresenceQuery, by identity: Identity, _ token: RequestToken) throws(Failure) {
+        let pass = try admit(AccessRequest(identity, .presence, in: query.room))
+        edge.rooms.presence(token, pass, query: query)
     }
 
-    private mutating func publish(_ request: PublishRequest, by identity: Identity, _ token: RequestToken) -> Failure? {
+    private mutating func publish(_ request: PublishRequest, by identity: Identity, _ token: RequestToken)
+        throws(Failure)
+    {
         let room = RoomName(request.channel)
         if let error = edge.policy.refusal(ofUnsupported: request.unsupported.map(\.description), in: room) {
-            return Failure(error)
+            throw Failure(error)
         }
-        if let refusal = edge.policy.publishRefusal(of: room, bytes: request.data.count, by: identity, &allowance) {
-            return Failure(status: refusal.status, error: refusal.error)
-        }
+        let operation = AccessRequest.Operation.publish(count: 1, largest: request.data.count, isKeyed: false)
+        let pass = try admit(AccessRequest(identity, operation, in: room))
         if let schedule = request.schedule {
             var message = ScheduledMessage(
                 id: Array(schedule.id),
@@ -351,18 +341,16 @@ struct ServerCalls {
                 body: Array(request.encodedBody())
             )
             message.author = edge.policy.author(identity, of: request)
-            edge.broker.perform(token, .schedule(room, message, delay: schedule.delay))
-            return nil
+            return edge.rooms.perform(token, pass) { .schedule($0, message, delay: schedule.delay) }
         }
-        edge.broker.publish(
+        edge.rooms.publish(
             token,
-            room: room,
+            pass,
             body: request.encodedBody(),
             producer: request.producerStamp,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
         )
-        return nil
     }
 }
 

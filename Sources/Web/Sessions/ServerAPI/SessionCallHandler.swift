@@ -27,12 +27,20 @@ package struct EdgeAnswer: Sendable {
 /// it in memory, whether or not a backend ever asks.
 struct SessionCallHandler {
     private let context: EdgeContext
+    private let connections: ConnectionRegistry
     private let sessions: SessionRegistry
     private let streams: StreamFeeds
     private let dispatcher: PublicationDispatcher
 
-    init(context: EdgeContext, sessions: SessionRegistry, streams: StreamFeeds, dispatcher: PublicationDispatcher) {
+    init(
+        context: EdgeContext,
+        connections: ConnectionRegistry,
+        sessions: SessionRegistry,
+        streams: StreamFeeds,
+        dispatcher: PublicationDispatcher
+    ) {
         self.context = context
+        self.connections = connections
         self.sessions = sessions
         self.streams = streams
         self.dispatcher = dispatcher
@@ -55,6 +63,11 @@ struct SessionCallHandler {
         case .disconnect(let disconnect):
             for session in chosen { session.close(disconnect) }
             for reader in readers { if disconnect.reconnects { reader.windUp() } else { reader.expel() } }
+            let applicants = connections.identifiedRequests.compactMap { Applicant($0) }.filter {
+                $0.matches(call.filter)
+            }
+            for applicant in applicants { applicant.turnAway(disconnect) }
+            answer.report.matched += applicants.count
         case .refresh(let end):
             for session in chosen { session.setTokenExpiry(to: end) }
             for reader in readers { reader.limitAccess(until: end) }

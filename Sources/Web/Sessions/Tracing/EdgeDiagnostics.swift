@@ -144,6 +144,10 @@ extension PolicyRefusal {
         case .reservedRoom: "only the nodes write to this room"
         case .overload: "shed under overload, because the room's priority is low"
         case .hook: "the backend's hook has not agreed"
+        case .revoked: "the user is revoked"
+        case .expired: "the token or the hook's consent has expired"
+        case .roomLimit: "over limits.rooms_per_connection"
+        case .backendOnly: "it needs auth.api_key"
         }
     }
 }

@@ -17,13 +17,13 @@ package final class PublishTracer: PublishObserver {
     private static let pendingMax = 16_384
 
     private let recorder: TraceRecorder
-    private let broker: any EdgeBroker
+    private let broker: any SessionBroker
     private let findClient: (SessionID) -> TracedClient?
     private var pending: [RequestToken: [Pending]] = [:]
     private var pendingCount = 0
     private var caller: (token: RequestToken, client: TracedClient)?
 
-    init(_ recorder: TraceRecorder, broker: any EdgeBroker, findClient: @escaping (SessionID) -> TracedClient?) {
+    init(_ recorder: TraceRecorder, broker: any SessionBroker, findClient: @escaping (SessionID) -> TracedClient?) {
         (self.recorder, self.broker, self.findClient) = (recorder, broker, findClient)
     }
 

@@ -1,0 +1,109 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+import WebSocket
+
+/// Who wants to do what in which room. Every protocol translates its requests into this, for the `RoomGate`.
+struct AccessRequest {
+    enum Operation {
+        /// Following a room, which counts against the connection quota of its namespace.
+        case subscribe(ClientConnection)
+        /// Reading a room's history or table.
+        case read
+        case presence
+        /// Messages that are accepted or refused together. A write to a stream may have none.
+        case publish(count: Int, largest: Int, isKeyed: Bool)
+        /// Setting a member's presence data. It counts as a publish, because it may be pushed to the whole room.
+        case describeMember
+        case listScheduled
+        case unschedule
+        /// A change that only backends may make, such as removing a room's history.
+        case manage
+
+        /// The permission that it needs, and under which it is audited.
+        var action: Action {
+            switch self {
+            case .subscribe, .read, .listScheduled: .read
+            case .presence: .presence
+            case .publish, .describeMember, .unschedule, .manage: .publish
+            }
+        }
+    }
+
+    var identity: Identity
+    let operation: Operation
+    let room: RoomName
+    /// What has admitted the client to the room, beyond the permissions of its identity.
+    var grant: RoomGrant.Source?
+    /// How many rooms the connection has chosen already. Nil unless the request adds another.
+    var heldRooms: Int?
+    /// The credentials of a session can be refreshed, so `SessionExpiry` decides when they end.
+    var isFromSession = false
+    var progress = RoomGate.Progress()
+
+    init(_ identity: Identity, _ operation: Operation, in room: RoomName) {
+        self.identity = identity
+        self.operation = operation
+        self.room = room
+    }
+
+    init(_ identity: Identity, publishing request: PublishRequest) {
+        let operation = Operation.publish(count: 1, largest: request.data.count, isKeyed: request.key != nil)
+        self.init(identity, operation, in: RoomName(request.channel))
+    }
+}
+
+/// A permission for one room, beyond those that the client has anyway.
+struct RoomGrant {
+    enum Source {
+        /// A subscription token, a Pusher signature or a backend's call. It is valid whatever the namespace says.
+        case token
+        /// The subscribe hook, which is asked only about clients that the namespace's rules admit.
+        case hook
+    }
+
+    var details = RoomDetails()
+    /// When it expires, in milliseconds since 1970. Nil: never.
+    var end: Timestamp?
+    let source: Source
+}
+
+/// Why a client may not read a room or publish to it, in the terms of each kind of protocol.
+struct RoomRefusal: Error {
+    let error: ClientError
+    let status: HTTPStatus
+    /// The client's session has to be closed.
+    private(set) var disconnect: Disconnect?
+    /// Set if a subscription exceeds a limit. Protocols report that like a refusal by the broker.
+    private(set) var limit: RequestError?
+
+    init(_ error: ClientError, _ status: HTTPStatus, closing disconnect: Disconnect? = nil) {
+        self.error = error
+        self.status = status
+        self.disconnect = disconnect
+    }
+
+    var headers: HTTPHeaders {
+        switch status {
+        case .unauthorized: [("WWW-Authenticate", "Bearer")]
+        case .tooManyRequests, .serviceUnavailable: [("Retry-After", "1")]
+        default: []
+        }
+    }
+
+    init(limit: RequestError) {
+        self.init(limit.clientError, .tooManyRequests)
+        self.limit = limit
+    }
+
+    init(_ refusal: ConnectRefusal) {
+        switch refusal.answer {
+        case .error(let error): self.init(error, error.isTemporary ? .serviceUnavailable : .forbidden)
+        case .disconnect(let disconnect):
+            let error = ClientError(code: ClientError.permissionDenied.code, message: disconnect.reason)
+            self.init(error, disconnect.reconnects ? .serviceUnavailable : .forbidden, closing: disconnect)
+        }
+    }
+}

@@ -1,0 +1,28 @@
+import Access
+import ClientProtocol
+import Rooms
+import WebSocket
+
+/// A client whose request for a stream has not been answered yet, such as while a hook decides on it.
+final class Applicant: ListedClient {
+    let identity: Identity
+    let listedID: [UInt8]
+    private let request: HTTPRequest
+
+    /// Nil for a write, and for a request that has its reader.
+    init?(_ request: HTTPRequest) {
+        guard let client = request.client, request.head.method == .get, !request.isHeld else { return nil }
+        (identity, listedID, self.request) = (client.identity, client.id, request)
+    }
+
+    func turnAway(_ disconnect: Disconnect) {
+        request.refuse(disconnect.reconnects ? .serviceUnavailable : .forbidden, disconnect.reason, as: nil)
+    }
+
+    var connection: ClientConnection { request.connection }
+    var roomCount: Int { 0 }
+    var lag: Int { 0 }
+
+    func isIn(_ room: RoomName) -> Bool { false }
+    func describe(in record: inout ConnectionRecord) {}
+}
