@@ -284,6 +284,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func perform(_ token: RequestToken, _ operation: RoomOperation) {
         operations.append(operation)
+        // Like Redis mode, it keeps no state of streams, whose appends then arrive as publishes.
+        if case .stream = operation { return directives.append(.published(token, .failure(.operationsUnsupported))) }
         var outcome = PublishOutcome.removed(1)
         if case .schedule(_, let message, let delay) = operation { outcome = .scheduled(message.due + delay) }
         directives.append(.published(token, .success(outcome)))

@@ -47,8 +47,11 @@ struct NamespaceIndexTests {
         #expect(taken == 100, "ten seconds of ten a second")
 
         var allowance = PublishAllowance()
+        allowance.isOfSession = true
         let one = RateLimit(perSecond: 1, burst: 1)
-        func publish(in namespace: Int32) -> Bool { allowance.take(one, namespace: namespace, now: .zero) }
+        func publish(in namespace: Int32) -> Bool {
+            allowance.take(1, one, namespace: namespace, by: Identity(), now: .zero)
+        }
         #expect(publish(in: 1) && publish(in: 2))
         #expect(!publish(in: 1))
     }
@@ -56,9 +59,12 @@ struct NamespaceIndexTests {
     @Test("a connection that has used up a low rate gets a raised one at once")
     func raisedRate() {
         var allowance = PublishAllowance()
+        allowance.isOfSession = true
         func accepted(perSecond: Int, at milliseconds: UInt64) -> Int {
             let rate = RateLimit(perSecond: perSecond, burst: 200)
-            return (0..<300).count { _ in allowance.take(rate, namespace: 0, now: .zero + .milliseconds(milliseconds)) }
+            return (0..<300).count { _ in
+                allowance.take(1, rate, namespace: 0, by: Identity(), now: .zero + .milliseconds(milliseconds))
+            }
         }
         #expect(accepted(perSecond: 1, at: 0) == 200)
         #expect(accepted(perSecond: 1000, at: 10) == 0)

@@ -34,7 +34,10 @@ private final class FullNewsQuota: ClusterQuota {
         prefix.elementsEqual("news:".utf8) ? nil : Granted()
     }
 
-    func publishRefusal(of identity: Identity, inNamespace prefix: [UInt8], at now: Instant) -> PolicyRefusal? { nil }
+    func bursts(of identity: Identity, inNamespace prefix: [UInt8]) -> (user: Int?, namespace: Int?) { (nil, nil) }
+    func publishRefusal(of identity: Identity, count: Int, inNamespace prefix: [UInt8], at now: Instant)
+        -> PolicyRefusal?
+    { nil }
 }
 
 /// Server API calls about connections and scheduled messages, and RPCs from clients to backends.

@@ -339,6 +339,15 @@ import Testing
         #expect(try end(#"{"exp":2000000000,"expire_at":0}"#) == nil)
     }
 
+    @Test("a token whose expire_at has passed is expired, whatever its exp", arguments: ["", #""exp":2000000000,"#])
+    func pastEnd(_ others: String) throws {
+        for subject in [#""sub":"ann""#, #""channel":"news""#] {
+            let old = Array(try token(#"{\#(others)\#(subject),"expire_at":1700000000}"#).utf8)
+            let refusal = #expect(throws: TokenRefusal.self) { try keys().verify(old[...], at: Self.now) }
+            #expect(refusal?.reason == .expired)
+        }
+    }
+
     @Test("invalid claims are refused, and the reason names them")
     func badClaims() throws {
         let keys = try keys(audience: "chat", issuer: "shop")

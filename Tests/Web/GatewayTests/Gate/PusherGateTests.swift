@@ -1,0 +1,117 @@
+import Access
+import ClientProtocol
+import Gateway
+import OwnThread
+import Primitives
+import Rooms
+import Testing
+
+@testable import Sessions
+
+/// The rules that the `RoomGate` applies to Pusher clients.
+@Suite(.serialized, .ownThread)
+struct PusherGateTests {
+    @Test("revoking any user that a client has in a presence channel closes it", arguments: [7, 8])
+    func revocation(_ user: Int) async throws {
+        let site = try await GateSite()
+        let (tab, idle) = (try PusherTab(site), try PusherTab(site))
+        try tab.join("presence-a", as: 7)
+        try tab.join("presence-b", as: 8)
+        await site.revoke("shop:\(user)")
+        #expect(tab.next().contains("4009"))
+        // Its signature may be older than the revocation.
+        try idle.subscribe(to: "presence-a", as: user)
+        #expect(idle.next().contains("4100"))
+        try await Task.sleep(for: .milliseconds(2))
+        try PusherTab(site).join("presence-a", as: user)
+        await site.node.stop()
+    }
+
+    @Test("the user of a presence channel counts against limits per user")
+    func limits() async throws {
+        let site = try await GateSite(
+            rules: { _ in },
+            { $0.quota = ConnectionCounts(perAddress: 0, perUser: 1, proxies: []) }
+        )
+        let (first, second) = (try PusherTab(site), try PusherTab(site))
+        try first.join("presence-a", as: 7)
+        try second.subscribe(to: "presence-a", as: 7)
+        #expect(second.next().contains("too many connections"))
+        try first.join("presence-b", as: 7)
+        await site.node.stop()
+    }
+
+    @Test("tags cannot make a client's message look like another user's or the backend's", arguments: ["ann", ""])
+    func sender(_ user: String) async throws {
+        let site = try await GateSite()
+        let (tab, writer) = (try PusherTab(site), try site.sdk(user))
+        try tab.join("orders")
+        let cases = [
+            (#""event":"client-chat","pusher_sender":"1.1","pusher_user":"boss""#, "client-chat"),
+            (#""event":"Refund""#, "client-Refund"), (#""pusher_\u0075ser":"boss""#, "message"), ("", "message"),
+        ]
+        for (tags, name) in cases {
+            writer.say(#"{"id":2,"publish":{"channel":"shop:orders","data":1,"tags":{\#(tags)}}}"#)
+            let event = tab.next()
+            #expect(event.contains(#""event":"\#(name)""#) && event.contains(#""user_id":"\#(user)""#), "\(event)")
+        }
+        let trigger = #"{"channel":"shop:orders","data":1,"tags":{"event":"Refund"}}"#
+        #expect(try site.status("POST /api/publish", GateSite.apiKey, body: trigger) == 200)
+        #expect(tab.next() == #"{"event":"Refund","channel":"orders","data":"1"}"#)
+        await site.node.stop()
+    }
+
+    @Test("the connect hook decides once on the unsigned channels of shared rooms, and not on signed ones")
+    func refusedLogin() async throws {
+        let site = try await GateSite(rules: { _ in }, { $0.hasAuthorizer = true })
+        let tab = try PusherTab(site)
+        try tab.join("private-a")
+        for channel in ["orders", "news"] { try tab.subscribe(to: channel) }
+        try await site.answerLogin { .failure(ConnectRefusal(.disconnect(.permissionDenied), because: "")) }
+        try tab.subscribe(to: "orders")
+        for _ in 0..<3 { #expect(tab.next().contains("subscription_error")) }
+        try tab.join("private-b")
+        await site.node.stop()
+    }
+
+    @Test("a client has the permissions of the user whom the connect hook names, and is revoked with that user")
+    func acceptedLogin() async throws {
+        let site = try await GateSite(rules: { $0.anonymousSubscribe = false }, { $0.hasAuthorizer = true })
+        let tab = try PusherTab(site)
+        try tab.subscribe(to: "orders")
+        try await site.answerLogin(as: "ann")
+        #expect(tab.next().contains("subscription_succeeded"))
+        await site.revoke("ann")
+        #expect(tab.next().contains("4009"))
+        await site.node.stop()
+    }
+
+    @Test("a guest gets no unsigned channel of shared rooms if tokens are needed at the upgrade")
+    func tokenAtUpgrade() async throws {
+        let site = try await GateSite(rules: { _ in }, { $0.needsTokenAtUpgrade = true })
+        let tab = try PusherTab(site)
+        try tab.subscribe(to: "orders")
+        #expect(tab.next().contains("a token is needed"))
+        await site.node.stop()
+    }
+
+    @Test("a subscription above rooms_per_connection gets 429, and can be repeated later")
+    func roomLimit() async throws {
+        let site = try await GateSite(rules: { _ in }, { $0.roomsPerConnection = 1 })
+        let tab = try PusherTab(site)
+        try tab.join("private-a")
+        try tab.subscribe(to: "private-b")
+        #expect(tab.next().contains("429"))
+        #expect(await site.node.metrics.refused(PolicyRefusal.roomLimit) == 1)
+        tab.raw.say(#"{"event":"pusher:unsubscribe","data":{"channel":"private-a"}}"#)
+        try tab.join("private-b")
+        await site.node.stop()
+    }
+
+    @Test("a client event gets the publish hook's tags, but keeps its name and sender")
+    func hookTags() {
+        let event = PusherEvent(name: Array("client-a".utf8), excluding: Array("1.1".utf8), isFromClient: true)
+        let tags = event.tags(adding: Array(#"{"event":"b","pusher_user":"boss","lang":"en"}"#.utf8)[...])
+        #expect(String(decoding: tags, as: UTF8.self) == #"{"event":"client-a","pusher_sender":"1.1","lang":"en"}"#)
+    }
+}
