@@ -23,7 +23,8 @@ extension RealProcesses {
         @Test("the manual's examples do what their pages say")
         func manual() async throws {
             let quick = [
-                "recipes", "retry_without_quorum", "syntax", "command_lines", "quick_start", "http_api", "scheduling",
+                "recipes", "recipes_after_init", "retry_without_quorum", "syntax", "command_lines", "quick_start",
+                "http_api", "scheduling",
             ]
             try await run("doc_examples.py", Effort.of(quick, thorough: []))
         }

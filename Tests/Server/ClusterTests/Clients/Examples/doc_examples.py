@@ -221,7 +221,7 @@ def sdk_consumer(page):
 def recipes(page):
     page.serve("".join(blocks(page.path, "toml")), auth_api_key=API_KEY, auth_token_secret=SECRET)
     ann = jwt.encode(json.loads(page.block("json")), SECRET)
-    bob = jwt.encode({"sub": "bob", "channels": ["$online:bob"]}, SECRET)
+    bob = jwt.encode({"sub": "bob", "roles": ["member"], "channels": ["$online:bob"]}, SECRET)
     setup = f"""const client = connect({{ token: "{ann}" }}), connectBob = () => connect({{ token: "{bob}" }})
     const shown = [], show = (value) => shown.push(value), listeners = {{}}
     const addEventListener = (name, listener) => (listeners[name] = listener)
@@ -259,6 +259,41 @@ def recipes(page):
     his.subscribe(); await his.publish("", 7); await shows([{ x: 1, y: 2 }, 7])
     tab.disconnect(); await shows([{ x: 1, y: 2 }])"""
     load("pointermove", moves)
+
+
+@example("web/recipes.md")
+def recipes_after_init(page):
+    """The file that `vencejo init` writes denies whatever a namespace does not grant."""
+    require("flask")
+    tutorial = page.enter_context(Page("web/tutorial.md"))
+    page.initialize()
+    page.serve(tutorial.block("toml"), *blocks(page.path, "toml"), auth_api_key=API_KEY, auth_token_secret=SECRET)
+    (page.folder / "app.py").write_text(page.localize(tutorial.block("python", "Flask")).replace(":8020", ":8000"))
+    backend = page.spawn(sys.executable, "-m", "flask", "run", "--host", page.host)
+
+    def errors(token, *commands):
+        with connect(f"ws://{page.host}:8000/connection/websocket") as ann:
+            replies = (json.loads(line) for frame in iter(lambda: ann.recv(30), None) for line in frame.splitlines())
+            for command in {"connect": {"token": token}}, *commands:
+                ann.send(json.dumps({"id": 1, **command}))
+                if error := next(reply for reply in replies if "id" in reply).get("error"):
+                    yield command, error
+
+    token = page.await_url("http://localhost:5000/token", backend).decode()
+    refused = list(errors(token, {"subscribe": {"channel": "chat:lobby"}}))
+    refused += errors(
+        jwt.encode(json.loads(page.block("json")), SECRET),
+        {"subscribe": {"channel": "inbox#ann", "data": {"vencejo.ack": {"cursor": "seen"}}}},
+        {"subscribe": {"channel": "users:$online:bob", "type": 3, "phase": 2}},
+        {"subscribe": {"channel": "pointers:doc-7"}},
+        {"publish": {"channel": "pointers:doc-7", "type": 1, "key": "", "data": {"x": 1, "y": 2}}},
+        {"subscribe": {"channel": "answer:42#ann"}},
+    )
+    assert not refused, refused
+    # The grants open nothing else.
+    forbidden = [{"publish": {"channel": room, "data": 1}} for room in ("chat:lobby", "inbox#ann", "answer:42#ann")]
+    forbidden += [{"subscribe": {"channel": room}} for room in ("inbox#bob", "answer:42#bob")]
+    assert [command for command, _ in errors(token, *forbidden)] == forbidden
 
 
 @example("web/tokens.md")

@@ -26,15 +26,25 @@ class Starter(ExitStack):
         self.host = "127." + ".".join(str(random.randrange(1, 255)) for _ in range(3))
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("VENCEJO_")}
         self.environment["PATH"] = f"{self.folder}:{os.environ['PATH']}"
-        self.nodes = {}
+        self.nodes, self.base = {}, ROOT / "cluster.toml"
         (self.folder / "vencejo").symlink_to(PROGRAM)
 
     def localize(self, text):
         return re.sub(r"localhost|127\.0\.0\.1", self.host, text).replace("redis-cli", f"redis-cli -h {self.host}")
 
+    def initialize(self):
+        """Replaces the shipped file with that of `vencejo init`, for its first node alone and with optional TLS."""
+        files, hosts = self.folder / "vencejo-cluster/n1", ["a.invalid", "b.invalid", "c.invalid"]
+        self.run("vencejo", "init", *hosts, "--config-dir", files, "--data-dir", self.folder / "data")
+        self.base = files / "cluster.toml"
+        text = re.sub(r'\[\[node]]\nid = "n[23]"\n(.+\n)+', "", self.base.read_text())
+        self.base.write_text(text.replace(hosts[0], "localhost"))
+        self.environment.update(line.split("=", 1) for line in (files / "secrets.env").read_text().split())
+        self.environment.update(VENCEJO_TLS_REQUIRED="false", VENCEJO_ADMIN_TLS="false")
+
     def configure(self, *additions):
-        """Adds TOML to the shipped file as a reader would: a table that the file has already gets the new keys."""
-        text = (ROOT / "cluster.toml").read_text()
+        """Adds TOML to the file as a reader would: a table that the file has already gets the new keys."""
+        text = self.base.read_text()
         for table in re.split(r"(?m)^(?=\[)", "\n".join(additions)):
             header = table.partition("\n")[0] + "\n"
             is_known = re.fullmatch(r"\[\w+\]\n", header) and "\n" + header in text
