@@ -54,9 +54,11 @@ class Table:
         return self.notes.setdefault(reason, f"{sign}{len(self.notes) + 1}")
 
     def run(self):
-        # Too many clusters at once would starve each other.
-        with ThreadPoolExecutor(len(self.sites) if self.mode == "standalone" else 2) as pool:
-            list(pool.map(self.run_site, [self.sites[key] for key in sorted(self.sites)]))
+        # Each cell adds a namespace, and an unoptimized node takes seconds to start with hundreds.
+        sites = [cells[at : at + 120] for _, cells in sorted(self.sites.items()) for at in range(0, len(cells), 120)]
+        # Those that wait start first. More nodes at once would starve each other.
+        with ThreadPoolExecutor(8 if self.mode == "standalone" else 2) as pool:
+            list(pool.map(self.run_site, sites))
 
     def run_site(self, cells):
         with Site(self.mode, cells) as site, ThreadPoolExecutor(len(cells) if cells[0].rule.waits else 8) as pool:
