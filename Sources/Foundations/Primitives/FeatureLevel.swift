@@ -116,12 +116,8 @@ package enum FeatureLevel {
 
     // MARK: Version 0.5.0
 
-    /// What a key command causes in rooms takes effect exactly once.
+    /// Messages of scripts and transactions reach stored rooms exactly once.
     @inlinable package static var keyEffects: UInt16 { 5 }
-    /// Times and epochs keep their meaning across promotions.
-    @inlinable package static var regionHistory: UInt16 { 5 }
-    /// Publications say which kind of sender they came from.
-    @inlinable package static var senderKinds: UInt16 { 5 }
-    /// Reads of a room's history use the log's index.
+    /// Snapshots carry the log's index by room.
     @inlinable package static var roomIndex: UInt16 { 5 }
 }
