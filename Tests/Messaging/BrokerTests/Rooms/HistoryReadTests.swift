@@ -129,6 +129,32 @@ struct HistoryReadTests {
         #expect(offsets(single, late) == expected)
     }
 
+    @Test("reads that a relay holds back are answered, or time out if the disk hangs", arguments: [false, true])
+    func heldBack(hangs: Bool) throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) {
+            $0.tailBytesPerPartition = 0
+            $0.hub.requestTimeout = .milliseconds(500)
+        }
+        cluster.run(milliseconds: 1000)
+        spread(2, over: ["a"], cluster)
+        let client = MiniClient(cluster, on: 1)
+        cluster.holdsReads = true
+        let commands = (0..<600).map { _ in client.history("a", limit: 2) }
+        let reads = (0..<600).map { _ in client.history("a", limit: 2, reverse: true) }
+        cluster.run(milliseconds: 20)
+        if hangs {
+            cluster.run(milliseconds: 1200)
+        } else {
+            cluster.holdsReads = false
+            cluster.releaseReads()
+        }
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.histories.count == 1200)
+        #expect(commands.allSatisfy { offsets(client, $0) == (hangs ? nil : [1, 2]) })
+        #expect(reads.allSatisfy { offsets(client, $0) == (hangs ? nil : [2, 1]) })
+    }
+
     @Test("a replica that was filled from a snapshot builds its index from the log")
     func filled() throws {
         let cluster = try cluster()

@@ -3,8 +3,8 @@ import Testing
 extension RealProcesses {
     @Suite(.enabled(if: Python.has("socket"), "needs Python"))
     struct HistoryCostTests {
-        private func run(_ scenario: String) async throws {
-            let result = try await Python.run("history_costs.py", [try Executable.vencejo(), scenario], within: 300)
+        private func run(_ scenario: String...) async throws {
+            let result = try await Python.run("history_costs.py", [try Executable.vencejo()] + scenario, within: 300)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
 
@@ -13,5 +13,15 @@ extension RealProcesses {
 
         @Test("the last messages of 600 rooms are all answered after a restart")
         func crowd() async throws { try await run("crowd") }
+
+        @Test(
+            "version 0.4.0 and this one take turns on a directory while the level is pinned",
+            .thorough,
+            .enabled("VENCEJO_PREVIOUS lacks 0.4.0") { try await ContractDeployment.release("0.4.0") != nil }
+        )
+        func rollback() async throws {
+            let earlier = try await ContractDeployment.release("0.4.0")
+            try await run("rollback", try #require(earlier))
+        }
     }
 }
