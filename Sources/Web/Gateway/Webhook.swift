@@ -32,8 +32,8 @@ package final class Webhook: EventReceiver {
 
     private let settings: Settings
     private let client: HTTPClient
-    /// The receiver has last accepted a request with a single signature.
-    private var signsOnce = false
+    /// Whether the request that the receiver has last accepted had a single signature. Nil before the first.
+    private var signsOnce: Bool?
 
     package init(
         _ url: HTTPURL,
@@ -46,7 +46,7 @@ package final class Webhook: EventReceiver {
     }
 
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
-        send(events, signingOnce: signsOnce, mayRetry: settings.mayNeedSingleSignature, done)
+        send(events, signingOnce: signsOnce ?? false, mayRetry: settings.mayNeedSingleSignature, done)
     }
 
     /// - Parameter mayRetry: if the receiver refuses the signatures, their other form is tried at once.
@@ -65,7 +65,7 @@ package final class Webhook: EventReceiver {
         let headers = settings.headers + [("Content-Type", "application/json")] + signed
         client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [self] result in
             switch result {
-            case .success(let response) where mayRetry && (response.status == 401 || response.status == 403):
+            case .success(let response) where mayRetry && mayBlameSignature(response.status):
                 send(events, signingOnce: !signingOnce, mayRetry: false, done)
             case .success(let response):
                 let (status, now) = (Int(response.status), WallClock.now())
@@ -75,6 +75,11 @@ package final class Webhook: EventReceiver {
                 done(ForwardFailure(failure.description, kind: MonotonicClock.now() < late ? .other : .timeout))
             }
         }
+    }
+
+    /// Some receivers answer a bad signature with 400, which later on means that they object to the events.
+    private func mayBlameSignature(_ status: UInt16) -> Bool {
+        status == 401 || status == 403 || status == 400 && signsOnce == nil
     }
 
     private func request(for events: [ForwardedEvent], signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8]) {

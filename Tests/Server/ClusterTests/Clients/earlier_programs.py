@@ -72,11 +72,11 @@ def signatures():
         expected = b"v1," + base64.b64encode(hmac.digest(key, b'%s.%s.{"webhook"%s' % (name, time, body), "sha256"))
         is_valid = signature == expected if receiver == "whole" else expected in signature.split()
         (accepted if is_valid else refused).append(body)
-        return OK + REST if is_valid else FORBIDDEN
+        return OK + REST if is_valid else FORBIDDEN if accepted else FORBIDDEN.replace(b"403", b"400")
 
     url = f"http://127.0.0.1:{raw_server(respond)[0]}/"
     hook = f'[[webhook]]\nname = "w"\nroom = "orders"\nurl = "{url}"\nsecret = "{secret}"\n'
-    with node(settings=hook + "max_attempts = 1\ngive_up_on = [403]") as port:
+    with node(settings=hook + "max_attempts = 1\ngive_up_on = [400, 403]") as port:
         for count, receiver in enumerate(["whole", "whole", "library", "library"], 1):
             assert publish(port, data=count)
             until(lambda count=count: len(accepted) == count, f"event {count} at the {receiver} receiver", 20)
