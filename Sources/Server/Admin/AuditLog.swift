@@ -36,6 +36,8 @@ package final class AuditLog: @unchecked Sendable {
         package let subject: Subject
         /// What was done, without secrets.
         package var what: String
+        /// What was done in a room, unless it was an ordinary publish or read.
+        fileprivate var operation = ""
         /// Who did it, if authenticated.
         package var user = ""
         /// Who the client says it is.
@@ -243,6 +245,7 @@ package final class AuditLog: @unchecked Sendable {
         add("node", node)
         add("event", entry.subject.rawValue)
         add("what", entry.what)
+        add("operation", entry.operation)
         add("user", entry.user)
         add("unproven_user", entry.unprovenUser)
         add("client", entry.client)
@@ -354,10 +357,17 @@ extension AuditLog: DenialAudit {
         write(entry)
     }
 
-    package func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?) {
+    package func note(
+        _ identity: Identity,
+        _ action: Action,
+        _ room: RoomName,
+        operation: String,
+        refusal: PolicyRefusal?
+    ) {
         var entry = Entry(action == .publish ? .publish : .read, what: room.description, client: identity.address)
         let user = String(decoding: identity.user, as: UTF8.self)
         if identity.hasProvenName { entry.user = user } else { entry.unprovenUser = user }
+        entry.operation = operation
         if identity.isBackend { entry.via = "api" }
         if let name = identity.key?.name, !name.isEmpty { entry.via = "api:\(name)" }
         if let refusal { entry.refusal = "\(refusal)" }

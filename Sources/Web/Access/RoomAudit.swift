@@ -2,8 +2,10 @@ import Rooms
 
 /// Records the use of audited rooms. It is called on any thread and must not block.
 package protocol RoomAudit: Sendable {
-    /// - Parameter refusal: why the action was denied, or nil if it was allowed.
-    func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?)
+    /// - Parameters:
+    ///   - operation: empty for an ordinary publish or read, and otherwise what the permission was used for.
+    ///   - refusal: why the action was denied, or nil if it was allowed.
+    func note(_ identity: Identity, _ action: Action, _ room: RoomName, operation: String, refusal: PolicyRefusal?)
 }
 
 /// Records every denial, whether or not it concerns a room.

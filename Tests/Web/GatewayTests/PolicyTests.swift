@@ -83,7 +83,8 @@ struct PolicyTests {
         private let notes = Lock<[String]>([])
         var all: [String] { notes.withLock { $0 } }
 
-        func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?) {
+        func note(_ identity: Identity, _ action: Action, _ room: RoomName, operation: String, refusal: PolicyRefusal?)
+        {
             let user = String(decoding: identity.user, as: UTF8.self)
             let outcome = refusal.map { "\($0)" } ?? "allowed"
             notes.withLock { $0.append("\(user)@\(identity.address) \(action) \(room) \(outcome)") }

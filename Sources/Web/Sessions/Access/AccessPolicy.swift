@@ -16,11 +16,17 @@ final class AccessPolicy {
     }
 
     /// Records access to an audited room, and denials in any room.
-    func audit(_ action: Action, _ room: RoomName, by identity: Identity, refusal: PolicyRefusal? = nil) {
+    func audit(
+        _ action: Action,
+        _ room: RoomName,
+        by identity: Identity,
+        operation: String = "",
+        refusal: PolicyRefusal? = nil
+    ) {
         if let refusal { recordDenial(action, room, to: identity, because: refusal) }
         guard let audit = context.configuration.audit, context.namespaces[context.namespaces.row(of: room)].isAudited
         else { return }
-        audit.note(identity, action, room, refusal: refusal)
+        audit.note(identity, action, room, operation: operation, refusal: refusal)
     }
 
     /// Counts and records a refusal, without adding it to the trail of an audited room.
@@ -31,7 +37,7 @@ final class AccessPolicy {
 
     private func recordDenial(_ action: Action, _ room: RoomName, to identity: Identity, because reason: PolicyRefusal)
     {
-        context.configuration.denials?.note(identity, action, room, refusal: reason)
+        context.configuration.denials?.note(identity, action, room, operation: "", refusal: reason)
         context.diagnostics.refused(action, in: room, to: identity, because: reason)
     }
 

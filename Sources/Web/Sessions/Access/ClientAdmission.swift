@@ -120,7 +120,8 @@ struct ClientAdmission {
     ///
     /// - Parameters:
     ///   - id: the connection's id, if it has one already.
-    ///   - leavesGuestsToRooms: a guest is not refused only because no namespace admits any.
+    ///   - leavesGuestsToRooms: a guest is not refused only because no namespace admits any, and an invalid token
+    ///     counts as none. This is for clients that do not know that their handshake has one.
     func logIn(as id: [UInt8]? = nil, leavesGuestsToRooms: Bool = false, _ done: @escaping (Answer) -> Void) {
         func refuse(_ status: HTTPStatus, _ reason: String, as kind: ClientRefusal = .credentials) {
             done(.failure(Refusal(status: status, reason: reason, kind: kind)))
@@ -140,7 +141,11 @@ struct ClientAdmission {
         guard ClientAdmission.isName(user, limit: edge.configuration.roomNameBytes - 1) else {
             return refuse(.badRequest, "user must be a name without control characters", as: .request)
         }
-        if let token { return done(verify(token)) }
+        switch token.map(verify) {
+        case .failure(let refusal)? where leavesGuestsToRooms && refusal.status == .unauthorized: break
+        case let answer?: return done(answer)
+        case nil: break
+        }
         if let claims = proxiedClaims { return done(.success(client(claims))) }
         // SDKs send more details, and possibly a token, in their connect command.
         if !tokenMayFollow || edge.configuration.needsTokenAtUpgrade, let authorizer = edge.authorizer {

@@ -223,10 +223,19 @@ final class RoomGate {
     }
 
     private func audit(_ request: AccessRequest) {
-        var lines = 1
-        if case .publish(let count, _, _) = request.operation { lines = max(1, count) }
-        if case .describeMember = request.operation { return }
-        for _ in 0..<lines { policy.audit(request.operation.action, request.room, by: request.identity) }
+        var (lines, name) = (1, "")
+        switch request.operation {
+        case .subscribe, .read, .presence: break
+        case .publish(0, _, _): name = "change_stream"
+        case .publish(let count, _, _): lines = count
+        case .describeMember: lines = 0
+        case .listScheduled: name = "scheduled"
+        case .unschedule: name = "unschedule"
+        case .manage: name = "remove"
+        }
+        for _ in 0..<lines {
+            policy.audit(request.operation.action, request.room, by: request.identity, operation: name)
+        }
     }
 
     @discardableResult

@@ -81,6 +81,7 @@ final class StreamWriter {
             publish.isBinary = !command.options.isJSON
             attribution.correct(&publish, client: caller.client)
             if let hook {
+                request.awaitsHook = true
                 edge.gate.review(publish, of: access, at: hook, for: caller, reviewed)
                 return false
             }
@@ -90,6 +91,7 @@ final class StreamWriter {
     }
 
     private func reviewed(_ result: Result<RoomGate.Reviewed, RoomRefusal>) {
+        request.awaitsHook = false
         switch result {
         case .failure(let refusal): StreamFailure(refusal).send(to: request)
         case .success(let reviewed):

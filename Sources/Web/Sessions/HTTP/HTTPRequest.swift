@@ -19,6 +19,8 @@ final class HTTPRequest {
     var answerRefusal: HTTPRoute.RefusalAnswer?
     /// Set while the request of an identified client can still be stopped, so that revocations reach it.
     var client: AdmittedClient?
+    /// A write waits for the publish hook, so nothing of it is stored yet.
+    var awaitsHook = false
     private let exchange: HTTPExchange
 
     init(_ head: HTTPRequestHead, on connection: ClientConnection, _ exchange: HTTPExchange) {
@@ -78,7 +80,9 @@ final class HTTPRequest {
     /// which stays the same. Polyfills add it as a parameter instead of a header.
     func lastEventID() throws(HTTPError) -> ArraySlice<UInt8>? {
         if let header = head.fields.first("last-event-id"), !header.isEmpty { return header }
-        return try head.queryValues("lastEventId").last { !$0.isEmpty }?[...]
+        // Pages that build the URL themselves write these before their first event.
+        let absent = ["", "null", "undefined"]
+        return try head.queryValues("lastEventId").last { id in !absent.contains { id.elementsEqual($0.utf8) } }?[...]
     }
 
     // MARK: Work

@@ -9,9 +9,11 @@ final class Applicant: ListedClient {
     let listedID: [UInt8]
     private let request: HTTPRequest
 
-    /// Nil for a write, and for a request that has its reader.
+    /// Nil for a write that may be stored already, and for a request that has its reader.
     init?(_ request: HTTPRequest) {
-        guard let client = request.client, request.head.method == .get, !request.isHeld else { return nil }
+        guard let client = request.client, request.head.method == .get || request.awaitsHook, !request.isHeld else {
+            return nil
+        }
         (identity, listedID, self.request) = (client.identity, client.id, request)
     }
 

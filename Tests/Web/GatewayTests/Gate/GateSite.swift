@@ -27,7 +27,8 @@ final class GateSite: Sendable {
     private final class Trail: RoomAudit {
         let lines = RankedLock(.registry, [String]())
 
-        func note(_ identity: Identity, _ action: Action, _ room: RoomName, refusal: PolicyRefusal?) {
+        func note(_ identity: Identity, _ action: Action, _ room: RoomName, operation: String, refusal: PolicyRefusal?)
+        {
             lines.withLock { $0.append("\(action) \(room) \(refusal.map { "\($0)" } ?? "allowed")") }
         }
     }
@@ -139,9 +140,9 @@ struct PusherTab {
     let raw: RawClient
     private let socketID: String
 
-    init(_ site: GateSite) throws {
+    init(_ site: GateSite, headers: String = "") throws {
         let raw = try RawClient(port: site.node.port)
-        try #require(raw.upgrade("/app/k") == 101)
+        try #require(raw.upgrade("/app/k", headers: headers) == 101)
         self.raw = raw
         socketID = String((raw.text() ?? "").drop { !$0.isNumber }.prefix { $0.isNumber || $0 == "." })
     }

@@ -178,7 +178,7 @@ struct GateTests {
     @Test("a polyfill's lastEventId wins over the position in the original URL")
     func polyfill() async throws {
         let site = try await GateSite()
-        let first = try StreamClient(site.node, "/sse?room=a")
+        let first = try StreamClient(site.node, "/sse?room=a&lastEventId=null")
         await site.node.publish("a", "1")
         #expect(first.payload() == "1")
         await site.node.publish("a", "2")

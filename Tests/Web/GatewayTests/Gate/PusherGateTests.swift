@@ -86,6 +86,15 @@ struct PusherGateTests {
         await site.node.stop()
     }
 
+    @Test("a token in the handshake that is not ours leaves the client a guest", arguments: [true, false])
+    func foreignToken(admitsGuests: Bool) async throws {
+        let site = try await GateSite(rules: { $0.anonymousSubscribe = admitsGuests }, { _ in })
+        let tab = try PusherTab(site, headers: GateSite.bearer("a.b.c"))
+        try tab.subscribe(to: "orders")
+        #expect(tab.next().contains(admitsGuests ? "subscription_succeeded" : "403"))
+        await site.node.stop()
+    }
+
     @Test("a guest gets no unsigned channel of shared rooms if tokens are needed at the upgrade")
     func tokenAtUpgrade() async throws {
         let site = try await GateSite(rules: { _ in }, { $0.needsTokenAtUpgrade = true })

@@ -102,14 +102,14 @@ def protected_streams_are_left_to_backends(cell):
 def audit_records_true_action_of_api_calls(cell):
     client = cell.connect()
     for method, event, parameters in (
-        ("publish", "publish", {"data": 1, "delay_ms": 3_600_000, "schedule_id": "later"}),
-        ("scheduled", "read", {}),
-        ("unschedule", "publish", {"schedule_id": "later"}),
-        ("history_remove", "publish", {}),
+        ("publish", ("publish", None), {"data": 1, "delay_ms": 3_600_000, "schedule_id": "later"}),
+        ("scheduled", ("read", "scheduled"), {}),
+        ("unschedule", ("publish", "unschedule"), {"schedule_id": "later"}),
+        ("history_remove", ("publish", "remove"), {}),
     ):
         known = len(cell.audited("rooms"))
         client.call(method, channel=cell.room, **parameters)
-        events = [line["event"] for line in cell.audited("rooms")[known:]]
+        events = [(line["event"], line.get("operation")) for line in cell.audited("rooms")[known:]]
         assert events == [event], f"{method} is audited as {events}"
 
 

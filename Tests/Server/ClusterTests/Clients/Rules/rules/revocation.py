@@ -78,6 +78,13 @@ def revocation_during_publish_hook(cell):
     applies(not cell.stored(), "the message was published")
 
 
+@rule("publish publish_hook connection_api", **PUBLISH_HOOK)
+def backend_disconnects_during_publish_hook(cell):
+    ann = cell.user()
+    while_deciding(cell, "publish", partial(cell.site.api, "disconnect", user=ann.name), lambda: cell.publish(ann))
+    applies(not cell.stored(), "the message was published")
+
+
 @rule("subscribe connection_api")
 def backend_disconnects(cell):
     client = cell.subscribe()
