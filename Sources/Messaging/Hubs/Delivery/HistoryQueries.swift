@@ -78,8 +78,11 @@ final class HistoryQueries {
                 request.epoch = reply.head.epoch
                 return send(request, for: token, step: .continuing(epoch: request.epoch))
             }
-            // An empty page would say that there is nothing to read.
-            if reply.head.first < reply.head.next { return context.emit(.history(token, room, .failure(.badPosition))) }
+            // An empty page would say that there is nothing to read, and that nothing was lost.
+            let isLost = reply.continuedEpochs.contains { $0.epoch == epoch }
+            if isLost || reply.head.first < reply.head.next {
+                return context.emit(.history(token, room, .failure(.badPosition)))
+            }
         case .continuing(let epoch):
             // The epoch has changed once more in the meantime.
             guard epoch == reply.head.epoch else { return context.emit(.history(token, room, .failure(.busy))) }

@@ -129,6 +129,17 @@ import Testing
         #expect(history(of: pair.east, since: lost) == .failure(.badPosition))
     }
 
+    @Test("history refuses a lost position in a room that a forced promotion has left empty")
+    func historySinceLostRoom() throws {
+        let pair = try RegionPair(westNodes: 1)
+        pair.run(500)
+        pair.cut()
+        let lost = try #require(try pair.east.publishNow("lost"))
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(1500)
+        #expect(history(of: pair.west, since: lost) == .failure(.badPosition))
+    }
+
     @Test("a switch-over sends named consumers to the new primary, and keeps other subscribers")
     func consumers() throws {
         let pair = try RegionPair(westNodes: 1)
