@@ -55,7 +55,9 @@ package struct BackupNodes: Sendable {
             let partitions = cluster.endpoints.map(\.report.partitions.count).max() ?? 0
             // Nodes that have not heard the primary since they started only know when each partition was last written.
             let isInformed = region.silenceMilliseconds != nil || region.progress.copying > 0
-            if region.role != .fenced, isInformed, region.progress.partitions >= partitions { completeUntil = time }
+            if isInformed, region.progress.partitions >= partitions { completeUntil = time }
+            // It cannot know since when the other cluster has been the primary.
+            if region.role == .fenced { completeUntil = 0 }
             Output.error(
                 "vencejo: warning: this cluster is not the primary, so the backup may lack writes "
                     + (time > 0 ? "after \(UTCText.of(time))" : "of any age")

@@ -247,7 +247,7 @@ package final class NodeRestore {
             backups: headers.count,
             groups: last.cut.groups.count,
             bytes: bytes,
-            time: min(until ?? .max, coverage.latest),
+            time: min(until ?? .max, last.completeUntil == 0 ? last.cut.time : coverage.latest),
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,

@@ -38,7 +38,7 @@ package struct BackupHeader: Equatable, Sendable {
     package var clusterID: String?
     /// The time of the backup that this one continues.
     package var sinceTime: Timestamp?
-    /// Only for a standby, since version 0.5.0: it had all writes of the primary up to this time, or 0 if unknown.
+    /// Only if the cluster was not the primary, since 0.5.0: it had all writes up to this time, or 0 if unknown.
     package var completeUntil: Timestamp?
     package var site = BackupSite(addresses: [])
 

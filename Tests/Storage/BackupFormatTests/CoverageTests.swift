@@ -91,6 +91,16 @@ import Testing
         #expect(Self.coverage((900, 890, [diverged, other])).ranges == [500...890])
     }
 
+    @Test("the writes of a fenced cluster are no point in time, even if its successor's snapshot is older")
+    func fencedWrites() throws {
+        let primary = Self.timeline([100, 200].map(Self.write))
+        let fenced = Self.timeline([Self.write(at: 500), Self.idle])
+        let following = Self.timeline(try Self.load(at: 300) + [Self.idle])
+        let coverage = Self.coverage((200, nil, [primary]), (600, 0, [fenced]), (900, 890, [following]))
+        #expect(coverage.ranges == [100...200, 600...890])
+        #expect(coverage.verdict(on: 400) == .tooEarly(600))
+    }
+
     @Test("the entries of an abandoned snapshot have no time")
     func abandonedSnapshot() throws {
         let loading = Array(try Self.load(at: 800).dropLast())

@@ -17,8 +17,10 @@ package struct BackupSpan: Equatable, Sendable {
         let end = header.cut.time
         let floor = timelines.map(\.floor).max() ?? 0
         hasWholeLog = floor == 0 && header.since == nil
-        earliest = hasWholeLog ? timelines.compactMap(\.first).min() ?? end : floor == .max ? end : floor
         since = header.sinceTime ?? 0
+        // A snapshot may replace writes that are newer than itself, and that only the previous backup has.
+        let afterSnapshot = floor == .max ? end : floor == 0 ? 0 : max(floor, since)
+        earliest = hasWholeLog ? timelines.compactMap(\.first).min() ?? end : afterSnapshot
         isOfPrimary = timelines.allSatisfy(\.endsWithWrite)
         // Without the standby's own word, its newest entry shows until when it was in contact with the primary.
         let copied =

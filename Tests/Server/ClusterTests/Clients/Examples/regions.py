@@ -242,6 +242,7 @@ def switch_over(east, standby_size=1):
 def region_loss(east):
     """The runbook: a forced promotion, the return of the old primary, and the way back."""
     east.size = 3
+    east.settings["admin.password"] = "an-admin-password-of-the-tests"
     west = east.add_standby()
     east.start()
     west.start()
@@ -265,6 +266,8 @@ def region_loss(east):
     east.run("sh", "-c", "! vencejo status")
     assert not east.is_primary() and west.address in str(until(lambda: east.api("publish", "orders", data=1)))
     assert east.history("orders")[1] == [(1, "copied"), (2, "lost")]
+    east.run("vencejo", "backup", "--to", east.folder / "fenced.backup")
+    assert "no particular moment" in east.run("vencejo", "backup", "check", east.folder / "fenced.backup")
     east.run("vencejo", "region", "follow")
     east.catch_up()
     east.says("/diverged")
