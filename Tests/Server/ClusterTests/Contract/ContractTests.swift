@@ -163,7 +163,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "in Redis mode, a node of an earlier release shares rooms, cursors and calls with a new one, until its upgrade",
+            "in Redis mode, an older node shares rooms, cursors and calls with a new one, until its upgrade",
             .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .enabled("VENCEJO_PREVIOUS lacks 0.3.0 or 0.4.0") {
