@@ -96,13 +96,14 @@ def await_events(count):
 def attempts():
     for job in ["good", "poison", "harmless"]:
         api("publish", channel="jobs:a", data=job)
-    for life in [1, 2, 3]:
+    # The first worker has processed a message, so its exit is no failed attempt.
+    for life, attempt in enumerate([1, 1, 2, 3], 1):
         worker = Client("ann")
         epoch = worker.consume("jobs:a")["epoch"]
         if life == 1:
             worker.ask(ack={"channel": "jobs:a", "epoch": epoch, "offset": worker.push()["pub"]["offset"]})
         job = worker.push()["pub"]
-        assert (job["data"], job.get("attempt", 1)) == ("poison", life), job
+        assert (job["data"], job.get("attempt", 1)) == ("poison", attempt), job
         worker.crash()
     worker = Client("ann")
     worker.consume("jobs:a")
@@ -149,6 +150,10 @@ def move():
         api("publish", channel="jobs:b", data=job)
     worker = Client("ann")
     worker.ask(ack={"channel": "jobs:b", "epoch": worker.consume("jobs:b")["epoch"], "offset": 1})
+    worker.crash()
+    worker = Client("ann")
+    worker.consume("jobs:b")
+    worker.push()
     worker.crash()
     jobs = history("jobs:b")
     print("ready", flush=True)
