@@ -47,6 +47,8 @@ package final class NodeRestore {
         package var keys = 0
         /// How many of the keys have an expiry.
         package var expiringKeys = 0
+        /// Messages of commands on keys that no room has confirmed. A node that starts on the data stores them.
+        package var waitingMessages = 0
         /// A drill may take an hour, and keys expire meanwhile.
         package var inventory = StateInventory(horizon: WallClock.now() + 3_600_000)
         /// Partitions whose rooms retain messages that their log does not have.
@@ -157,8 +159,8 @@ package final class NodeRestore {
             throw RestoreRefusal("this backup can only be restored from \(UTCText.of(earliest + 999)) on: \(advice)")
         case .tooLate:
             throw RestoreRefusal(
-                "the cluster was not the primary, and may have lacked writes from before \(UTCText.of(until)): leave "
-                    + "out --until to restore all that it had. \(advice)"
+                "this backup was taken while the cluster was not the primary, and may lack writes from before "
+                    + "\(UTCText.of(until)): leave out --until to restore all that it has. \(advice)"
             )
         }
     }
@@ -302,6 +304,7 @@ package final class NodeRestore {
                 contents.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
                 if rooms.logFloor < store.retained(group: group).firstIndex { contents.incomplete.append(group) }
             case .keys(let keys):
+                contents.waitingMessages += keys.keyspace.messages.count
                 for database in 0..<Keyspace.databaseCount {
                     contents.keys += keys.keyspace.keyCount(database)
                     contents.expiringKeys += keys.keyspace.expiringCount(database)

@@ -116,6 +116,13 @@ package struct RestoreJob {
             var isComplete = true
             if let rooms {
                 isComplete = try await copyBack(rooms: rooms, from: restore, restored.id, configuration, &report)
+                if case let waiting = restored.contents.waitingMessages, waiting > 0 {
+                    report.add(
+                        "\(waiting) messages of scripts and transactions were on their way to their rooms, and may be "
+                            + "missing. A restore into a new cluster has them.",
+                        ["waiting_messages": waiting]
+                    )
+                }
             }
             if isDrill || keys != nil {
                 try await RestoredNode.run(own, on: host) { node in
