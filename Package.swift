@@ -1,586 +1,250 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// The manifest reflects the architecture: `pure` targets use no NIO, no Foundation, no clock and no randomness, and
-// `shell` targets give a core its sockets, disks and clock. `TidyTests` checks the import rules.
+// MARK: - Compiler settings
+// docs/internals/building.md has the measurement behind each flag.
 
-let warningsAsErrors = Context.environment["VENCEJO_WARNINGS_AS_ERRORS"] != nil
-// Leaves the Redis adapter out: the program then has cluster and standalone mode only.
-let withoutRedis = Context.environment["VENCEJO_WITHOUT_REDIS"] != nil
+func isSet(_ variable: String) -> Bool { Context.environment[variable] != nil }
+func debug(_ flags: String...) -> [SwiftSetting] { [.unsafeFlags(flags, .when(configuration: .debug))] }
+func release(_ flags: String...) -> [SwiftSetting] { [.unsafeFlags(flags, .when(configuration: .release))] }
 
-// Other packages may depend on this one, for `VencejoClient`. SwiftPM allows no unsafe flags there, and builds it in a
-// folder of this name.
-let isDependency = Context.packageDirectory.split(separator: "/").dropLast().last == "checkouts"
-func unsafe(_ flags: [String], _ configuration: BuildConfiguration) -> [SwiftSetting] {
-    isDependency ? [] : [.unsafeFlags(flags, .when(configuration: configuration))]
-}
+var common: [SwiftSetting] = [.enableUpcomingFeature("ExistentialAny")]
+common += debug("-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo")
+common += release("-enforce-exclusivity=unchecked", "-cross-module-optimization")
+common += release("-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link")
+// The new warnings of another compiler must not break a user's build.
+#if compiler(>=6.3) && compiler(<6.4)
+    common.append(.treatAllWarnings(as: .error))
+#endif
+/// Not for suites: depending on the order of their files, the compiler attributes Glibc's structs to a C module of NIO.
+let strict = common + [.enableUpcomingFeature("MemberImportVisibility")]
 
-let common: [SwiftSetting] =
-    [
-        .swiftLanguageMode(.v6),
-        .enableUpcomingFeature("ExistentialAny"),
-        .enableUpcomingFeature("MemberImportVisibility"),
-    ]
-    // Exclusivity is checked in debug builds, where the tests run; in release it costs 2 to 3 % of a publish.
-    // Optimizing across modules saves a fifth of the time of GET and XADD.
-    + unsafe(["-enforce-exclusivity=unchecked", "-cross-module-optimization"], .release)
-    // Lets the linker drop unused functions and fold identical ones.
-    + unsafe(["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"], .release)
-    + (warningsAsErrors ? [.treatAllWarnings(as: .error)] : [])
-
-// The shipped binary needs no Swift installation, and calls the runtime directly, which makes each command slightly
-// faster.
-let withRuntime = unsafe(["-static-stdlib"], .release)
-
-// Debug builds compile in two thirds of the time of a release build, and rebuild in seconds after a change. Their cores
-// are several times slower, which a few clients do not notice, but the tests do: they are mostly CPU-bound. With
-// VENCEJO_OPTIMIZES, debug builds optimize the cores, and keep their assertions. Not for the thread sanitizer, which
-// does not see the Swift runtime's reference counting: once reads of an array are inlined, it reports its copies as
-// races.
-let isSanitized = Context.environment["VENCEJO_SANITIZED"] != nil
-let optimizedInDebug =
-    isSanitized
-    ? [] : unsafe(["-O", "-whole-module-optimization", "-num-threads", "2", "-assert-config", "Debug"], .debug)
-let optimized = Context.environment["VENCEJO_OPTIMIZES"] == nil ? [] : optimizedInDebug
-
-// For code that runs once or mostly waits, where optimizing would only lengthen the build.
-let unoptimized = unsafe(["-Onone"], .release)
-
-func pure(
-    _ name: String,
-    _ dependencies: [Target.Dependency] = [],
-    _ more: [SwiftSetting] = optimized
-) -> Target {
-    .target(
-        name: name,
-        dependencies: dependencies + [.product(name: "DequeModule", package: "swift-collections")],
-        swiftSettings: common + more
+/// Called from other modules on hot paths. Cross-module optimization skips `package` declarations without this flag.
+let hot = release("-enable-testing")
+/// Runs once or mostly waits, so that optimizing it would only lengthen the build.
+let cold = release("-Onone")
+/// A deep script would overflow the stack of an unoptimized interpreter. The thread sanitizer reports false races in an
+/// optimized one.
+let alwaysOptimized = isSet("VENCEJO_SANITIZED") ? [] : debug("-Osize", "-assert-config", "Debug")
+/// The shipped binary needs no Swift installation.
+let standalone = release("-static-stdlib")
+let standaloneLinking: [LinkerSetting] = [
+    .unsafeFlags(
+        ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
+        .when(configuration: .release)
     )
-}
-
-func shell(_ name: String, _ dependencies: [Target.Dependency], _ more: [SwiftSetting] = []) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: common + more)
-}
-
-// A full test run compiles each suite as a whole module. That is faster, because test macros are expanded once instead
-// of twice, but it slows down incremental builds.
-let inOnePiece =
-    optimized.isEmpty
-    ? [] : unsafe(["-whole-module-optimization", "-num-threads", "2", "-no-emit-module-separately-wmo"], .debug)
-
-/// A target that compiles files into the binary.
-func embedding(_ files: [String], as name: String) -> Target {
-    .target(name: name, resources: files.map { .embedInCode($0) }, swiftSettings: common + unoptimized)
-}
-
-func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
-    // Depending on the order of its files, the compiler attributes Glibc's structs to a C module of NIO.
-    let usesNIO = dependencies.contains { if case .productItem("NIOCore", _, _, _) = $0 { true } else { false } }
-    let imports = usesNIO ? unsafe(["-disable-upcoming-feature", "MemberImportVisibility"], .debug) : []
-    return .testTarget(
-        name: name,
-        dependencies: dependencies,
-        resources: resources,
-        swiftSettings: common + inOnePiece + imports
-    )
-}
-
-let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
-let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
-let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
-let collections: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
-let histogram: Target.Dependency = .product(name: "Histogram", package: "hdrhistogram-swift")
-
-/// Places targets in `Sources/<name>` and their tests in `Tests/<name>`.
-func folder(_ name: String, _ targets: [Target]) -> [Target] {
-    for target in targets where target.path == nil {
-        target.path = "\(target.isTest ? "Tests" : "Sources")/\(name)/\(target.name)"
-    }
-    return targets
-}
-
-var targets: [Target] = []
-
-// System libraries, bytes, locks, event loops and TLS.
-targets += folder(
-    "Foundations",
-    [
-        .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
-        .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
-        .systemLibrary(name: "CZLib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .target(name: "CPosixShims"),
-        .target(name: "CFileBirth"),
-        // Needs the headers of libcurl4-openssl-dev. It loads libcurl at run time; SystemOpenSSL links OpenSSL for it.
-        .target(name: "CCurl"),
-        pure("Primitives", ["CPosixShims"]),
-        shell("Locks", []),
-        pure("TOML"),
-        shell("SystemOpenSSL", ["COpenSSL"]),
-        shell("HostNames", ["Primitives", nioCore, nioPosix]),
-        shell("EventLoops", ["HostNames", "Locks", "Primitives", "CPosixShims", nioCore, collections], optimized),
-        shell("ChannelTLS", ["Primitives", "SystemOpenSSL", nioCore]),
-        tests("PrimitivesTests", ["Primitives"]),
-        tests("TOMLTests", ["Checkout", "Effort", "TOML", "Primitives"]),
-        tests("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
-        tests("EventLoopsTests", ["Locks", "Sandbox", "EventLoops", "Primitives", nioCore, nioPosix]),
-    ]
-)
-
-// How nodes find each other, talk and agree.
-targets += folder(
-    "Consensus",
-    [
-        pure("Raft", ["Primitives"]),
-        pure("Placement", ["Primitives"]),
-        pure("SWIM", ["Primitives"]),
-        pure("PeerProtocol", ["Primitives", "Raft", "Placement", "Rooms", "Keys"]),
-        shell(
-            "Cluster",
-            [
-                "Locks", "Primitives", "PeerProtocol", "SWIM", "EventLoops", "HostNames", "SystemOpenSSL", nioCore,
-                logging,
-            ]
-        ),
-        tests("RaftTests", ["OwnThread", "Raft", "Primitives"], resources: [.copy("Scripts")]),
-        tests("PeerProtocolTests", ["PeerProtocol", "Raft", "Rooms", "Keys", "Primitives"]),
-        tests(
-            "MeshTests",
-            [
-                "Locks", "OwnThread", "Certificates", "Cluster", "EventLoops", "PeerProtocol", "Raft", "Rooms",
-                "Primitives", "SystemOpenSSL", nioCore, nioPosix, logging,
-            ]
-        ),
-        tests(
-            "GossipTests",
-            [
-                "Locks", "OwnThread", "Admin", "Cluster", "ClusterConfiguration", "EventLoops", "Node", "Primitives",
-                "SWIM", "AdminClient", "vencejo", nioCore, logging,
-            ]
-        ),
-        tests("PlacementTests", ["Placement", "Primitives"]),
-        tests("SWIMTests", ["Effort", "OwnThread", "SWIM", "Primitives"]),
-    ]
-)
-
-// The log on disk, and backups.
-targets += folder(
-    "Storage",
-    [
-        pure("LogFormat", ["Primitives", "CLZ4"]),
-        pure("BackupFormat", ["Primitives"]),
-        shell("LogStorage", ["Locks", "Primitives", "LogFormat", "BackupFormat", "CPosixShims"], optimized),
-        shell(
-            "BackupEngine",
-            [
-                "Admin", "BackupFormat", "Broker", "ClusterConfiguration", "Console", "EventLoops", "Hubs", "Keys",
-                "Locks", "LogFormat", "LogStorage", "PeerProtocol", "Primitives", "Rooms", "SystemOpenSSL", logging,
-            ]
-        ),
-        shell(
-            "Backup",
-            [
-                "Admin", "AdminClient", "BackupEngine", "BackupFormat", "CPosixShims", "ClusterConfiguration",
-                "Console", "EventLoops", "Locks", "LogStorage", "Primitives", "SystemOpenSSL",
-            ],
-            unoptimized
-        ),
-        shell(
-            "Restore",
-            [
-                "Admin", "AdminClient", "Backup", "BackupEngine", "ClientProtocol", "ClusterConfiguration", "Console",
-                "EventLoops", "Import", "Locks", "LogStorage", "Primitives", "RESP", "Rooms", "SystemOpenSSL",
-                "VencejoClient",
-            ],
-            unoptimized
-        ),
-        tests("BackupFormatTests", ["BackupFormat", "Primitives"]),
-        tests(
-            "LogStorageTests",
-            [
-                "Effort", "Locks", "OwnThread", "Sandbox", "LogStorage", "LogFormat", "BackupFormat", "DiskSimulation",
-                "Primitives",
-            ]
-        ),
-    ]
-)
-
-// Rooms: their state, their subscribers, and the broker that replicates them.
-targets += folder(
-    "Messaging",
-    [
-        pure("FanOut"),
-        pure("Rooms", ["Primitives"]),
-        pure("Tracing", ["Primitives", "ClientProtocol", "Rooms"]),
-        pure("Hubs", ["Primitives", "PeerProtocol", "Rooms", "Keys"]),
-        pure(
-            "Broker",
-            [
-                "Primitives", "BackupFormat", "PeerProtocol", "Raft", "Placement", "Rooms", "Keys", "RESP",
-                "ClientProtocol", "Hubs",
-            ]
-        ),
-        pure("HistoryChecker", ["Primitives"]),
-        tests("FanOutTests", ["FanOut", "Primitives"]),
-        tests("RoomsTests", ["Rooms", "Primitives"]),
-        tests(
-            "BrokerTests",
-            [
-                "Effort", "OwnThread", "Hubs", "BackupFormat", "Broker", "Placement", "PeerProtocol", "Rooms", "Raft",
-                "Keys",
-                "Primitives",
-            ]
-        ),
-        tests("HistoryCheckerTests", ["Effort", "HistoryChecker", "Primitives"]),
-    ]
-)
-
-// Serving Redis clients, running on an external Redis, and migrating from one.
-targets += folder(
-    "Redis",
-    [
-        pure("RESP", ["Primitives"]),
-        // Always optimized: the calls of a deep script would not fit on the stack.
-        pure("Lua", ["Primitives"], optimizedInDebug),
-        pure("Keys", ["Primitives", "RESP", "Lua"]),
-        pure("RedisImport", ["Primitives", "RESP", "Keys"], []),
-        // Pure except for the lock around what a node's shards share.
-        shell(
-            "RESPServer",
-            [
-                "FanOut", "Locks", "Primitives", "Tracing", "ClientProtocol", "RESP", "Keys", "Hubs", "Rooms",
-                collections,
-            ],
-            optimized
-        ),
-        pure(
-            "RedisBackplane",
-            ["Primitives", "RESP", "ClientProtocol", "PeerProtocol", "Rooms", "Hubs"],
-            []
-        ),
-        shell(
-            "RedisAdapter",
-            [
-                "Primitives", "RESP", "RedisBackplane", "Hubs", "EventLoops", "SystemOpenSSL", nioCore, collections,
-            ]
-        ),
-        shell(
-            "RedisTakeover",
-            [
-                "Admin", "Broker", "ClusterConfiguration", "EventLoops", "Hubs", "Locks", "PeerProtocol", "Primitives",
-                "RESP", "RedisBackplane", "Rooms",
-            ]
-        ),
-        shell(
-            "Import",
-            [
-                "AdminClient", "ClusterConfiguration", "Console", "EventLoops", "Locks", "LogStorage", "Primitives",
-                "RESP", "RedisImport", "SystemOpenSSL",
-            ],
-            unoptimized
-        ),
-        .target(
-            name: "RedisProcess",
-            dependencies: ["Checkout", "Locks"],
-            path: "Tests/Redis/RedisProcess",
-            swiftSettings: common
-        ),
-        .target(
-            name: "LocalRESP",
-            dependencies: [
-                "Gateway", "Hubs", "EventLoops", "Keys", "Primitives", "RESPServer", "Rooms", "SystemOpenSSL", nioCore,
-            ],
-            path: "Tests/Redis/LocalRESP",
-            swiftSettings: common
-        ),
-        .executableTarget(
-            name: "resp-test-server",
-            dependencies: ["LocalRESP", "RESPServer"],
-            path: "Tests/Redis/RESPTestServer",
-            swiftSettings: common
-        ),
-        tests("RESPTests", ["RESP", "Primitives"]),
-        tests(
-            "LuaTests",
-            ["Lua", "OwnThread", "RedisProcess", "Primitives"],
-            resources: [.copy("Answers")]
-        ),
-        tests("KeysTests", ["Effort", "Keys", "RESP", "Primitives"]),
-        tests("RedisImportTests", ["RedisImport", "Keys", "RESP", "Primitives"]),
-        tests(
-            "RedisAdapterTests",
-            [
-                "Locks", "OwnThread", "Certificates", "RedisProcess", "RedisAdapter", "RedisBackplane", "RESP",
-                "Hubs", "SystemOpenSSL", "PeerProtocol",
-                "Rooms", "EventLoops", "Primitives", "vencejo", nioCore,
-            ]
-        ),
-        tests(
-            "RESPServerTests",
-            [
-                "Checkout", "Effort", "Locks", "OwnThread", "LocalRESP", "RedisProcess", "RESPServer", "Hubs", "Keys",
-                "Rooms",
-                "Primitives",
-            ]
-        ),
-        tests(
-            "RedisBackplaneTests",
-            ["RedisBackplane", "RESP", "Hubs", "Keys", "PeerProtocol", "Rooms", "Primitives"]
-        ),
-    ]
-)
-
-// Serving browsers and backends.
-targets += folder(
-    "Web",
-    [
-        pure("WebSocket", ["Primitives", "CZLib"], []),
-        pure("ClientProtocol", ["Primitives"], []),
-        pure("Access", ["Primitives", "Rooms"]),
-        pure(
-            "Sessions",
-            ["Tracing", "Access", "FanOut", "Primitives", "WebSocket", "ClientProtocol", "Hubs", "Rooms"],
-            []
-        ),
-        embedding(["outbox.js"], as: "Outbox"),
-        embedding(["chat.html"], as: "ChatPage"),
-        shell("Tokens", ["Locks", "Primitives", "ClientProtocol", "Rooms", "Access", "SystemOpenSSL"]),
-        shell(
-            "HTTPClient",
-            [
-                "HostNames", "CCurl", "Locks", "Primitives", "WebSocket", "EventLoops", "SystemOpenSSL", nioCore,
-                collections,
-            ]
-        ),
-        shell(
-            "Gateway",
-            [
-                "Access", "ClientProtocol", "EventLoops", "HTTPClient", "Hubs", "Locks", "Primitives", "RESPServer",
-                "Rooms",
-                "Sessions", "SystemOpenSSL", "Tokens", "WebSocket",
-                nioCore,
-            ]
-        ),
-        shell(
-            "VencejoClient",
-            [
-                "HostNames", "ChannelTLS", "Primitives", "WebSocket", "ClientProtocol", "Rooms", "SystemOpenSSL",
-                nioCore, nioPosix,
-                collections,
-            ]
-        ),
-        tests("WebSocketTests", ["Effort", "WebSocket", "Primitives"]),
-        tests("ClientProtocolTests", ["Effort", "ClientProtocol", "Primitives"]),
-        tests(
-            "TokensTests",
-            ["Tokens", "Access", "ClientProtocol", "Rooms", "SystemOpenSSL", "Primitives"],
-            resources: [.copy("Signed")]
-        ),
-        tests(
-            "GatewayTests",
-            [
-                "HostNames", "Access", "Certificates", "OwnThread", "Gateway", "HTTPClient", "Locks", "Sessions",
-                "SystemOpenSSL",
-                "VencejoClient", "Hubs", "Rooms",
-                "ClientProtocol",
-                "WebSocket", "EventLoops", "Primitives",
-                nioCore, nioPosix,
-            ]
-        ),
-    ]
-)
-
-// The node and its command line.
-targets += folder(
-    "Server",
-    [
-        // Runs once, at startup. Its list of settings would take the optimizer a minute.
-        shell(
-            "ClusterConfiguration",
-            ["Primitives", "RESP", "SWIM", "TOML", "WebSocket"],
-            unoptimized
-        ),
-        shell(
-            "Admin",
-            [
-                "Access", "ChannelTLS", "ClientProtocol", "Locks", "Primitives", "Tracing", "PeerProtocol", "Rooms",
-                "SystemOpenSSL", "WebSocket",
-                logging, nioCore, nioPosix,
-                .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
-            ]
-        ),
-        embedding(
-            [
-                "index.html", "console.css", "icon.svg", "actions.js", "api.js", "clients.js", "cluster.js", "dom.js",
-                "events.js", "format.js", "main.js", "metrics.js", "overview.js", "partitions.js", "permissions.js",
-                "plot.js", "rooms.js",
-            ],
-            as: "ConsolePage"
-        ),
-        shell("Console", ["ClientProtocol", "Locks", "LogStorage", "Primitives"], unoptimized),
-        shell(
-            "AdminClient",
-            [
-                "HostNames", "Admin", "ChannelTLS", "ClusterConfiguration", "Primitives", "SystemOpenSSL",
-                "VencejoClient",
-                "WebSocket", nioCore, nioPosix,
-            ],
-            unoptimized
-        ),
-        shell(
-            "Node",
-            [
-                "HostNames", "Locks", "Primitives", "Tracing", "BackupFormat", "PeerProtocol", "SWIM", "LogFormat",
-                "Raft",
-                "Placement",
-                "Rooms",
-                "Hubs", "Broker",
-                "LogStorage", "Access", "Tokens", "HTTPClient", "ClientProtocol", "WebSocket",
-                "EventLoops", "ClusterConfiguration", "Cluster", "Sessions", "Gateway", "Admin", "SystemOpenSSL",
-                "CFileBirth", "CPosixShims", "ChatPage", "ConsolePage", "Outbox",
-                "RESP", "Keys", "RESPServer", "RedisBackplane", "RedisAdapter", "RedisTakeover", "BackupEngine",
-                nioCore, nioPosix, logging,
-            ]
-        ),
-        shell(
-            "Provisioning",
-            ["COpenSSL", "ClusterConfiguration", "Console", "LogStorage", "Primitives", "SystemOpenSSL"],
-            unoptimized
-        ),
-        shell(
-            "Doctor",
-            [
-                "Admin", "AdminClient", "ClusterConfiguration", "Console", "EventLoops", "HostNames", "Locks",
-                "Cluster", "Import", "LogStorage", "Node", "Primitives", "RESP", "SystemOpenSSL", nioCore,
-            ],
-            unoptimized
-        ),
-        .executableTarget(
-            name: "vencejo",
-            dependencies: [
-                "Locks", "CPosixShims", "Primitives", "Admin", "ChannelTLS", "ClusterConfiguration", "ClientProtocol",
-                "SystemOpenSSL", "WebSocket", "BackupFormat", "Broker", "Rooms",
-                "Node", "VencejoClient", "LogStorage", "EventLoops", "RESP", "Tokens", "Tracing",
-                "AdminClient", "Backup", "BackupEngine", "Console", "Doctor", "Import", "Provisioning", "Restore",
-                nioCore, nioPosix, logging,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            // The heavy work happens in other modules. Optimizing the option and argument declarations would take as
-            // long as a whole protocol.
-            swiftSettings: common + withRuntime + unoptimized,
-            // Nothing loads symbols from the binary, and omitting their names saves 2.4 MB. Folding identical functions
-            // saves another 0.5 MB.
-            linkerSettings: isDependency
-                ? []
-                : [
-                    .unsafeFlags(
-                        ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
-                        .when(configuration: .release)
-                    )
-                ]
-        ),
-        tests(
-            "AdminTests",
-            [
-                "OwnThread", "Certificates", "Access", "Admin", "ChannelTLS", "Locks", "PeerProtocol", "Primitives",
-                "Tracing",
-                "Rooms", "SystemOpenSSL", nioCore, nioPosix,
-                logging,
-            ]
-        ),
-        tests("ClusterConfigurationTests", ["Checkout", "ClusterConfiguration", "SWIM", "Primitives"]),
-        tests(
-            "ClusterTests",
-            [
-                "Checkout", "Effort", "Locks", "OwnThread", "Certificates", "RedisProcess", "RESP", "VencejoClient",
-                "WebSocket",
-                "HistoryChecker", "LogFormat",
-                "ClusterConfiguration", "Admin", "Tracing", logging,
-                "Access", "BackupFormat", "Gateway", "Primitives", "Broker", "LogStorage", "Node", "Sessions", "SWIM",
-                "SystemOpenSSL",
-                "AdminClient", "Backup", "BackupEngine", "Console", "Import", "Restore", "bench", "vencejo",
-                "Doctor", "Provisioning", nioCore, nioPosix,
-            ],
-            resources: [.copy("Clients"), .copy("Releases")]
-        ),
-    ]
-)
-
-// A whole cluster in virtual time.
-targets += folder(
-    "Simulation",
-    [
-        .target(
-            name: "DiskSimulation",
-            dependencies: ["Locks", "LogStorage", "Primitives"],
-            path: "Tests/Simulation/DiskSimulation",
-            swiftSettings: common + optimized
-        ),
-        .target(
-            name: "SimulationKit",
-            dependencies: [
-                "Primitives", "LogStorage", "LogFormat", "DiskSimulation", "PeerProtocol", "Placement", "Raft", "Rooms",
-                "RESP", "Keys", "Hubs", "Broker", "Sessions", "RESPServer", "ClientProtocol", "WebSocket",
-                "HistoryChecker",
-                collections,
-            ],
-            path: "Tests/Simulation/SimulationKit",
-            swiftSettings: common + optimized
-        ),
-        .executableTarget(
-            name: "simulate",
-            dependencies: [
-                "SimulationKit", .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Simulation/Simulate",
-            swiftSettings: common
-        ),
-        tests(
-            "SimulationTests",
-            ["Effort", "OwnThread", "SimulationKit", "HistoryChecker", "Broker", "Raft", "Primitives"]
-        ),
-    ]
-)
-
-// What several test suites need.
-targets += folder(
-    "Support",
-    [
-        .target(name: "Certificates", path: "Tests/Support/Certificates", swiftSettings: common),
-        .target(name: "Checkout", path: "Tests/Support/Checkout", swiftSettings: common),
-        .target(name: "Effort", path: "Tests/Support/Effort", swiftSettings: common),
-        .target(name: "OwnThread", dependencies: ["Locks"], path: "Tests/Support/OwnThread", swiftSettings: common),
-        .target(name: "Sandbox", path: "Tests/Support/Sandbox", swiftSettings: common),
-    ]
-)
-
-// The benchmarks, and checks of the repository itself.
-targets += folder(
-    "Project",
-    [
-        .executableTarget(
-            name: "bench",
-            dependencies: [
-                "Locks", "Primitives", "WebSocket", "CPosixShims", "HistoryChecker", histogram,
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "bench",
-            swiftSettings: common
-        ),
-        tests("BenchTests", ["bench", "HistoryChecker", "Primitives"]),
-        tests("TidyTests", ["Checkout"]),
-    ]
-)
-
-// Cross-module optimization skips `package` declarations, unless their module is built for testing. Without it, their
-// generics run unspecialized, and calling a getter of a large struct copies the struct. It adds a tenth to a module's
-// build time, so it is only for those that other modules call on hot paths.
-let inlinedTargets = [
-    "Primitives", "Locks", "EventLoops", "Raft", "PeerProtocol", "LogFormat", "Rooms", "Hubs", "FanOut", "Tracing",
-    "RESP", "WebSocket", "Access",
 ]
-for target in targets where inlinedTargets.contains(target.name) {
-    target.swiftSettings? += unsafe(["-enable-testing"], .release)
+
+// MARK: - Kinds of targets
+
+/// What each target uses directly. It may also import whatever those use.
+var uses: [String: [String]] = [:]
+
+/// Gives a core its sockets, disks and clock.
+@MainActor func shell(_ name: String, _ used: [String] = [], _ settings: [SwiftSetting] = []) -> Target {
+    uses[name] = used
+    return .target(name: name, swiftSettings: strict + settings)
 }
+
+/// Has no I/O, clock, randomness or tasks, which `TidyTests` checks.
+@MainActor func pure(_ name: String, _ used: [String] = [], _ settings: [SwiftSetting] = []) -> Target {
+    shell(name, used, settings)
+}
+
+@MainActor func program(
+    _ name: String,
+    _ used: [String],
+    _ settings: [SwiftSetting] = [],
+    linking: [LinkerSetting] = [],
+    path: String? = nil
+) -> Target {
+    uses[name] = used
+    return .executableTarget(name: name, path: path, swiftSettings: strict + settings, linkerSettings: linking)
+}
+
+@MainActor func suite(_ name: String, _ used: [String], files: [String] = []) -> Target {
+    uses[name] = used
+    return .testTarget(name: name, exclude: files, swiftSettings: common)
+}
+
+/// Compiles files into the binary.
+@MainActor func embedding(_ name: String, _ files: [String]) -> Target {
+    .target(name: name, resources: files.map { .embedInCode($0) }, swiftSettings: common + cold)
+}
+
+func system(_ name: String, _ library: String, debian: String) -> Target {
+    .systemLibrary(name: name, pkgConfig: library, providers: [.apt([debian])])
+}
+
+// MARK: - Targets by folder, from the bottom floor up (ARCHITECTURE.md)
+
+var targets: [String: [Target]] = [:]
+
+targets["Sources/Foundations"] = [
+    .target(name: "CCurl"),
+    .target(name: "CFileBirth"),
+    system("CLZ4", "liblz4", debian: "liblz4-dev"),
+    system("COpenSSL", "openssl", debian: "libssl-dev"),
+    .target(name: "CPosixShims"),
+    system("CZLib", "zlib", debian: "zlib1g-dev"),
+    shell("Locks", [], hot),
+    pure("TOML"),
+    pure("Primitives", ["CPosixShims", "DequeModule"], hot),
+    shell("SystemOpenSSL", ["COpenSSL"]),
+    shell("ChannelTLS", ["NIOCore", "Primitives", "SystemOpenSSL"]),
+    shell("HostNames", ["NIOPosix", "Primitives"]),
+    shell("EventLoops", ["HostNames", "Locks"], hot),
+]
+targets["Sources/Consensus"] = [
+    pure("Placement", ["Primitives"]),
+    pure("Raft", ["Primitives"], hot),
+    pure("SWIM", ["Primitives"]),
+    pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
+    shell("Cluster", ["EventLoops", "Logging", "PeerProtocol", "SWIM", "SystemOpenSSL"]),
+]
+targets["Sources/Storage"] = [
+    pure("BackupFormat", ["Primitives"]),
+    pure("LogFormat", ["CLZ4", "Primitives"], hot),
+    shell("LogStorage", ["BackupFormat", "Locks", "LogFormat"]),
+    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "Console", "EventLoops"]),
+    shell("Backup", ["AdminClient", "BackupEngine"], cold),
+    shell("Restore", ["Backup", "Import"], cold),
+]
+targets["Sources/Messaging"] = [
+    pure("FanOut", [], hot),
+    pure("HistoryChecker", ["Primitives"]),
+    pure("Rooms", ["Primitives"], hot),
+    pure("Tracing", ["ClientProtocol", "Rooms"], hot),
+    pure("Hubs", ["PeerProtocol"], hot),
+    pure("Broker", ["BackupFormat", "ClientProtocol", "Hubs"]),
+]
+targets["Sources/Web"] = [
+    embedding("ChatPage", ["chat.html"]),
+    embedding("Outbox", ["outbox.js"]),
+    pure("ClientProtocol", ["Primitives"]),
+    pure("WebSocket", ["CZLib", "Primitives"], hot),
+    pure("Access", ["Rooms"], hot),
+    shell("VencejoClient", ["ChannelTLS", "ClientProtocol", "HostNames", "WebSocket"]),
+    shell("HTTPClient", ["CCurl", "EventLoops", "SystemOpenSSL", "WebSocket"]),
+    shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
+    pure("Sessions", ["Access", "FanOut", "Hubs", "Tracing", "WebSocket"]),
+    shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
+]
+targets["Sources/Redis"] = [
+    pure("Lua", ["Primitives"], alwaysOptimized),
+    pure("RESP", ["Primitives"], hot),
+    pure("Keys", ["Lua", "RESP"]),
+    pure("RedisImport", ["Keys"]),
+    shell("RESPServer", ["FanOut", "Hubs", "Locks", "Tracing"]),
+    pure("RedisBackplane", ["ClientProtocol", "Hubs"]),
+    shell("Import", ["AdminClient", "Console", "EventLoops", "RedisImport"], cold),
+    shell("RedisAdapter", ["EventLoops", "RedisBackplane", "SystemOpenSSL"]),
+    shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "EventLoops", "RedisBackplane"]),
+]
+targets["Sources/Server"] = [
+    embedding(
+        "ConsolePage",
+        [
+            "actions.js", "api.js", "clients.js", "cluster.js", "console.css", "dom.js", "events.js", "format.js",
+            "icon.svg", "index.html", "main.js", "metrics.js", "overview.js", "partitions.js", "permissions.js",
+            "plot.js", "rooms.js",
+        ]
+    ),
+    shell("ClusterConfiguration", ["RESP", "SWIM", "TOML", "WebSocket"], cold),
+    shell("Console", ["ClientProtocol", "LogStorage"], cold),
+    shell("Admin", ["Access", "ChannelTLS", "Locks", "Logging", "NIOPosix", "PeerProtocol", "Tracing", "WebSocket"]),
+    shell("Provisioning", ["ClusterConfiguration", "Console", "SystemOpenSSL"], cold),
+    shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
+    shell(
+        "Node",
+        [
+            "BackupEngine", "CFileBirth", "ChatPage", "Cluster", "ConsolePage", "Gateway", "Outbox", "RedisAdapter",
+            "RedisBackplane", "RedisTakeover",
+        ]
+    ),
+    shell("Doctor", ["Import", "Node"], cold),
+    program(
+        "vencejo",
+        ["ArgumentParser", "Doctor", "Provisioning", "Restore"],
+        cold + standalone,
+        linking: standaloneLinking
+    ),
+]
+
+targets["Tests/Foundations"] = [
+    suite("EventLoopsTests", ["EventLoops", "Sandbox"]),
+    suite("PrimitivesTests", ["Primitives"]),
+    suite("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
+    suite("TOMLTests", ["Checkout", "Effort", "Primitives", "TOML"]),
+]
+targets["Tests/Consensus"] = [
+    suite("GossipTests", ["OwnThread", "vencejo"]),
+    suite("MeshTests", ["Certificates", "Cluster", "OwnThread"]),
+    suite("PeerProtocolTests", ["PeerProtocol"]),
+    suite("PlacementTests", ["Placement"]),
+    suite("RaftTests", ["OwnThread", "Raft"], files: ["Scripts"]),
+    suite("SWIMTests", ["Effort", "OwnThread", "SWIM"]),
+]
+targets["Tests/Storage"] = [
+    suite("BackupFormatTests", ["BackupFormat"]),
+    suite("LogStorageTests", ["DiskSimulation", "Effort", "OwnThread", "Sandbox"]),
+]
+targets["Tests/Messaging"] = [
+    suite("BrokerTests", ["Broker", "Effort", "OwnThread"]),
+    suite("FanOutTests", ["FanOut", "Primitives"]),
+    suite("HistoryCheckerTests", ["Effort", "HistoryChecker"]),
+    suite("RoomsTests", ["Rooms"]),
+]
+targets["Tests/Web"] = [
+    suite("ClientProtocolTests", ["ClientProtocol", "Effort"]),
+    suite("GatewayTests", ["Certificates", "Gateway", "OwnThread", "VencejoClient"]),
+    suite("TokensTests", ["Tokens"], files: ["Signed"]),
+    suite("WebSocketTests", ["Effort", "WebSocket"]),
+]
+targets["Tests/Redis"] = [
+    shell("RedisProcess", ["Checkout", "Locks"]),
+    shell("LocalRESP", ["Gateway"]),
+    program("resp-test-server", ["LocalRESP"], path: "Tests/Redis/RESPTestServer"),
+    suite("KeysTests", ["Effort", "Keys"]),
+    suite("LuaTests", ["Lua", "OwnThread", "RedisProcess"], files: ["Answers"]),
+    suite("RESPServerTests", ["Effort", "LocalRESP", "OwnThread", "RedisProcess"]),
+    suite("RESPTests", ["RESP"]),
+    suite("RedisAdapterTests", ["Certificates", "OwnThread", "RedisProcess", "vencejo"]),
+    suite("RedisBackplaneTests", ["RedisBackplane"]),
+    suite("RedisImportTests", ["RedisImport"]),
+]
+targets["Tests/Server"] = [
+    suite("AdminTests", ["Admin", "Certificates", "OwnThread"]),
+    suite("ClusterConfigurationTests", ["Checkout", "ClusterConfiguration"]),
+    suite(
+        "ClusterTests",
+        ["Certificates", "Effort", "OwnThread", "RedisProcess", "bench", "vencejo"],
+        files: ["Clients", "Releases"]
+    ),
+]
+targets["Tests/Support"] = [
+    shell("Certificates"),
+    shell("Checkout"),
+    shell("Effort"),
+    shell("Sandbox"),
+    shell("OwnThread", ["Locks"]),
+]
+targets["Tests/Simulation"] = [
+    shell("DiskSimulation", ["LogStorage"]),
+    shell("SimulationKit", ["Broker", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
+    program("simulate", ["ArgumentParser", "SimulationKit"], path: "Tests/Simulation/Simulate"),
+    suite("SimulationTests", ["Effort", "OwnThread", "SimulationKit"]),
+]
+targets["Tests/Project"] = [
+    suite("BenchTests", ["bench"]),
+    suite("TidyTests", ["Checkout"]),
+]
+
+targets[""] = [
+    program("bench", ["ArgumentParser", "Histogram", "HistoryChecker", "Locks", "WebSocket"], path: "bench")
+]
+
+// MARK: - Assembly
 
 let package = Package(
     name: "vencejo",
@@ -595,30 +259,40 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
-    ],
-    targets: targets
+    ]
 )
+let packageOfProduct = [
+    "NIOCore": "swift-nio", "NIOPosix": "swift-nio", "DequeModule": "swift-collections", "Logging": "swift-log",
+    "ArgumentParser": "swift-argument-parser", "Histogram": "hdrhistogram-swift",
+]
 
-let redisTargets = ["RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests"]
-if withoutRedis { package.targets.removeAll { redisTargets.contains($0.name) } }
-for target in package.targets where target.name == "Node" {
-    target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"]
-    guard withoutRedis else { continue }
-    target.dependencies.removeAll {
-        if case .byNameItem(let name, _) = $0 { redisTargets.contains(name) } else { false }
+// Without the Redis adapter, the program has cluster and standalone mode only.
+let withoutRedis = isSet("VENCEJO_WITHOUT_REDIS")
+let omitted: Set<String> =
+    withoutRedis ? ["RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests"] : []
+
+/// These names and all that they use, directly or not.
+@MainActor func closure(_ names: [String]) -> Set<String> {
+    var (found, waiting) = (omitted, names)
+    while let name = waiting.popLast() {
+        if found.insert(name).inserted { waiting += uses[name] ?? [] }
     }
+    return found.subtracting(omitted)
 }
 
-// Restricts the package to these suites and their dependencies, such as "MeshTests,GatewayTests". Used by
-// .ci/thread-sanitizer, which has to rebuild everything.
-if let suites = Context.environment["VENCEJO_SUITES"] {
-    var needed = Set(suites.split(separator: ",").map(String.init))
-    var waiting = Array(needed)
-    while let name = waiting.popLast(), let target = package.targets.first(where: { $0.name == name }) {
-        for case .byNameItem(let other, _) in target.dependencies where needed.insert(other).inserted {
-            waiting.append(other)
+// Restricts the package to some suites, such as "MeshTests,GatewayTests", so that only what they need is built.
+let suites = Context.environment["VENCEJO_SUITES"]?.split(separator: ",").map(String.init)
+let wanted = closure(suites ?? Array(uses.keys))
+
+for (folder, list) in targets.sorted(by: { $0.key < $1.key }) {
+    for target in list where wanted.contains(target.name) {
+        target.path = target.path ?? "\(folder)/\(target.name)"
+        // SwiftPM recompiles a target only when a listed dependency changes, but any of these may alter its types.
+        target.dependencies = closure(uses[target.name] ?? []).sorted().map { name in
+            packageOfProduct[name].map { .product(name: name, package: $0) } ?? .target(name: name)
         }
+        if target.name == "Node" { target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"] }
+        package.targets.append(target)
     }
-    package.targets.removeAll { !needed.contains($0.name) }
-    package.products.removeAll { !needed.contains($0.name) }
 }
+package.products.removeAll { !wanted.contains($0.name) }

@@ -1,18 +1,18 @@
-import NIOConcurrencyHelpers
+import Locks
 import NIOCore
 
 /// The open connections of an admin port.
 final class AdminClients: Sendable {
     let limit: Int
-    private let open = NIOLockedValueBox<[ObjectIdentifier: any Channel]>([:])
+    private let open = Lock<[ObjectIdentifier: any Channel]>([:])
 
     init(limit: Int) { self.limit = limit }
 
-    var all: [any Channel] { open.withLockedValue { Array($0.values) } }
-    var isFull: Bool { open.withLockedValue { $0.count >= limit } }
+    var all: [any Channel] { open.withLock { Array($0.values) } }
+    var isFull: Bool { open.withLock { $0.count >= limit } }
 
-    func add(_ channel: any Channel) { open.withLockedValue { $0[ObjectIdentifier(channel)] = channel } }
-    func remove(_ channel: any Channel) { open.withLockedValue { $0[ObjectIdentifier(channel)] = nil } }
+    func add(_ channel: any Channel) { open.withLock { $0[ObjectIdentifier(channel)] = channel } }
+    func remove(_ channel: any Channel) { open.withLock { $0[ObjectIdentifier(channel)] = nil } }
 }
 
 /// Limits the connections of an admin port. While the limit is reached, the listener accepts no connections, and

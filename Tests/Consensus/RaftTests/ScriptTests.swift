@@ -7,29 +7,21 @@ import Testing
 /// the source folder, for review.
 @Suite("Scripts")
 struct ScriptTests {
-    static let names: [String] = {
-        guard let folder = Bundle.module.resourceURL?.appendingPathComponent("Scripts"),
-            let files = try? FileManager.default.contentsOfDirectory(atPath: folder.path)
-        else { return [] }
-        return files.filter { $0.hasSuffix(".txt") }.map { String($0.dropLast(4)) }.sorted()
-    }()
+    static let folder = URL(filePath: #filePath).deletingLastPathComponent().appendingPathComponent("Scripts")
+    static let names = ((try? FileManager.default.contentsOfDirectory(atPath: folder.path)) ?? [])
+        .filter { $0.hasSuffix(".txt") }.map { String($0.dropLast(4)) }.sorted()
 
     @Test("the scripts are found")
     func found() { #expect(Self.names.count >= 15) }
 
     @Test("a script prints its expected output", arguments: names)
     func script(name: String) throws {
-        let sources = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("Scripts")
+        let file = Self.folder.appendingPathComponent("\(name).txt")
         let isRewriting = ProcessInfo.processInfo.environment["VENCEJO_REWRITE"] == "1"
-        let folder = isRewriting ? sources : try #require(Bundle.module.resourceURL).appendingPathComponent("Scripts")
-        let text = try String(contentsOf: folder.appendingPathComponent("\(name).txt"), encoding: .utf8)
+        let text = try String(contentsOf: file, encoding: .utf8)
         let run = ScriptRun(text)
         if isRewriting {
-            try run.printed.write(
-                to: sources.appendingPathComponent("\(name).txt"),
-                atomically: true,
-                encoding: .utf8
-            )
+            try run.printed.write(to: file, atomically: true, encoding: .utf8)
         } else {
             for (actual, expected) in zip(run.blocks, run.expected) {
                 #expect(actual.output == expected, "\(actual.input.joined(separator: "; "))")

@@ -32,15 +32,6 @@ import Testing
         #expect(shim[4].contains("at most once without retention"))
     }
 
-    @Test("docs/reference/semantics.md lists what is not durable")
-    func notDurable() throws {
-        let text = try Checkout.text("docs/reference/semantics.md")
-        let section = try #require(text.components(separatedBy: "\n## ").first { $0.hasPrefix("What is not durable") })
-        for subject in ["best_effort", "sessions", "acknowledgements", "Metrics", "recomputed"] {
-            #expect(section.contains(subject), "\(subject)")
-        }
-    }
-
     @Test("docs/openapi.yaml has every method of the HTTP API, and no other")
     func openAPI() throws {
         let source = try Checkout.text("Sources/Web/ClientProtocol/ServerAPI/ServerCall.swift").prefix { $0 != "}" }

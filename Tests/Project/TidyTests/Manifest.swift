@@ -1,55 +1,46 @@
 import Checkout
 import Foundation
-import Testing
 
-/// What `Package.swift` says about one target.
-struct ManifestTarget {
-    let name: String
-    let isTest: Bool
-    /// Names of targets and products that it depends on.
-    let dependencies: [String]
-}
+/// `Package.swift`, as SwiftPM reads it.
+struct Manifest: Decodable {
+    struct Target: Decodable {
+        let name: String
+        let path: String
+        let exclude: [String]
+        private let dependencies: [[String: [String?]]]
 
-/// Reads the parts of `Package.swift` that these tests need. It only matches text, so the manifest must keep to the few
-/// forms recognized here.
-enum Manifest {
-    static func targets() throws -> [ManifestTarget] {
-        let lines = try Checkout.text("Package.swift")
-        let list = try #require(lines.components(separatedBy: "\nvar targets: [Target]").last)
-        var targets: [ManifestTarget] = []
-        for (opening, isTest) in [
-            ("pure(", false), ("shell(", false), ("tests(", true), (".target(", false), (".executableTarget(", false),
-            (".testTarget(", true), (".systemLibrary(", false), ("embedding(", false),
-        ] {
-            var rest = Substring(list)
-            while let range = rest.range(of: opening) {
-                let isWord = range.lowerBound > rest.startIndex && rest[rest.index(before: range.lowerBound)].isLetter
-                let body = call(rest[range.upperBound...])
-                rest = rest[range.upperBound...]
-                if isWord { continue }
-                var strings = quoted(String(body))
-                // Its files come before its name, and it has no dependencies.
-                if opening == "embedding(" { strings = Array(strings.suffix(1)) }
-                guard !strings.isEmpty else { continue }
-                let name = strings.removeFirst()
-                targets.append(ManifestTarget(name: name, isTest: isTest, dependencies: strings))
-            }
-        }
-        return targets
+        /// All targets and products that it may import.
+        var uses: Set<String> { Set(dependencies.compactMap { $0.values.first?.first ?? nil }) }
     }
 
-    /// The text up to the parenthesis that closes a call.
-    private static func call(_ text: Substring) -> Substring {
-        var depth = 1
-        for index in text.indices {
-            if text[index] == "(" { depth += 1 }
-            if text[index] == ")" { depth -= 1 }
-            if depth == 0 { return text[..<index] }
-        }
-        return text
+    let targets: [Target]
+
+    static let whole = Result { try Manifest(with: [:]) }
+
+    init(with variables: [String: String]) throws {
+        // SwiftPM keeps a lock for each path, so always use the same path.
+        let scratch = Repository.root.appending(path: ".build/dump")
+        let swift = Process()
+        swift.executableURL = URL(filePath: "/usr/bin/env")
+        swift.arguments = [
+            "swift", "package", "--ignore-lock", "--package-path", Checkout.root, "--scratch-path", scratch.path(),
+            "dump-package",
+        ]
+        swift.environment = ProcessInfo.processInfo.environment.filter { !$0.key.hasPrefix("VENCEJO_") }
+            .merging(variables) { $1 }
+        let output = Pipe()
+        swift.standardOutput = output
+        swift.standardError = FileHandle.nullDevice
+        try swift.run()
+        let data = output.fileHandleForReading.readDataToEndOfFile()
+        swift.waitUntilExit()
+        self = try JSONDecoder().decode(Manifest.self, from: data)
     }
 
-    private static func quoted(_ text: String) -> [String] {
-        text.components(separatedBy: "\"").enumerated().filter { $0.offset % 2 == 1 }.map(\.element)
+    subscript(name: String) -> Target? { targets.first { $0.name == name } }
+
+    /// The targets that are declared with `pure`.
+    static func pureTargets() throws -> Set<String> {
+        Set(try Checkout.text("Package.swift").matches(of: /pure\(\s*"(\w+)"/).map { String($0.1) })
     }
 }

@@ -10,7 +10,7 @@ enum Repository {
         FileManager.default.fileExists(atPath: root.appending(path: path).path())
     }
 
-    /// Swift files of the given top-level folders, sorted; without an argument all of them and `Package.swift`.
+    /// Swift files of the given folders, sorted; without an argument all of them and `Package.swift`.
     static func swiftFiles(_ folders: [String]? = nil) throws -> [SourceFile] {
         let files = try everything.get()
         guard let folders else { return files }

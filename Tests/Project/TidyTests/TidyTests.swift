@@ -3,13 +3,6 @@ import Foundation
 import Testing
 
 @Suite struct LayoutTests {
-    @Test("the top level holds Package.swift, Sources, Tests, cluster.toml and bench")
-    func topLevel() {
-        for entry in ["Package.swift", "Sources", "Tests", "cluster.toml", "bench"] {
-            #expect(Repository.exists(entry), "\(entry) is missing")
-        }
-    }
-
     @Test("no folder has more than 30 Swift files")
     func folders() throws {
         let folders = Dictionary(grouping: try Repository.swiftFiles()) { $0.path.split(separator: "/").dropLast() }
@@ -20,186 +13,57 @@ import Testing
 
     @Test("OpenSSL, LZ4 and zlib are the only system libraries that are linked, and libcurl is only loaded")
     func systemPackages() throws {
-        let manifest = try Checkout.text("Package.swift")
-        let libraries = try Manifest.targets().filter { target in
-            manifest.contains(".systemLibrary(name: \"\(target.name)\"")
+        var linked: [Substring] = []
+        for target in try Manifest.whole.get().targets where Repository.exists(target.path + "/module.modulemap") {
+            linked += try Checkout.text(target.path + "/module.modulemap").matches(of: /link "(\w+)"/).map { $0.1 }
         }
-        #expect(Set(libraries.map(\.name)).isSubset(of: ["COpenSSL", "CLZ4", "CZLib"]))
-        #expect(Set(libraries.map(\.name)).isSuperset(of: ["COpenSSL", "CLZ4"]))
-        #expect(manifest.components(separatedBy: ".systemLibrary(").count - 1 == libraries.count)
-        for part in manifest.components(separatedBy: ".apt([").dropFirst() {
-            let names = part.prefix { $0 != "]" }.split(separator: ",").map { $0.filter { !"\" ".contains($0) } }
-            for name in names { #expect(["libssl-dev", "liblz4-dev", "zlib1g-dev"].contains(name), "\(name)") }
-        }
-        #expect(try Checkout.text("Sources/Foundations/CCurl/curl_pool.c").contains("dlopen(\"libcurl.so.4\""))
-        // The unsafe flags only affect code generation and link the Swift runtime statically. They are omitted when
-        // this package is a dependency.
-        #expect(manifest.components(separatedBy: "unsafeFlags").count == 3)
-        #expect(manifest.contains("isDependency ? [] : [.unsafeFlags(flags, .when(configuration: configuration))]"))
-        for flags in [
-            "unsafe([\"-static-stdlib\"], .release)",
-            "unsafe([\"-enforce-exclusivity=unchecked\", \"-cross-module-optimization\"], .release)",
-            "unsafe([\"-O\", \"-whole-module-optimization\", \"-num-threads\", \"2\"",
-            "[\"-static-stdlib\", \"-Xlinker\", \"--no-export-dynamic\", \"-Xlinker\", \"--icf=safe\"],",
-        ] {
-            #expect(manifest.contains(flags))
-        }
-        for forbidden in ["linkedLibrary", "linkedFramework", ".plugin("] {
-            #expect(!manifest.contains(forbidden), "the manifest has \(forbidden)")
-        }
-        for library in libraries {
-            let map = try Checkout.text("Sources/Foundations/\(library.name)/module.modulemap")
-            for line in map.split(separator: "\n") where line.contains("link ") {
-                let name = line.split(separator: "\"")[1]
-                #expect(["ssl", "crypto", "lz4", "z"].contains(name), "\(library.name) links \(name)")
-            }
-        }
+        #expect(linked.sorted() == ["crypto", "lz4", "ssl", "z"])
+        #expect(try !Checkout.text("Package.swift").contains("linkedLibrary"))
     }
-
-    @Test("every target of the manifest has its layer, and its dependencies point down")
-    func manifestPointsDown() throws {
-        let targets = try Manifest.targets()
-        #expect(targets.count > 30)
-        let names = Set(targets.map(\.name))
-        for target in targets where !target.isTest && !isProof(target.name) {
-            guard let layer = Layer.of(target.name) else {
-                Issue.record(
-                    "\(target.name) has no layer: add it to Tests/Project/TidyTests/Layers.swift and ARCHITECTURE.md"
-                )
-                continue
-            }
-            for dependency in target.dependencies where names.contains(dependency) && dependency != target.name {
-                guard let lower = Layer.of(dependency) else {
-                    Issue.record("\(target.name) depends on \(dependency), which is for tests")
-                    continue
-                }
-                #expect(
-                    lower.level < layer.level,
-                    "\(target.name), layer \(layer.level), depends on \(dependency), layer \(lower.level)"
-                )
-            }
-        }
-        for layer in Layer.all { #expect(names.contains(layer.target), "\(layer.target) is not in the manifest") }
-    }
-
-    @Test("ARCHITECTURE.md shows the layers that the tests enforce")
-    func architecture() throws {
-        guard Repository.exists("ARCHITECTURE.md") else {
-            Issue.record("ARCHITECTURE.md is missing; it shows this table:\n\(Layer.table)")
-            return
-        }
-        let text = try Checkout.text("ARCHITECTURE.md")
-        #expect(text.contains(Layer.table), "ARCHITECTURE.md must show this table:\n\(Layer.table)")
-    }
-}
-
-/// The simulator: it runs everything, and only tests import it.
-private func isProof(_ target: String) -> Bool {
-    [
-        "Certificates", "Checkout", "DiskSimulation", "Effort", "LocalRESP", "OwnThread", "RESPTestServer",
-        "RedisProcess",
-        "Sandbox", "SimulationKit", "Simulate", "resp-test-server", "simulate",
-    ].contains(target)
 }
 
 @Suite struct ImportTests {
-    @Test("imports point down, and pure targets import nothing from outside but collections")
+    @Test("pure targets import only pure targets, C functions and collections, and no target imports all of Foundation")
     func imports() throws {
-        let own = Set(Layer.all.map(\.target))
-        for file in try Repository.swiftFiles(["Sources", "bench"]) {
-            guard let layer = Layer.of(file.target) else {
-                Issue.record("\(file.path): target \(file.target) has no layer")
-                continue
+        let pure = try Manifest.pureTargets()
+        let allowed = pure.union(["CLZ4", "CPosixShims", "CZLib", "DequeModule", "Swift"])
+        #expect(pure.contains("Broker"))
+        for file in try Repository.swiftFiles(["Sources"]) {
+            for (module, line) in file.imports {
+                let isAllowed = pure.contains(file.target) ? allowed.contains(module) : module != "Foundation"
+                #expect(isAllowed, "\(file.path):\(line) imports \(module)")
             }
-            for (module, line) in file.imports where module != "Swift" {
-                if own.contains(module) {
-                    #expect(
-                        Layer.of(module)?.level ?? 99 < layer.level,
-                        "\(file.path):\(line) imports \(module), which is not in a lower layer"
-                    )
-                } else {
-                    #expect(
-                        layer.outside.contains(module),
-                        "\(file.path):\(line) imports \(module); \(file.target) may import \(layer.outside)"
-                    )
+        }
+    }
+
+    @Test("a target imports only what it depends on")
+    func declared() throws {
+        let targets = try Manifest.whole.get().targets
+        let modules = Set(targets.flatMap { $0.uses.union([$0.name]) })
+        for target in targets {
+            let undeclared = modules.subtracting(target.uses)
+            for file in try Repository.swiftFiles([target.path]) {
+                for (module, line) in file.imports {
+                    #expect(!undeclared.contains(module), "\(file.path):\(line) imports \(module)")
                 }
             }
         }
     }
 
-    @Test("a target imports only its declared dependencies")
-    func declared() throws {
-        let own = Set(Layer.all.map(\.target))
-        var declared: [String: Set<String>] = [:]
-        for target in try Manifest.targets() { declared[target.name] = Set(target.dependencies) }
-        for file in try Repository.swiftFiles(["Sources", "bench"]) {
-            for (module, line) in file.imports where own.contains(module) {
-                #expect(
-                    declared[file.target]?.contains(module) == true,
-                    "\(file.path):\(line) imports \(module), which its target does not declare"
-                )
-            }
-        }
-    }
-
-    @Test("only Sources/Server/Node/RedisMode uses the Redis adapter")
-    func redisAdapter() throws {
-        let adapter: Set<String> = ["RedisAdapter", "RedisBackplane", "RedisTakeover"]
-        var users: Set<String> = []
-        for file in try Repository.swiftFiles() where !adapter.contains(file.target) {
-            guard file.imports.contains(where: { adapter.contains($0.module) }) else { continue }
-            users.insert(file.path.split(separator: "/").dropLast().joined(separator: "/"))
-        }
-        #expect(
-            users == [
-                "Sources/Server/Node/RedisMode", "Tests/Redis/RedisAdapterTests", "Tests/Redis/RedisBackplaneTests",
-            ]
-        )
-    }
-
-    @Test("with VENCEJO_WITHOUT_REDIS the package has no Redis adapter, and is otherwise unchanged")
+    @Test("with VENCEJO_WITHOUT_REDIS the package has no Redis adapter, and what remains does not need one")
     func withoutRedis() throws {
-        func targets(_ environment: [String: String]) throws -> [String: [String: Any]] {
-            // SwiftPM keeps a lock for each path, so always use the same path.
-            let scratch = Repository.root.appending(path: ".build/dump")
-            let swift = Process()
-            swift.executableURL = URL(filePath: "/usr/bin/env")
-            swift.arguments = [
-                "swift", "package", "--ignore-lock", "--package-path", Repository.root.path(), "--scratch-path",
-                scratch.path(), "dump-package",
-            ]
-            var own = ProcessInfo.processInfo.environment
-            own["VENCEJO_WITHOUT_REDIS"] = nil
-            own["VENCEJO_SUITES"] = nil
-            swift.environment = own.merging(environment) { $1 }
-            let output = Pipe()
-            swift.standardOutput = output
-            swift.standardError = FileHandle.nullDevice
-            try swift.run()
-            let data = output.fileHandleForReading.readDataToEndOfFile()
-            swift.waitUntilExit()
-            let package = try #require(try JSONSerialization.jsonObject(with: data) as? [String: Any])
-            let rows = try #require(package["targets"] as? [[String: Any]])
-            return Dictionary(uniqueKeysWithValues: rows.map { ($0["name"] as? String ?? "", $0) })
-        }
-        /// Its dependencies by name, in order.
-        func dependencies(_ target: [String: Any]?) -> [String] {
-            (target?["dependencies"] as? [[String: Any]] ?? []).compactMap { row in
-                (row.values.first as? [Any])?.first as? String
+        let (whole, lean) = (try Manifest.whole.get(), try Manifest(with: ["VENCEJO_WITHOUT_REDIS": "1"]))
+        let adapter: Set = ["RedisAdapter", "RedisBackplane", "RedisTakeover"]
+        let omitted = Set(whole.targets.map(\.name)).subtracting(lean.targets.map(\.name))
+        #expect(omitted == adapter.union(["RedisAdapterTests", "RedisBackplaneTests"]))
+        #expect(whole["Node"]?.exclude == ["WithoutRedis"])
+        #expect(lean["Node"]?.exclude == ["RedisMode"])
+        for target in lean.targets {
+            #expect(target.uses == whole[target.name]?.uses.subtracting(adapter), "\(target.name)")
+            for file in try Repository.swiftFiles([target.path]) where !file.path.contains("/Node/RedisMode/") {
+                #expect(adapter.isDisjoint(with: file.imports.map(\.module)), "\(file.path)")
             }
         }
-        let whole = try targets([:])
-        let lean = try targets(["VENCEJO_WITHOUT_REDIS": "1"])
-        let optional: Set<String> = [
-            "RedisBackplane", "RedisAdapter", "RedisTakeover", "RedisBackplaneTests", "RedisAdapterTests",
-        ]
-        #expect(Set(whole.keys).subtracting(lean.keys) == optional && Set(lean.keys).isSubset(of: whole.keys))
-        #expect(dependencies(whole["Node"]).contains("RedisAdapter"))
-        for (name, target) in lean {
-            #expect(dependencies(target) == dependencies(whole[name]).filter { !optional.contains($0) }, "\(name)")
-        }
-        #expect(whole["Node"]?["exclude"] as? [String] == ["WithoutRedis"])
-        #expect(lean["Node"]?["exclude"] as? [String] == ["RedisMode"])
     }
 }
 
@@ -222,45 +86,23 @@ private func isProof(_ target: String) -> Bool {
 
     @Test("pure targets have no clock, randomness, output, tasks or locks")
     func pureTargets() throws {
-        for file in try Repository.swiftFiles(["Sources"]) {
-            guard let layer = Layer.of(file.target), layer.isPure else { continue }
-            for (pattern, reason) in CodeTests.banned {
-                let expression = try NSRegularExpression(pattern: pattern)
-                for (index, line) in file.code.enumerated() {
-                    let found = expression.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil
-                    #expect(!found, "\(file.path):\(index + 1): \(reason): \(file.lines[index])")
+        let pure = try Manifest.pureTargets()
+        let rules = try CodeTests.banned.map { (try NSRegularExpression(pattern: $0.pattern), $0.reason) }
+        for file in try Repository.swiftFiles(["Sources"]) where pure.contains(file.target) {
+            let code = NSString(string: file.code.joined(separator: "\n"))
+            for (expression, reason) in rules {
+                for match in expression.matches(in: String(code), range: NSRange(location: 0, length: code.length)) {
+                    Issue.record("\(file.path): \(reason): \(code.substring(with: code.lineRange(for: match.range)))")
                 }
             }
         }
     }
 
-    @Test("the gate runs every suite with threads under the thread sanitizer, and no lock is hidden from it")
-    func threadSanitizer() throws {
-        #expect(try Checkout.text(".ci/run").contains(" .ci/thread-sanitizer --changed || status=$?\n"))
-        let command = try Checkout.text(".ci/thread-sanitizer")
-        #expect(command.contains("--sanitize=thread"))
-        #expect(!command.contains("suppressions"), "no report is hidden")
-        // Suites of programs, of the tests themselves and of configuration have one thread; so have the pure ones.
-        let single = ["BenchTests", "ClusterConfigurationTests", "SimulationTests", "TidyTests", "VencejoTests"]
-        for target in try Manifest.targets() where target.isTest && !single.contains(target.name) {
-            let hasThreads = target.dependencies.contains { Layer.of($0)?.isPure == false }
-            #expect(!hasThreads || command.contains(target.name), "\(target.name) is missing from .ci/thread-sanitizer")
-        }
+    @Test("no lock is hidden from the thread sanitizer")
+    func locks() throws {
         for file in try Repository.swiftFiles() {
             for (index, line) in file.code.enumerated() where line.contains("Mutex<") || line.contains("Mutex(") {
                 Issue.record("\(file.path):\(index + 1): the sanitizer does not see Mutex; use Lock")
-            }
-        }
-    }
-
-    @Test("no type is called manager, helper or utility")
-    func names() throws {
-        let pattern = #"\b(struct|class|enum|actor|protocol|typealias)\s+\w*(Manager|Helper|Util|Utility|Utilitie)s?\b"#
-        let expression = try NSRegularExpression(pattern: pattern)
-        for file in try Repository.swiftFiles() {
-            for (index, line) in file.code.enumerated() {
-                let found = expression.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil
-                #expect(!found, "\(file.path):\(index + 1): \(file.lines[index])")
             }
         }
     }

@@ -125,8 +125,9 @@ import Testing
                 }
                 // A regular expression would take seconds for all files.
                 guard text.withCString({ strstr($0, "VENCEJO_") != nil }) else { continue }
-                for match in text.matches(of: /(?:environment\["|getenv\("|\$\{)(VENCEJO_\w+)(?:"\](?! = )|"\)|[\}:])/)
-                {
+                for match in text.matches(
+                    of: /(?:environment\["|(?:getenv|isSet)\("|\$\{)(VENCEJO_\w+)(?:"\](?! = )|"\)|[\}:])/
+                ) {
                     names.insert(String(match.output.1))
                 }
             }

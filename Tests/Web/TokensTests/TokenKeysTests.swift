@@ -38,7 +38,7 @@ import Testing
 
     /// `Signed` has a key and a token of each algorithm, made by PyJWT.
     private func signed(_ name: String) throws -> String {
-        let folder = try #require(Bundle.module.url(forResource: "Signed", withExtension: nil))
+        let folder = URL(filePath: #filePath).deletingLastPathComponent().appendingPathComponent("Signed")
         return try String(contentsOf: folder.appendingPathComponent(name), encoding: .utf8)
     }
 
