@@ -93,28 +93,30 @@ targets["Sources/Foundations"] = [
     shell("SystemOpenSSL", ["COpenSSL"]),
     shell("ChannelTLS", ["NIOCore", "Primitives", "SystemOpenSSL"]),
     shell("HostNames", ["NIOPosix", "Primitives"]),
+    pure("RESP", ["Primitives"], hot),
     shell("EventLoops", ["HostNames", "Locks"], hot),
 ]
 targets["Sources/Consensus"] = [
     pure("Placement", ["Primitives"]),
     pure("Raft", ["Primitives"], hot),
     pure("SWIM", ["Primitives"]),
-    pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
     shell("Cluster", ["EventLoops", "Logging", "PeerProtocol", "SWIM", "SystemOpenSSL"]),
 ]
 targets["Sources/Storage"] = [
     pure("BackupFormat", ["Primitives"]),
     pure("LogFormat", ["CLZ4", "Primitives"], hot),
     shell("LogStorage", ["BackupFormat", "Locks", "LogFormat"]),
-    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "Console", "EventLoops"]),
-    shell("Backup", ["AdminClient", "BackupEngine"], cold),
-    shell("Restore", ["Backup", "Import"], cold),
+]
+targets["Sources/StateMachines"] = [
+    pure("Lua", ["Primitives"], alwaysOptimized),
+    pure("Rooms", ["Primitives"], hot),
+    pure("Keys", ["Lua", "RESP"]),
 ]
 targets["Sources/Messaging"] = [
     pure("FanOut", [], hot),
     pure("HistoryChecker", ["Primitives"]),
-    pure("Rooms", ["Primitives"], hot),
     pure("Tracing", ["ClientProtocol", "Rooms"], hot),
+    pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
     pure("Hubs", ["PeerProtocol"], hot),
     pure("Broker", ["BackupFormat", "ClientProtocol", "Hubs"]),
 ]
@@ -131,15 +133,9 @@ targets["Sources/Web"] = [
     shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
 ]
 targets["Sources/Redis"] = [
-    pure("Lua", ["Primitives"], alwaysOptimized),
-    pure("RESP", ["Primitives"], hot),
-    pure("Keys", ["Lua", "RESP"]),
-    pure("RedisImport", ["Keys"]),
     shell("RESPServer", ["FanOut", "Hubs", "Locks", "Tracing"]),
     pure("RedisBackplane", ["ClientProtocol", "Hubs"]),
-    shell("Import", ["AdminClient", "Console", "EventLoops", "RedisImport"], cold),
     shell("RedisAdapter", ["EventLoops", "RedisBackplane", "SystemOpenSSL"]),
-    shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "EventLoops", "RedisBackplane"]),
 ]
 targets["Sources/Server"] = [
     embedding(
@@ -151,10 +147,9 @@ targets["Sources/Server"] = [
         ]
     ),
     shell("ClusterConfiguration", ["RESP", "SWIM", "TOML", "WebSocket"], cold),
-    shell("Console", ["ClientProtocol", "LogStorage"], cold),
     shell("Admin", ["Access", "ChannelTLS", "Locks", "Logging", "NIOPosix", "PeerProtocol", "Tracing", "WebSocket"]),
-    shell("Provisioning", ["ClusterConfiguration", "Console", "SystemOpenSSL"], cold),
-    shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
+    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "Console", "EventLoops"]),
+    shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "EventLoops", "RedisBackplane"]),
     shell(
         "Node",
         [
@@ -162,7 +157,16 @@ targets["Sources/Server"] = [
             "RedisBackplane", "RedisTakeover",
         ]
     ),
+]
+targets["Sources/Tools"] = [
+    shell("Console", ["ClientProtocol", "LogStorage"], cold),
+    pure("RedisImport", ["Keys"]),
+    shell("Provisioning", ["ClusterConfiguration", "Console", "SystemOpenSSL"], cold),
+    shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
+    shell("Import", ["AdminClient", "Console", "EventLoops", "RedisImport"], cold),
+    shell("Backup", ["AdminClient", "BackupEngine"], cold),
     shell("Doctor", ["Import", "Node"], cold),
+    shell("Restore", ["Backup", "Import"], cold),
     program(
         "vencejo",
         ["ArgumentParser", "Doctor", "Provisioning", "Restore"],
@@ -174,13 +178,13 @@ targets["Sources/Server"] = [
 targets["Tests/Foundations"] = [
     suite("EventLoopsTests", ["EventLoops", "Sandbox"]),
     suite("PrimitivesTests", ["Primitives"]),
+    suite("RESPTests", ["RESP"]),
     suite("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
     suite("TOMLTests", ["Checkout", "Effort", "Primitives", "TOML"]),
 ]
 targets["Tests/Consensus"] = [
     suite("GossipTests", ["OwnThread", "vencejo"]),
     suite("MeshTests", ["Certificates", "Cluster", "OwnThread"]),
-    suite("PeerProtocolTests", ["PeerProtocol"]),
     suite("PlacementTests", ["Placement"]),
     suite("RaftTests", ["OwnThread", "Raft"], files: ["Scripts"]),
     suite("SWIMTests", ["Effort", "OwnThread", "SWIM"]),
@@ -189,11 +193,16 @@ targets["Tests/Storage"] = [
     suite("BackupFormatTests", ["BackupFormat"]),
     suite("LogStorageTests", ["DiskSimulation", "Effort", "OwnThread", "Sandbox"]),
 ]
+targets["Tests/StateMachines"] = [
+    suite("KeysTests", ["Effort", "Keys"]),
+    suite("LuaTests", ["Lua", "OwnThread", "RedisProcess"], files: ["Answers"]),
+    suite("RoomsTests", ["Rooms"]),
+]
 targets["Tests/Messaging"] = [
     suite("BrokerTests", ["Broker", "Effort", "OwnThread"]),
     suite("FanOutTests", ["FanOut", "Primitives"]),
     suite("HistoryCheckerTests", ["Effort", "HistoryChecker"]),
-    suite("RoomsTests", ["Rooms"]),
+    suite("PeerProtocolTests", ["PeerProtocol"]),
 ]
 targets["Tests/Web"] = [
     suite("ClientProtocolTests", ["ClientProtocol", "Effort"]),
@@ -205,13 +214,9 @@ targets["Tests/Redis"] = [
     shell("RedisProcess", ["Checkout", "Locks"]),
     shell("LocalRESP", ["Gateway"]),
     program("resp-test-server", ["LocalRESP"], path: "Tests/Redis/RESPTestServer"),
-    suite("KeysTests", ["Effort", "Keys"]),
-    suite("LuaTests", ["Lua", "OwnThread", "RedisProcess"], files: ["Answers"]),
     suite("RESPServerTests", ["Effort", "LocalRESP", "OwnThread", "RedisProcess"]),
-    suite("RESPTests", ["RESP"]),
     suite("RedisAdapterTests", ["Certificates", "OwnThread", "RedisProcess", "vencejo"]),
     suite("RedisBackplaneTests", ["RedisBackplane"]),
-    suite("RedisImportTests", ["RedisImport"]),
 ]
 targets["Tests/Server"] = [
     suite("AdminTests", ["Admin", "Certificates", "OwnThread"]),
@@ -221,6 +226,9 @@ targets["Tests/Server"] = [
         ["Certificates", "Effort", "OwnThread", "RedisProcess", "bench", "vencejo"],
         files: ["Clients", "Releases"]
     ),
+]
+targets["Tests/Tools"] = [
+    suite("RedisImportTests", ["RedisImport"])
 ]
 targets["Tests/Support"] = [
     shell("Certificates"),
