@@ -148,7 +148,7 @@ targets["Sources/Server"] = [
     ),
     shell("ClusterConfiguration", ["RESP", "SWIM", "TOML", "WebSocket"], cold),
     shell("Admin", ["Access", "ChannelTLS", "Locks", "Logging", "NIOPosix", "PeerProtocol", "Tracing", "WebSocket"]),
-    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "Console", "EventLoops"]),
+    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit", "EventLoops"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "EventLoops", "RedisBackplane"]),
     shell(
         "Node",
@@ -159,11 +159,11 @@ targets["Sources/Server"] = [
     ),
 ]
 targets["Sources/Tools"] = [
-    shell("Console", ["ClientProtocol", "LogStorage"], cold),
+    shell("CommandKit", ["ClientProtocol", "LogStorage"], cold),
     pure("RedisImport", ["Keys"]),
-    shell("Provisioning", ["ClusterConfiguration", "Console", "SystemOpenSSL"], cold),
+    shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
-    shell("Import", ["AdminClient", "Console", "EventLoops", "RedisImport"], cold),
+    shell("Import", ["AdminClient", "CommandKit", "EventLoops", "RedisImport"], cold),
     shell("Backup", ["AdminClient", "BackupEngine"], cold),
     shell("Doctor", ["Import", "Node"], cold),
     shell("Restore", ["Backup", "Import"], cold),

@@ -1,7 +1,7 @@
 import BackupFormat
 import Broker
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Keys
 import LogFormat

@@ -1,6 +1,6 @@
 import BackupEngine
 import BackupFormat
-import Console
+import CommandKit
 import Primitives
 
 /// Verifies a backup or a directory of backups, and prints the points in time that they can restore.

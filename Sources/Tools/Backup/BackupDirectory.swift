@@ -1,6 +1,6 @@
 import BackupEngine
 import BackupFormat
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 import Primitives

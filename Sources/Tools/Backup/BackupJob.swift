@@ -3,7 +3,7 @@ import BackupEngine
 import BackupFormat
 import CPosixShims
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 

@@ -1,6 +1,6 @@
 import BackupEngine
 import ClusterConfiguration
-import Console
+import CommandKit
 
 /// Where the encryption key comes from. It is loaded for every backup, so it can be rotated while `--every` runs.
 package struct BackupKeySource {

@@ -1,6 +1,6 @@
 import BackupEngine
 import BackupFormat
-import Console
+import CommandKit
 
 /// Reads backups according to the operator's encryption settings.
 package struct BackupKeys: Sendable {

@@ -3,7 +3,7 @@ import AdminClient
 import BackupEngine
 import BackupFormat
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 

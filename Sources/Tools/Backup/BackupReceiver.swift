@@ -1,5 +1,5 @@
 import CPosixShims
-import Console
+import CommandKit
 import Glibc
 
 /// The shell command of `--to-command`, which reads a backup from its standard input.

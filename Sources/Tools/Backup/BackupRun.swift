@@ -1,6 +1,6 @@
 import BackupEngine
 import BackupFormat
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 import SystemOpenSSL

@@ -1,7 +1,7 @@
 import Admin
 import AdminClient
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Glibc
 import Node

@@ -1,4 +1,4 @@
-import Console
+import CommandKit
 
 /// The work of `vencejo import`: copies the keys, and then the users, on a thread of its own.
 package enum ImportJob {

@@ -1,5 +1,5 @@
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 import Primitives

@@ -1,5 +1,5 @@
 import ClusterConfiguration
-import Console
+import CommandKit
 import Primitives
 
 /// What the operator has to do once the data directory of a new cluster's first node is ready.

@@ -1,5 +1,5 @@
 import Backup
-import Console
+import CommandKit
 import Import
 import Primitives
 import RESP

@@ -1,7 +1,7 @@
 import AdminClient
 import Backup
 import BackupEngine
-import Console
+import CommandKit
 import EventLoops
 import Import
 import Primitives

@@ -2,7 +2,7 @@ import AdminClient
 import Backup
 import BackupEngine
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Glibc
 import Import

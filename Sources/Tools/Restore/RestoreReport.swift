@@ -1,5 +1,5 @@
 import BackupEngine
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 import Rooms

@@ -3,7 +3,7 @@ import AdminClient
 import Backup
 import ClientProtocol
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 import Rooms

@@ -1,5 +1,5 @@
 import Backup
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 

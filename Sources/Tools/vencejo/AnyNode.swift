@@ -2,7 +2,7 @@ import Admin
 import AdminClient
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Primitives
 
 /// Sends requests that concern the whole cluster to any node that answers.

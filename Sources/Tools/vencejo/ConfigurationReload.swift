@@ -1,6 +1,6 @@
 import Admin
 import ClusterConfiguration
-import Console
+import CommandKit
 import Logging
 import Node
 import Synchronization

@@ -1,6 +1,6 @@
 import ArgumentParser
 import Backup
-import Console
+import CommandKit
 
 /// `vencejo backup check`.
 struct BackupCheckCommand: AsyncParsableCommand {

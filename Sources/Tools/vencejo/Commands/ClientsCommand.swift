@@ -1,7 +1,7 @@
 import Admin
 import ArgumentParser
 import ClientProtocol
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 import Tracing

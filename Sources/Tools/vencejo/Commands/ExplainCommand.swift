@@ -1,6 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Node
 
 /// `vencejo explain`.

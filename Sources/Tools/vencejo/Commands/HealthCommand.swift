@@ -1,7 +1,7 @@
 import AdminClient
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Primitives
 
 /// `vencejo health`: a probe for images that have no HTTP client.

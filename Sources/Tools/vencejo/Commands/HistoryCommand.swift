@@ -1,6 +1,6 @@
 import AdminClient
 import ArgumentParser
-import Console
+import CommandKit
 import VencejoClient
 
 /// `vencejo history`.

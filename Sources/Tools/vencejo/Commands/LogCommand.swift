@@ -1,5 +1,5 @@
 import ArgumentParser
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 

@@ -1,7 +1,7 @@
 import AdminClient
 import ArgumentParser
 import ClientProtocol
-import Console
+import CommandKit
 import VencejoClient
 
 /// `vencejo publish`.

@@ -1,6 +1,6 @@
 import Admin
 import ArgumentParser
-import Console
+import CommandKit
 
 /// `vencejo quotas`.
 struct QuotasCommand: AsyncParsableCommand {

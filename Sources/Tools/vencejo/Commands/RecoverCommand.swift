@@ -1,7 +1,7 @@
 import ArgumentParser
 import Broker
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 import Node

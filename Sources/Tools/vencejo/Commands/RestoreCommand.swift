@@ -2,7 +2,7 @@ import AdminClient
 import ArgumentParser
 import BackupEngine
 import ClusterConfiguration
-import Console
+import CommandKit
 import Logging
 import Node
 import Restore

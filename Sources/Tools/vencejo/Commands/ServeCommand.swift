@@ -2,7 +2,7 @@ import Admin
 import ArgumentParser
 import CPosixShims
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 import LogStorage
 import Logging

@@ -1,7 +1,7 @@
 import ArgumentParser
 import ClientProtocol
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Tokens
 

@@ -2,7 +2,7 @@ import Admin
 import AdminClient
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import EventLoops
 import Primitives
 

@@ -1,5 +1,5 @@
 import Admin
-import Console
+import CommandKit
 import EventLoops
 import Glibc
 import Primitives

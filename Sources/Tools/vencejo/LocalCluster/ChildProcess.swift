@@ -1,5 +1,5 @@
 import CPosixShims
-import Console
+import CommandKit
 import Glibc
 import Locks
 

@@ -1,7 +1,7 @@
 import AdminClient
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 import NIOCore
 import Node

@@ -1,7 +1,7 @@
 import Admin
 import AdminClient
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 import Locks
 import NIOCore

@@ -1,5 +1,5 @@
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 
 /// Extends a configuration file with more nodes on this machine. The new file is the old one with additional tables.

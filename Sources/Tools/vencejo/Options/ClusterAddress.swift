@@ -1,7 +1,7 @@
 import AdminClient
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import VencejoClient
 
 /// The URLs of the nodes that a client command connects to.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Glibc
 
 /// The option for the configuration file, for all commands that read it.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 
 /// Names the node whose data directory a command prepares.
 struct FirstNodeOptions: ParsableArguments {

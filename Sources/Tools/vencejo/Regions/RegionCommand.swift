@@ -1,7 +1,7 @@
 import Admin
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 
 /// `vencejo region`.
 struct RegionCommand: AsyncParsableCommand {

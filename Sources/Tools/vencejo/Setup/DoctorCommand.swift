@@ -1,7 +1,7 @@
 import Admin
 import ArgumentParser
 import ClusterConfiguration
-import Console
+import CommandKit
 import Doctor
 import Primitives
 

@@ -1,6 +1,6 @@
 import BackupFormat
 import Checkout
-import Console
+import CommandKit
 import Effort
 import Foundation
 import Glibc

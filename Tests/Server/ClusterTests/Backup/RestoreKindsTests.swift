@@ -1,7 +1,7 @@
 import AdminClient
 import BackupEngine
 import Broker
-import Console
+import CommandKit
 import Foundation
 import Primitives
 import RESP

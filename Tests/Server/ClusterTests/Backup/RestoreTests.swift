@@ -1,6 +1,6 @@
 import AdminClient
 import ClusterConfiguration
-import Console
+import CommandKit
 import Effort
 import Foundation
 import Glibc

@@ -3,7 +3,7 @@ import AdminClient
 import Broker
 import Checkout
 import ClusterConfiguration
-import Console
+import CommandKit
 import Foundation
 import Glibc
 import Locks
