@@ -82,7 +82,6 @@ var targets: [String: [Target]] = [:]
 
 targets["Sources/Foundations"] = [
     .target(name: "CCurl"),
-    .target(name: "CFileBirth"),
     system("CLZ4", "liblz4", debian: "liblz4-dev"),
     system("COpenSSL", "openssl", debian: "libssl-dev"),
     .target(name: "CPosixShims"),
@@ -91,10 +90,9 @@ targets["Sources/Foundations"] = [
     pure("TOML"),
     pure("Primitives", ["CPosixShims", "DequeModule"], hot),
     shell("SystemOpenSSL", ["COpenSSL"]),
-    shell("ChannelTLS", ["NIOCore", "Primitives", "SystemOpenSSL"]),
-    shell("HostNames", ["NIOPosix", "Primitives"]),
+    shell("EventLoops", ["Locks", "NIOCore", "Primitives"], hot),
     pure("RESP", ["Primitives"], hot),
-    shell("EventLoops", ["HostNames", "Locks"], hot),
+    shell("Channels", ["EventLoops", "NIOPosix", "SystemOpenSSL"]),
 ]
 targets["Sources/Consensus"] = [
     pure("Placement", ["Primitives"]),
@@ -121,14 +119,12 @@ targets["Sources/Messaging"] = [
     pure("Broker", ["BackupFormat", "ClientProtocol", "Hubs"]),
 ]
 targets["Sources/Web"] = [
-    embedding("ChatPage", ["chat.html"]),
-    embedding("Outbox", ["outbox.js"]),
     pure("ClientProtocol", ["Primitives"]),
     pure("WebSocket", ["CZLib", "Primitives"], hot),
     pure("Access", ["Rooms"], hot),
-    shell("VencejoClient", ["ChannelTLS", "ClientProtocol", "HostNames", "WebSocket"]),
     shell("HTTPClient", ["CCurl", "EventLoops", "SystemOpenSSL", "WebSocket"]),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
+    shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
     pure("Sessions", ["Access", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
 ]
@@ -139,31 +135,26 @@ targets["Sources/Redis"] = [
 ]
 targets["Sources/Server"] = [
     embedding(
-        "ConsolePage",
+        "Assets",
         [
-            "actions.js", "api.js", "clients.js", "cluster.js", "console.css", "dom.js", "events.js", "format.js",
-            "icon.svg", "index.html", "main.js", "metrics.js", "overview.js", "partitions.js", "permissions.js",
-            "plot.js", "rooms.js",
+            "Console/actions.js", "Console/api.js", "Console/clients.js", "Console/cluster.js", "Console/console.css",
+            "Console/dom.js", "Console/events.js", "Console/format.js", "Console/icon.svg", "Console/index.html",
+            "Console/main.js", "Console/metrics.js", "Console/overview.js", "Console/partitions.js",
+            "Console/permissions.js", "Console/plot.js", "Console/rooms.js", "chat.html", "outbox.js",
         ]
     ),
     shell("ClusterConfiguration", ["RESP", "SWIM", "TOML", "WebSocket"], cold),
-    shell("Admin", ["Access", "ChannelTLS", "Locks", "Logging", "NIOPosix", "PeerProtocol", "Tracing", "WebSocket"]),
-    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit", "EventLoops"]),
-    shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "EventLoops", "RedisBackplane"]),
-    shell(
-        "Node",
-        [
-            "BackupEngine", "CFileBirth", "ChatPage", "Cluster", "ConsolePage", "Gateway", "Outbox", "RedisAdapter",
-            "RedisBackplane", "RedisTakeover",
-        ]
-    ),
+    shell("Admin", ["Access", "Channels", "Logging", "PeerProtocol", "Tracing", "WebSocket"]),
+    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit"]),
+    shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
+    shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RedisAdapter", "RedisBackplane", "RedisTakeover"]),
 ]
 targets["Sources/Tools"] = [
     shell("CommandKit", ["ClientProtocol", "LogStorage"], cold),
     pure("RedisImport", ["Keys"]),
     shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
-    shell("Import", ["AdminClient", "CommandKit", "EventLoops", "RedisImport"], cold),
+    shell("Import", ["AdminClient", "CommandKit", "RedisImport"], cold),
     shell("Backup", ["AdminClient", "BackupEngine"], cold),
     shell("Doctor", ["Import", "Node"], cold),
     shell("Restore", ["Backup", "Import"], cold),
@@ -176,76 +167,67 @@ targets["Sources/Tools"] = [
 ]
 
 targets["Tests/Foundations"] = [
-    suite("EventLoopsTests", ["EventLoops", "Sandbox"]),
+    suite("EventLoopsTests", ["EventLoops", "TestKit"]),
     suite("PrimitivesTests", ["Primitives"]),
     suite("RESPTests", ["RESP"]),
-    suite("SystemOpenSSLTests", ["Certificates", "SystemOpenSSL"]),
-    suite("TOMLTests", ["Checkout", "Effort", "Primitives", "TOML"]),
+    suite("SystemOpenSSLTests", ["SystemOpenSSL", "TestKit"]),
+    suite("TOMLTests", ["Primitives", "TOML", "TestKit"]),
 ]
 targets["Tests/Consensus"] = [
-    suite("GossipTests", ["OwnThread", "vencejo"]),
-    suite("MeshTests", ["Certificates", "Cluster", "OwnThread"]),
+    suite("GossipTests", ["TestKit", "vencejo"]),
+    suite("MeshTests", ["Cluster", "TestKit"]),
     suite("PlacementTests", ["Placement"]),
-    suite("RaftTests", ["OwnThread", "Raft"], files: ["Scripts"]),
-    suite("SWIMTests", ["Effort", "OwnThread", "SWIM"]),
+    suite("RaftTests", ["Raft", "TestKit"], files: ["Scripts"]),
+    suite("SWIMTests", ["SWIM", "TestKit"]),
 ]
 targets["Tests/Storage"] = [
     suite("BackupFormatTests", ["BackupFormat"]),
-    suite("LogStorageTests", ["DiskSimulation", "Effort", "OwnThread", "Sandbox"]),
+    suite("LogStorageTests", ["DiskSimulation", "TestKit"]),
 ]
 targets["Tests/StateMachines"] = [
-    suite("KeysTests", ["Effort", "Keys"]),
-    suite("LuaTests", ["Lua", "OwnThread", "RedisProcess"], files: ["Answers"]),
+    suite("KeysTests", ["Keys", "TestKit"]),
+    suite("LuaTests", ["Lua", "TestKit"], files: ["Answers"]),
     suite("RoomsTests", ["Rooms"]),
 ]
 targets["Tests/Messaging"] = [
-    suite("BrokerTests", ["Broker", "Effort", "OwnThread"]),
+    suite("BrokerTests", ["Broker", "TestKit"]),
     suite("FanOutTests", ["FanOut", "Primitives"]),
-    suite("HistoryCheckerTests", ["Effort", "HistoryChecker"]),
+    suite("HistoryCheckerTests", ["HistoryChecker", "TestKit"]),
     suite("PeerProtocolTests", ["PeerProtocol"]),
 ]
 targets["Tests/Web"] = [
-    suite("ClientProtocolTests", ["ClientProtocol", "Effort"]),
-    suite("GatewayTests", ["Certificates", "Gateway", "OwnThread", "VencejoClient"]),
+    suite("ClientProtocolTests", ["ClientProtocol", "TestKit"]),
+    suite("GatewayTests", ["Gateway", "TestKit", "VencejoClient"]),
     suite("TokensTests", ["Tokens"], files: ["Signed"]),
-    suite("WebSocketTests", ["Effort", "WebSocket"]),
+    suite("WebSocketTests", ["TestKit", "WebSocket"]),
 ]
 targets["Tests/Redis"] = [
-    shell("RedisProcess", ["Checkout", "Locks"]),
     shell("LocalRESP", ["Gateway"]),
     program("resp-test-server", ["LocalRESP"], path: "Tests/Redis/RESPTestServer"),
-    suite("RESPServerTests", ["Effort", "LocalRESP", "OwnThread", "RedisProcess"]),
-    suite("RedisAdapterTests", ["Certificates", "OwnThread", "RedisProcess", "vencejo"]),
+    suite("RESPServerTests", ["LocalRESP", "TestKit"]),
+    suite("RedisAdapterTests", ["TestKit", "vencejo"]),
     suite("RedisBackplaneTests", ["RedisBackplane"]),
 ]
 targets["Tests/Server"] = [
-    suite("AdminTests", ["Admin", "Certificates", "OwnThread"]),
-    suite("ClusterConfigurationTests", ["Checkout", "ClusterConfiguration"]),
-    suite(
-        "ClusterTests",
-        ["Certificates", "Effort", "OwnThread", "RedisProcess", "bench", "vencejo"],
-        files: ["Clients", "Releases"]
-    ),
+    suite("AdminTests", ["Admin", "TestKit"]),
+    suite("ClusterConfigurationTests", ["ClusterConfiguration", "TestKit"]),
+    suite("ClusterTests", ["TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
 ]
 targets["Tests/Tools"] = [
     suite("RedisImportTests", ["RedisImport"])
 ]
 targets["Tests/Support"] = [
-    shell("Certificates"),
-    shell("Checkout"),
-    shell("Effort"),
-    shell("Sandbox"),
-    shell("OwnThread", ["Locks"]),
+    shell("TestKit", ["Locks"])
 ]
 targets["Tests/Simulation"] = [
     shell("DiskSimulation", ["LogStorage"]),
     shell("SimulationKit", ["Broker", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
     program("simulate", ["ArgumentParser", "SimulationKit"], path: "Tests/Simulation/Simulate"),
-    suite("SimulationTests", ["Effort", "OwnThread", "SimulationKit"]),
+    suite("SimulationTests", ["SimulationKit", "TestKit"]),
 ]
 targets["Tests/Project"] = [
     suite("BenchTests", ["bench"]),
-    suite("TidyTests", ["Checkout"]),
+    suite("TidyTests", ["TestKit"]),
 ]
 
 targets[""] = [

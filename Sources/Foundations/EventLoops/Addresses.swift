@@ -74,3 +74,16 @@ extension SocketAddress {
         self = found
     }
 }
+
+extension SocketAddress {
+    /// Parses an IP address, which may have a zone as in `fe80::1%eth0`. Returns nil for a host name.
+    package init?(literal: String, port: Int) {
+        let hasZone = literal.contains(":") && literal.contains("%")
+        guard
+            let address = try? hasZone
+                ? SocketAddress.makeAddressResolvingHost(literal, port: port)
+                : SocketAddress(ipAddress: literal, port: port)
+        else { return nil }
+        self = address
+    }
+}

@@ -1,6 +1,5 @@
 import CPosixShims
 import Glibc
-import HostNames
 import NIOCore
 import Primitives
 

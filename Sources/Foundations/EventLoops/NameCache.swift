@@ -1,4 +1,3 @@
-import HostNames
 import NIOCore
 import Primitives
 

@@ -1,4 +1,4 @@
-import ChannelTLS
+import Channels
 import FoundationEssentials
 import NIOCore
 import PeerProtocol

@@ -1,4 +1,4 @@
-import ChannelTLS
+import Channels
 import Logging
 import NIOCore
 import NIOPosix

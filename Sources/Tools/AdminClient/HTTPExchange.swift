@@ -1,6 +1,5 @@
-import ChannelTLS
+import Channels
 import ClusterConfiguration
-import HostNames
 import NIOCore
 import NIOPosix
 import Primitives

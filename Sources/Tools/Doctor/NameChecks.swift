@@ -1,6 +1,5 @@
 import ClusterConfiguration
 import EventLoops
-import HostNames
 import NIOCore
 import Primitives
 

@@ -1,5 +1,5 @@
+import EventLoops
 import Glibc
-import HostNames
 import NIOCore
 import Primitives
 

@@ -1,5 +1,4 @@
 import EventLoops
-import HostNames
 import NIOCore
 import Primitives
 import WebSocket

@@ -1,7 +1,6 @@
-import ChannelTLS
+import Channels
 import ClientProtocol
 import Glibc
-import HostNames
 import NIOCore
 import NIOPosix
 import Primitives

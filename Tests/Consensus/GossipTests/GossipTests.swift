@@ -2,9 +2,9 @@ import Admin
 import Cluster
 import EventLoops
 import Locks
-import OwnThread
 import Primitives
 import SWIM
+import TestKit
 import Testing
 
 @testable import Node

@@ -3,8 +3,8 @@ import AdminClient
 import Cluster
 import ClusterConfiguration
 import Logging
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @testable import Node

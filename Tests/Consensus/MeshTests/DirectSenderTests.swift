@@ -1,13 +1,12 @@
-import Certificates
 import Cluster
 import Dispatch
 import EventLoops
 import NIOCore
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @Suite(.ownThread) struct DirectSenderTests {

@@ -1,7 +1,7 @@
 import Cluster
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 @Suite(.ownThread) struct HandshakeTests {

@@ -2,11 +2,11 @@ import Cluster
 import Dispatch
 import EventLoops
 import NIOCore
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 @Suite(.ownThread) struct LaneTests {

@@ -1,9 +1,9 @@
 import Cluster
 import EventLoops
 import Glibc
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 /// An unauthenticated client on the mesh port cannot affect the nodes.

@@ -1,10 +1,9 @@
-import Certificates
 import Cluster
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @Suite(.ownThread, .enabled(if: Certificates.canBeMade, "needs openssl")) struct MeshTLSTests {

@@ -1,10 +1,10 @@
 import Cluster
 import EventLoops
 import Glibc
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @Suite(.ownThread) struct MeshTests {

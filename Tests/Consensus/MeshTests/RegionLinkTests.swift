@@ -1,4 +1,3 @@
-import Certificates
 import Cluster
 import EventLoops
 import Locks
@@ -6,6 +5,7 @@ import Logging
 import NIOCore
 import Primitives
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct RegionLinkTests {

@@ -1,7 +1,7 @@
 import Foundation
-import OwnThread
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 /// Small clusters under random faults, each fully determined by its seed.

@@ -1,7 +1,6 @@
-import Effort
-import OwnThread
 import Primitives
 import SWIM
+import TestKit
 import Testing
 
 /// Traffic per second, averaged over all nodes.

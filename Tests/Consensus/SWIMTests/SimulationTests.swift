@@ -1,6 +1,6 @@
-import OwnThread
 import Primitives
 import SWIM
+import TestKit
 import Testing
 
 @Suite("Simulated clusters", .ownThread(nice: 5))

@@ -3,7 +3,7 @@ import Glibc
 import Locks
 import NIOCore
 import Primitives
-import Sandbox
+import TestKit
 import Testing
 
 @Suite struct SandboxTests {

@@ -1,6 +1,6 @@
-import Certificates
 import Foundation
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct CertificateFileTests {

@@ -1,8 +1,7 @@
-import Checkout
-import Effort
 import Foundation
 import Primitives
 import TOML
+import TestKit
 import Testing
 
 @Suite struct RobustnessTests {

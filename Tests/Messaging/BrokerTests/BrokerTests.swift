@@ -1,9 +1,9 @@
 import Broker
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct BrokerTests {

@@ -1,6 +1,6 @@
-import Effort
 import HistoryChecker
 import Primitives
+import TestKit
 import Testing
 
 @Suite("The history checker")

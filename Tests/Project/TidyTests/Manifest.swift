@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 
 /// `Package.swift`, as SwiftPM reads it.
 struct Manifest: Decodable {

@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 import Testing
 
 /// The source tree that these tests belong to.

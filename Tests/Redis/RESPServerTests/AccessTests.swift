@@ -1,7 +1,7 @@
 import LocalRESP
-import OwnThread
 import Primitives
 import RESPServer
+import TestKit
 import Testing
 
 @Suite("ACL users", .ownThread)

@@ -1,6 +1,6 @@
 import LocalRESP
-import OwnThread
 import RESPServer
+import TestKit
 import Testing
 
 /// Clients use these replies to decide what to send and where. If you change a command's record on purpose, replace the

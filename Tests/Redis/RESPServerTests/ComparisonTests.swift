@@ -1,9 +1,7 @@
-import Effort
 import Glibc
 import LocalRESP
-import OwnThread
 import Primitives
-import RedisProcess
+import TestKit
 import Testing
 
 /// A port that nobody uses.

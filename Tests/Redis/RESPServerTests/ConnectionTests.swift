@@ -1,12 +1,11 @@
-import Effort
 import Glibc
 import Hubs
 import LocalRESP
 import Locks
-import OwnThread
 import Primitives
 import RESPServer
 import Rooms
+import TestKit
 import Testing
 
 @Suite("RESP connections", .ownThread)

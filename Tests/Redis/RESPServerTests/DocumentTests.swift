@@ -1,6 +1,6 @@
-import Checkout
 import Foundation
 import RESPServer
+import TestKit
 import Testing
 
 @Suite("The Redis compatibility page")

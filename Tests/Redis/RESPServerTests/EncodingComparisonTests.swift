@@ -1,8 +1,6 @@
-import Effort
 import LocalRESP
-import OwnThread
 import Primitives
-import RedisProcess
+import TestKit
 import Testing
 
 @Suite("Small and large values, like redis-server", .ownThread, .enabled(if: RedisProcess.isInstalled))

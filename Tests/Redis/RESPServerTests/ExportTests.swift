@@ -1,7 +1,6 @@
 import Foundation
 import LocalRESP
-import OwnThread
-import RedisProcess
+import TestKit
 import Testing
 
 @Suite("redis-cli --rdb", .enabled(if: RedisProcess.isInstalled), .ownThread) struct ExportTests {

@@ -1,8 +1,7 @@
-import Effort
 import Glibc
 import LocalRESP
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @testable import RESPServer

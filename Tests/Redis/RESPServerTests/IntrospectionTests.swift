@@ -1,5 +1,5 @@
 import LocalRESP
-import OwnThread
+import TestKit
 import Testing
 
 @Suite("Client filters, histograms and WAITAOF", .ownThread)

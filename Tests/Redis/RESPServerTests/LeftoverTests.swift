@@ -1,5 +1,5 @@
 import LocalRESP
-import OwnThread
+import TestKit
 import Testing
 
 @testable import RESPServer

@@ -1,6 +1,6 @@
 import LocalRESP
-import OwnThread
 import RESPServer
+import TestKit
 import Testing
 
 @Suite("Long commands of RESP connections", .ownThread)

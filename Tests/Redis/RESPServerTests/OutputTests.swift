@@ -1,7 +1,7 @@
 import Glibc
 import LocalRESP
-import OwnThread
 import RESPServer
+import TestKit
 import Testing
 
 /// Replies that clients do not read immediately.

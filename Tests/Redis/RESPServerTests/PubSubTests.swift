@@ -1,10 +1,10 @@
 import Hubs
 import LocalRESP
 import Locks
-import OwnThread
 import Primitives
 import RESPServer
 import Rooms
+import TestKit
 import Testing
 
 @Suite("Channels", .ownThread)

@@ -1,9 +1,9 @@
 import Hubs
 import LocalRESP
 import Locks
-import OwnThread
 import RESPServer
 import Rooms
+import TestKit
 import Testing
 
 /// What is logged about refused clients.

@@ -1,10 +1,9 @@
 import Foundation
 import Keys
 import LocalRESP
-import OwnThread
 import Primitives
-import RedisProcess
 import Rooms
+import TestKit
 import Testing
 
 @testable import RESPServer

@@ -1,7 +1,7 @@
 import Dispatch
 import LocalRESP
-import OwnThread
 import RESPServer
+import TestKit
 import Testing
 
 @Suite("Several shards", .ownThread)

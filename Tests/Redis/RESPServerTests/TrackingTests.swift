@@ -1,8 +1,7 @@
 import LocalRESP
-import OwnThread
 import Primitives
 import RESPServer
-import RedisProcess
+import TestKit
 import Testing
 
 @Suite("Client-side caching", .ownThread)

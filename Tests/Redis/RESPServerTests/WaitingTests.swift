@@ -1,7 +1,7 @@
 import Hubs
 import LocalRESP
-import OwnThread
 import RESPServer
+import TestKit
 import Testing
 
 @Suite("Clients that wait", .ownThread)

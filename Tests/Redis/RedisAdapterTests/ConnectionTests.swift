@@ -1,11 +1,11 @@
 import EventLoops
 import Locks
 import NIOCore
-import OwnThread
 import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
+import TestKit
 import Testing
 
 /// The adapter against servers that misbehave on purpose.

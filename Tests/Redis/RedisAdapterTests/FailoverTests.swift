@@ -1,13 +1,12 @@
 import EventLoops
 import Hubs
 import Locks
-import OwnThread
 import PeerProtocol
 import Primitives
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
 import Rooms
+import TestKit
 import Testing
 
 /// Failovers between real servers, without Sentinels.

@@ -1,12 +1,11 @@
 import Foundation
 import Locks
-import OwnThread
 import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
 import Rooms
+import TestKit
 import Testing
 
 /// Retention that changes between two starts, and servers that are configured to refuse some commands.

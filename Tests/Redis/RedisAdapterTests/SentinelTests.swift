@@ -1,11 +1,10 @@
 import EventLoops
 import Locks
 import NIOCore
-import OwnThread
 import Primitives
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
+import TestKit
 import Testing
 
 /// The port that a Sentinel names.

@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import RedisProcess
+import TestKit
 import Testing
 
 /// The kinds of server that the adapter is tested against. It must behave the same with both.

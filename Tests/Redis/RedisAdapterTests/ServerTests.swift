@@ -1,12 +1,11 @@
 import Foundation
-import OwnThread
 import PeerProtocol
 import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
 import Rooms
+import TestKit
 import Testing
 
 @testable import Hubs

@@ -1,11 +1,9 @@
-import Certificates
-import OwnThread
 import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
 import SystemOpenSSL
+import TestKit
 import Testing
 
 /// The adapter against a redis-server that requires mTLS.

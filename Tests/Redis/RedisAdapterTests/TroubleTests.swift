@@ -1,11 +1,10 @@
 import Foundation
 import Locks
-import OwnThread
 import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
-import RedisProcess
+import TestKit
 import Testing
 
 /// A real redis-server that is reachable but refuses some operations.

@@ -1,18 +1,17 @@
 import Access
 import Admin
-import Certificates
-import ChannelTLS
+import Channels
 import Foundation
 import FoundationNetworking
 import Glibc
 import Logging
 import NIOCore
 import NIOPosix
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
 import SystemOpenSSL
+import TestKit
 import Testing
 
 private struct Answer {

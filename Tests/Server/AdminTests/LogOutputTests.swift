@@ -1,7 +1,7 @@
 import Admin
 import Dispatch
 import Glibc
-import OwnThread
+import TestKit
 import Testing
 
 @Suite(.ownThread) struct LogOutputTests {

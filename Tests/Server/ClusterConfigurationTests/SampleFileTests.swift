@@ -1,7 +1,7 @@
-import Checkout
 import ClusterConfiguration
 import Foundation
 import Primitives
+import TestKit
 import Testing
 
 /// The full example configuration.

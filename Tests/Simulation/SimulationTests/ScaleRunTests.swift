@@ -1,6 +1,5 @@
-import Effort
-import OwnThread
 import SimulationKit
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct ScaleRunTests {

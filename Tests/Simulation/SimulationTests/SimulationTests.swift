@@ -1,7 +1,6 @@
-import Effort
 import Foundation
-import OwnThread
 import SimulationKit
+import TestKit
 import Testing
 
 /// The whole cluster under faults, each run determined by its seed. `VENCEJO_SEED` runs one seed only,

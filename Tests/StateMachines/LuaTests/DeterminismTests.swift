@@ -1,9 +1,8 @@
 import Foundation
 import Glibc
 import Lua
-import OwnThread
 import Primitives
-import RedisProcess
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct DeterminismTests {

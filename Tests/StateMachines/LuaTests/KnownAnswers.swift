@@ -1,7 +1,7 @@
 import Foundation
 import Glibc
 import Lua
-import RedisProcess
+import TestKit
 import Testing
 
 /// Scripts with what Redis 7.0 answers, in the files of `Answers`. Scripts are separated by blank lines, and the answer

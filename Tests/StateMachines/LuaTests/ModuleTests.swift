@@ -1,7 +1,6 @@
 import Foundation
 import Lua
-import OwnThread
-import RedisProcess
+import TestKit
 import Testing
 
 /// The libraries that Redis adds to those of Lua.

@@ -1,8 +1,8 @@
 import DiskSimulation
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @Suite("Log check", .ownThread(nice: 5))

@@ -1,8 +1,8 @@
 import DiskSimulation
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 /// Entries that retention has dropped are erased from the disk.

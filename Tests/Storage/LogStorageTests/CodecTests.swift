@@ -1,7 +1,7 @@
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @Suite("Log codecs", .ownThread(nice: 5))

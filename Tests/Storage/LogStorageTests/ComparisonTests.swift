@@ -1,7 +1,7 @@
 import DiskSimulation
 import LogFormat
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @testable import LogStorage

@@ -1,10 +1,9 @@
 import DiskSimulation
-import Effort
 import Locks
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @Suite("Crashes", .ownThread(nice: 5))

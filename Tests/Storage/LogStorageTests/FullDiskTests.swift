@@ -2,9 +2,8 @@ import DiskSimulation
 import Glibc
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
-import Sandbox
+import TestKit
 import Testing
 
 @Suite("Full and failing disks", .ownThread(nice: 5))

@@ -1,8 +1,8 @@
 import Glibc
 import LogFormat
 import LogStorage
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @Suite("A data directory without its groups folder", .ownThread(nice: 5))

@@ -1,7 +1,7 @@
 import Glibc
 import LogFormat
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @testable import LogStorage

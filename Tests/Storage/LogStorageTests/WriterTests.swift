@@ -1,9 +1,9 @@
 import DiskSimulation
-import Effort
 import Glibc
 import Locks
 import LogFormat
 import Primitives
+import TestKit
 import Testing
 
 @testable import LogStorage

@@ -1,8 +1,8 @@
 import Access
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

@@ -5,9 +5,9 @@ import Foundation
 import Gateway
 import Glibc
 import HTTPClient
-import OwnThread
 import Primitives
 import Sessions
+import TestKit
 import Testing
 import WebSocket
 

@@ -3,9 +3,9 @@ import Foundation
 import Gateway
 import HTTPClient
 import Locks
-import OwnThread
 import Primitives
 import Sessions
+import TestKit
 import Testing
 import WebSocket
 

@@ -1,9 +1,9 @@
 import Access
 import Gateway
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// Edge cases of isolation between users, and inputs right at the limits.

@@ -1,9 +1,9 @@
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,10 +1,10 @@
 import Gateway
 import Glibc
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

@@ -1,12 +1,11 @@
-import Certificates
 import Foundation
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

@@ -1,8 +1,8 @@
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 import WebSocket
 

@@ -1,9 +1,9 @@
 import Glibc
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// HTTP compatibility with third-party clients, browsers and load balancers.

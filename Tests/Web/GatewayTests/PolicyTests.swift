@@ -2,10 +2,10 @@ import Access
 import Gateway
 import Hubs
 import Locks
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// The effects of `[[namespace]]`, `[limits]` and `[gateway]` on the client edge. Each test fails if its setting is

@@ -2,9 +2,9 @@ import Access
 import ClientProtocol
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Sessions

@@ -1,7 +1,7 @@
 import Gateway
-import OwnThread
 import Primitives
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

@@ -1,8 +1,8 @@
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Sessions

@@ -1,9 +1,9 @@
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// How Centrifugo sessions join rooms, given how the SDKs behave: centrifuge-js sends the connect command and all its

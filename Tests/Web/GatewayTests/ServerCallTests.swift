@@ -1,9 +1,9 @@
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// The calls of the server API that take several requests to the broker, and `history`.

@@ -4,10 +4,10 @@ import EventLoops
 import Gateway
 import HTTPClient
 import NIOCore
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 import WebSocket
 

@@ -1,9 +1,9 @@
 import Access
 import Gateway
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 /// Clients that are admitted must not reach each other's rooms, names and cursors.

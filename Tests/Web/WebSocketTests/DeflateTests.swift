@@ -1,5 +1,5 @@
-import Effort
 import Primitives
+import TestKit
 import Testing
 
 @testable import WebSocket

@@ -1,5 +1,4 @@
 import EventLoops
-import HostNames
 import Logging
 import NIOCore
 import Primitives

@@ -1,5 +1,4 @@
 import EventLoops
-import HostNames
 import Primitives
 
 /// Keeps a number of connections open to every address of one entry of `region.peers`. Confined to its shard's loop.

@@ -120,3 +120,8 @@ void vencejo_uring_send(struct vencejo_uring *uring, struct vencejo_transfer *tr
 
 // Accepts a non-blocking, close-on-exec connection with accept4(2). On failure, returns -1 and sets errno.
 int vencejo_accept(int listening);
+
+// Gets the inode of `path` and its creation time in nanoseconds (0 if the file system does not record it). A cloned
+// file is always created later than its original, whatever timestamps the copying tool sets. `modified` is in seconds,
+// and describes the same file even if the path is replaced concurrently. Returns 0 or an errno value.
+int vencejo_file_birth(const char *path, uint64_t *inode, uint64_t *birth, int64_t *modified);

@@ -1,9 +1,10 @@
 import Access
 import Admin
+import Assets
 import BackupEngine
 import Broker
 import ClusterConfiguration
-import ConsolePage
+import EventLoops
 import Gateway
 import Locks
 import Logging

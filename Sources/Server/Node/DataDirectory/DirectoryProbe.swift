@@ -1,5 +1,5 @@
 import Broker
-import CFileBirth
+import CPosixShims
 import Glibc
 
 /// Gathers the facts for a `DirectoryVerdict` from the file system and the kernel.

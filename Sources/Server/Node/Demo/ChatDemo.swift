@@ -1,4 +1,4 @@
-import ChatPage
+import Assets
 import ClientProtocol
 import ClusterConfiguration
 import Glibc

@@ -1,6 +1,6 @@
 import Admin
 import ClusterConfiguration
-import HostNames
+import EventLoops
 import Logging
 import SWIM
 import Synchronization

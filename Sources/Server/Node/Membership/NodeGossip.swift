@@ -4,7 +4,6 @@ import Cluster
 import ClusterConfiguration
 import EventLoops
 import Gateway
-import HostNames
 import Locks
 import LogStorage
 import Logging

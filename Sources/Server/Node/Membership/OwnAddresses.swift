@@ -1,7 +1,6 @@
 import Cluster
 import ClusterConfiguration
 import EventLoops
-import HostNames
 import Logging
 import NIOCore
 import Primitives

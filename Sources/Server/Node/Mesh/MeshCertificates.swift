@@ -1,4 +1,5 @@
 import ClusterConfiguration
+import EventLoops
 import Gateway
 import Locks
 import Logging

@@ -1,4 +1,5 @@
 import Access
+import Assets
 import Broker
 import ClientProtocol
 import ClusterConfiguration
@@ -6,7 +7,6 @@ import Gateway
 import Hubs
 import Keys
 import LogStorage
-import Outbox
 import PeerProtocol
 import Primitives
 import Raft

@@ -1,7 +1,7 @@
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,11 +1,11 @@
 import Broker
 import Hubs
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 /// Replicas that differ are found, and replaced by what the majority has.

@@ -1,6 +1,6 @@
 import Broker
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 /// A replica that still applies its log cannot take over.

@@ -1,8 +1,8 @@
 import Broker
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 /// Every node knows whether the cluster is fully replicated, and whether it is ready for clients itself.

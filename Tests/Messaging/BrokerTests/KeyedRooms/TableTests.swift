@@ -1,9 +1,9 @@
 import Broker
 import Hubs
 import Keys
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// The tables that nodes keep themselves: the lifecycle room, and mirrors of keys.

@@ -1,8 +1,7 @@
 import Broker
-import Effort
 import Keys
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5))

@@ -1,7 +1,7 @@
 import Broker
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 /// A command has taken effect before the next one.

@@ -1,9 +1,8 @@
 import Broker
-import Effort
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5))

@@ -1,9 +1,9 @@
 import Broker
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 /// Reads and writes agree on when keys expire.

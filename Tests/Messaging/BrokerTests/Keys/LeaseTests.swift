@@ -1,9 +1,9 @@
 import Broker
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 /// Three nodes with one partition of keys, and the messages of its Raft group.

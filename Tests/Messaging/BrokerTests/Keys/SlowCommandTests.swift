@@ -1,8 +1,8 @@
 import Broker
 import Keys
-import OwnThread
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5))

@@ -1,8 +1,8 @@
 import Broker
 import Hubs
 import Keys
-import OwnThread
 import Primitives
+import TestKit
 import Testing
 
 /// The changes that nodes report to their clients, which cache keys.

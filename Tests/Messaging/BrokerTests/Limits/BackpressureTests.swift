@@ -1,9 +1,9 @@
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

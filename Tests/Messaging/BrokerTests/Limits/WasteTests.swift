@@ -1,8 +1,8 @@
 import Broker
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// Obsolete data leaves the log, and data that is merely waiting is not rewritten repeatedly.

@@ -1,9 +1,9 @@
 import Broker
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// What falls due at once is spread over turns. The tests count what a single turn has done.

@@ -1,10 +1,10 @@
 import Hubs
 import Keys
-import OwnThread
 import PeerProtocol
 import Placement
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,8 +1,8 @@
 import Hubs
-import OwnThread
 import Placement
 import Primitives
 import Raft
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,12 +1,11 @@
 import Broker
-import Effort
 import Hubs
-import OwnThread
 import PeerProtocol
 import Placement
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 /// Nodes join and leave while messages flow. The network is perfect, so only the membership rules are tested.

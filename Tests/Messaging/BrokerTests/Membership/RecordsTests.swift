@@ -1,7 +1,7 @@
-import OwnThread
 import PeerProtocol
 import Placement
 import Primitives
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,7 +1,7 @@
 import Broker
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @Suite struct DrainTests {

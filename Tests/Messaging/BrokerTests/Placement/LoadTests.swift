@@ -1,11 +1,10 @@
-import Effort
 import Keys
-import OwnThread
 import PeerProtocol
 import Placement
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

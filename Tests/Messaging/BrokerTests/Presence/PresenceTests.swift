@@ -1,9 +1,8 @@
-import Effort
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

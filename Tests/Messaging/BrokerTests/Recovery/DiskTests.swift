@@ -1,9 +1,8 @@
 import Broker
-import Effort
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// Nodes whose disks are full.

@@ -1,7 +1,7 @@
-import OwnThread
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,9 +1,9 @@
 import Broker
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// How a node recovers from the loss of a message, an owner or other nodes.

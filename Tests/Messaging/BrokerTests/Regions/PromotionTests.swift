@@ -1,8 +1,8 @@
 import Hubs
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,9 +1,9 @@
 import Hubs
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Broker

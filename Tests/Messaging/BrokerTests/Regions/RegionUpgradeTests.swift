@@ -1,6 +1,6 @@
-import OwnThread
 import PeerProtocol
 import Primitives
+import TestKit
 import Testing
 
 @testable import Broker

@@ -1,10 +1,10 @@
 import Broker
 import Keys
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5))

@@ -1,9 +1,9 @@
 import Broker
 import Hubs
-import OwnThread
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 /// Histories that are no longer in the owner's memory.

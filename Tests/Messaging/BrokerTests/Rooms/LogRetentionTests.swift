@@ -1,9 +1,9 @@
 import Broker
-import OwnThread
 import PeerProtocol
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 /// How far back an owner keeps its log for followers that are behind.

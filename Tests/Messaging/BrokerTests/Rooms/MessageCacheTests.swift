@@ -1,8 +1,8 @@
 import Broker
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @Suite("Which messages stay in memory", .ownThread(nice: 5))

@@ -1,10 +1,9 @@
 import Broker
-import Effort
 import Hubs
-import OwnThread
 import Primitives
 import Raft
 import Rooms
+import TestKit
 import Testing
 
 /// Rooms that come and go, and what their messages leave behind.

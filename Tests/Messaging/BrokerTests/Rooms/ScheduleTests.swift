@@ -1,8 +1,8 @@
 import Broker
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @Suite(.ownThread(nice: 5)) struct ScheduleTests {

@@ -1,8 +1,8 @@
 import Broker
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 /// A cluster whose rooms are still in Redis. The tests play Redis.

@@ -1,10 +1,10 @@
 import Admin
 import AdminClient
-import Certificates
 import ClusterConfiguration
 import Foundation
 import Primitives
 import SystemOpenSSL
+import TestKit
 import Testing
 import VencejoClient
 

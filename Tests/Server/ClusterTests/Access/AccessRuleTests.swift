@@ -1,4 +1,4 @@
-import Effort
+import TestKit
 import Testing
 
 @testable import vencejo

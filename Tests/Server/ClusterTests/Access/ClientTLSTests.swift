@@ -1,9 +1,9 @@
 import AdminClient
-import Certificates
 import ClusterConfiguration
 import Foundation
 import Glibc
 import RESP
+import TestKit
 import Testing
 
 @testable import Import

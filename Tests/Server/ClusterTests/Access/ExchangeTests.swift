@@ -1,7 +1,7 @@
-import Certificates
 import Foundation
 import Glibc
 import RESP
+import TestKit
 import Testing
 
 @testable import vencejo

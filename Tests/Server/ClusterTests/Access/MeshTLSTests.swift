@@ -1,9 +1,9 @@
 import AdminClient
-import Certificates
 import Foundation
 import HistoryChecker
 import Node
 import SystemOpenSSL
+import TestKit
 import Testing
 
 @testable import vencejo

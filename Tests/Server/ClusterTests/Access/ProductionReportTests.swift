@@ -1,7 +1,7 @@
-import Checkout
 import ClusterConfiguration
 import Foundation
 import Node
+import TestKit
 import Testing
 
 /// What the production check and `vencejo explain` learn from the access function.

@@ -1,10 +1,9 @@
 import BackupFormat
-import Checkout
 import CommandKit
-import Effort
 import Foundation
 import Glibc
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

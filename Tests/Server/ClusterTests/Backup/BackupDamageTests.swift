@@ -1,8 +1,8 @@
 import AdminClient
-import Effort
 import Foundation
 import Primitives
 import RESP
+import TestKit
 import Testing
 import VencejoClient
 

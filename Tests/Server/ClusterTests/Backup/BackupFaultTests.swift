@@ -1,8 +1,8 @@
-import Effort
 import Foundation
 import Glibc
 import HistoryChecker
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,10 +1,10 @@
 import Admin
 import BackupFormat
-import Effort
 import Foundation
 import Glibc
 import Node
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

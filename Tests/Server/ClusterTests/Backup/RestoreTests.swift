@@ -1,12 +1,12 @@
 import AdminClient
 import ClusterConfiguration
 import CommandKit
-import Effort
 import Foundation
 import Glibc
 import Primitives
 import RESP
 import Rooms
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,5 +1,4 @@
-import Checkout
-import Effort
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,4 +1,4 @@
-import Effort
+import TestKit
 import Testing
 
 extension RealProcesses {

@@ -1,6 +1,5 @@
-import Effort
 import Foundation
-import RedisProcess
+import TestKit
 import Testing
 
 extension RealProcesses {

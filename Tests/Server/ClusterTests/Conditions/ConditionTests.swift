@@ -1,9 +1,8 @@
 import Admin
 import ArgumentParser
-import Checkout
-import Effort
 import Foundation
 import Node
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,6 +1,6 @@
 import AdminClient
 import Foundation
-import RedisProcess
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,8 +1,7 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
-import RedisProcess
+import TestKit
 import Testing
 
 extension RealProcesses {

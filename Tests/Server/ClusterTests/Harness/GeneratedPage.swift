@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 import Testing
 
 /// A page in docs/reference that is generated from its first `##` heading on. The introduction is edited in place.

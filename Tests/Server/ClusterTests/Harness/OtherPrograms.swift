@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 
 @testable import vencejo
 

@@ -1,12 +1,11 @@
 import Admin
 import AdminClient
-import Checkout
 import ClusterConfiguration
 import Foundation
 import Glibc
 import Locks
 import Primitives
-import RedisProcess
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,5 +1,4 @@
-import Effort
-import RedisProcess
+import TestKit
 import Testing
 
 /// How a test's nodes share their rooms. The same behaviour is expected on either backplane, and when another cluster's

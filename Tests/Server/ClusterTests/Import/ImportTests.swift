@@ -1,8 +1,7 @@
-import Effort
 import Foundation
 import Glibc
 import RESP
-import RedisProcess
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,6 +1,5 @@
-import Checkout
 import Foundation
-import RedisProcess
+import TestKit
 import Testing
 
 @testable import vencejo

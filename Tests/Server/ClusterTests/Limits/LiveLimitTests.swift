@@ -1,8 +1,8 @@
 import AdminClient
 import ClusterConfiguration
-import Effort
 import Foundation
 import RESP
+import TestKit
 import Testing
 
 @testable import Node

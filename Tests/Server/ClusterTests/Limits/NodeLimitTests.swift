@@ -1,9 +1,9 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
 import Primitives
 import RESP
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,7 +1,7 @@
 import AdminClient
 import ClusterConfiguration
-import Effort
 import Foundation
+import TestKit
 import Testing
 
 @testable import Node

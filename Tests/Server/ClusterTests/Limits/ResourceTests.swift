@@ -1,9 +1,9 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
 import Glibc
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

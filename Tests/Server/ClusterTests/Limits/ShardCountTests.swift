@@ -1,7 +1,7 @@
 import Admin
-import Effort
 import Foundation
 import RESP
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,8 +1,8 @@
 import Admin
-import Effort
 import Foundation
 import Glibc
 import RESP
+import TestKit
 import Testing
 
 @testable import vencejo

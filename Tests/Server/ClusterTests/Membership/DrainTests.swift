@@ -1,10 +1,10 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
 import Glibc
 import HistoryChecker
 import RESP
+import TestKit
 import Testing
 import VencejoClient
 

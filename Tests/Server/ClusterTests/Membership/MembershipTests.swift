@@ -1,11 +1,11 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
 import Glibc
 import HistoryChecker
 import Node
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

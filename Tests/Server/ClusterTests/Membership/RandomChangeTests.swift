@@ -1,7 +1,7 @@
 import Admin
-import Effort
 import Foundation
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

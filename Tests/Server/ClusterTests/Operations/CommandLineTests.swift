@@ -1,10 +1,9 @@
 import Admin
 import AdminClient
-import Checkout
 import ClusterConfiguration
-import Effort
 import Foundation
 import Glibc
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,10 +1,10 @@
 import Admin
 import AdminClient
-import Checkout
 import ClusterConfiguration
 import Foundation
 import Glibc
 import Node
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,13 +1,13 @@
 import Admin
 import AdminClient
 import Broker
-import Checkout
 import ClusterConfiguration
 import CommandKit
 import Foundation
 import Glibc
 import Locks
 import Primitives
+import TestKit
 import Testing
 import Tracing
 

@@ -1,12 +1,11 @@
 import Admin
 import AdminClient
-import Certificates
 import ClusterConfiguration
 import Foundation
 import Glibc
 import Primitives
 import RESP
-import RedisProcess
+import TestKit
 import Testing
 import VencejoClient
 

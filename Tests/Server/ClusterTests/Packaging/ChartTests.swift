@@ -1,9 +1,8 @@
 import Admin
 import AdminClient
-import Checkout
-import Effort
 import Foundation
 import Primitives
+import TestKit
 import Testing
 
 @testable import vencejo

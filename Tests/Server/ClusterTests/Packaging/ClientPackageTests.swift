@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo

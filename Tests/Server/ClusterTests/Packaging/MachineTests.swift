@@ -1,10 +1,9 @@
-import Checkout
 import ClusterConfiguration
-import Effort
 import Foundation
 import Node
 import Primitives
 import Provisioning
+import TestKit
 import Testing
 
 @testable import Doctor

@@ -1,6 +1,5 @@
-import Checkout
-import Effort
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo

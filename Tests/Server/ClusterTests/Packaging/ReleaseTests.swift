@@ -1,10 +1,9 @@
 import Admin
 import AdminClient
-import Checkout
-import Effort
 import Foundation
 import HistoryChecker
 import RESP
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,8 +1,8 @@
 import Admin
-import Effort
 import Foundation
 import HistoryChecker
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

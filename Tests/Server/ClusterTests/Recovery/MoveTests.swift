@@ -1,7 +1,7 @@
 import Admin
 import AdminClient
-import Effort
 import Foundation
+import TestKit
 import Testing
 import VencejoClient
 

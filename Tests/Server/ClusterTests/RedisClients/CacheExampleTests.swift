@@ -1,4 +1,4 @@
-import Checkout
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,9 +1,9 @@
 import Admin
-import Effort
 import Foundation
 import Glibc
 import Primitives
 import RESP
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,6 +1,6 @@
 import Admin
-import Effort
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo

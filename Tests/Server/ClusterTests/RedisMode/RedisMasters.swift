@@ -1,4 +1,4 @@
-import RedisProcess
+import TestKit
 import Testing
 
 /// Three masters behind Redis mode: a Redis Cluster with a replica each, or independent servers.

@@ -1,12 +1,10 @@
 import Admin
 import AdminClient
-import Checkout
-import Effort
 import Foundation
 import Glibc
 import Locks
 import Primitives
-import RedisProcess
+import TestKit
 import Testing
 import VencejoClient
 

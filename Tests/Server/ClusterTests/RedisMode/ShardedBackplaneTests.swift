@@ -1,5 +1,4 @@
-import Effort
-import RedisProcess
+import TestKit
 import Testing
 
 @testable import vencejo

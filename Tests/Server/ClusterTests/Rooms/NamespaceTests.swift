@@ -1,5 +1,5 @@
-import Effort
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,8 +1,7 @@
 import AdminClient
-import Checkout
-import Effort
 import Foundation
 import Glibc
+import TestKit
 import Testing
 import VencejoClient
 

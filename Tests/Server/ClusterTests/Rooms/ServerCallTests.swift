@@ -1,7 +1,7 @@
 import Admin
 import AdminClient
-import Checkout
 import Foundation
+import TestKit
 import Testing
 import VencejoClient
 
@@ -143,7 +143,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 let arguments = [
                     "--experimental-websocket", Python.script("outbox.mjs"),
-                    Checkout.root + "/Sources/Web/Outbox/outbox.js",
+                    Checkout.root + "/Sources/Server/Assets/outbox.js",
                     "127.0.0.1:\(cluster.nodes[0].gateway)",
                 ]
                 let run = try await Executable.run(try #require(installed("node")), arguments, within: 60)

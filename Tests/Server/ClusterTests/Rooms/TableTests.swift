@@ -1,5 +1,5 @@
-import Checkout
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo
@@ -124,7 +124,7 @@ extension RealProcesses {
                 room = "stock"
 
                 """
-            let files = [try #require(TableTests.sdk), Checkout.root + "/Sources/Web/Outbox/outbox.js"]
+            let files = [try #require(TableTests.sdk), Checkout.root + "/Sources/Server/Assets/outbox.js"]
             try await run("browser.py", files, killing: "board", sections)
         }
     }

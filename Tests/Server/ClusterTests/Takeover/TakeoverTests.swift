@@ -1,8 +1,7 @@
 import Admin
-import Effort
 import Foundation
 import HistoryChecker
-import RedisProcess
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,6 +1,6 @@
-import Effort
 import Primitives
 import RESP
+import TestKit
 import Testing
 
 @testable import Keys

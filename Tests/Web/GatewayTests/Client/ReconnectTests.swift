@@ -1,9 +1,9 @@
 import Access
 import Gateway
 import Locks
-import OwnThread
 import Primitives
 import Sessions
+import TestKit
 import Testing
 import VencejoClient
 

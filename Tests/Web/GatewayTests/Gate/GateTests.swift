@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
 import Gateway
-import OwnThread
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Sessions

@@ -1,4 +1,4 @@
-import HostNames
+import EventLoops
 import Primitives
 import Testing
 import WebSocket

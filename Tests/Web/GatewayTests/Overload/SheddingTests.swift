@@ -1,10 +1,10 @@
 import Access
 import Gateway
 import Hubs
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread) struct SheddingTests {

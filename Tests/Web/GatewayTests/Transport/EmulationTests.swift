@@ -1,6 +1,6 @@
 import Gateway
-import OwnThread
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

@@ -1,9 +1,9 @@
 import Access
 import Gateway
-import OwnThread
 import Primitives
 import Rooms
 import Sessions
+import TestKit
 import Testing
 
 @Suite(.serialized, .ownThread)

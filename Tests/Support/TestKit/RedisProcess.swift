@@ -1,4 +1,3 @@
-import Checkout
 import Foundation
 import Glibc
 import Locks

@@ -1,5 +1,5 @@
 #define _GNU_SOURCE
-#include "file_birth.h"
+#include "posix_shims.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>

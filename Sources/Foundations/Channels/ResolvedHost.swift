@@ -1,3 +1,4 @@
+import EventLoops
 import NIOCore
 import NIOPosix
 
@@ -33,18 +34,5 @@ package struct ResolvedHost: Resolver, Sendable {
         loop.makeSucceededFuture(
             addresses.compactMap { SocketAddress(literal: $0, port: port) }.filter { $0.protocol == family }
         )
-    }
-}
-
-extension SocketAddress {
-    /// Parses an IP address, which may have a zone as in `fe80::1%eth0`. Returns nil for a host name.
-    package init?(literal: String, port: Int) {
-        let hasZone = literal.contains(":") && literal.contains("%")
-        guard
-            let address = try? hasZone
-                ? SocketAddress.makeAddressResolvingHost(literal, port: port)
-                : SocketAddress(ipAddress: literal, port: port)
-        else { return nil }
-        self = address
     }
 }
