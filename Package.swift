@@ -91,6 +91,8 @@ targets["Sources/Foundations"] = [
     pure("Primitives", ["CPosixShims", "DequeModule"], hot),
     shell("SystemOpenSSL", ["COpenSSL"]),
     shell("EventLoops", ["Locks", "NIOCore", "Primitives"], hot),
+    pure("HTTP", ["Primitives"], hot),
+    pure("JSON", ["Primitives"], hot),
     pure("RESP", ["Primitives"], hot),
     shell("Channels", ["EventLoops", "NIOPosix", "SystemOpenSSL"]),
 ]
@@ -113,24 +115,24 @@ targets["Sources/StateMachines"] = [
 targets["Sources/Messaging"] = [
     pure("FanOut", [], hot),
     pure("HistoryChecker", ["Primitives"]),
-    pure("Tracing", ["ClientProtocol", "Rooms"], hot),
+    pure("Tracing", ["JSON", "Rooms"], hot),
     pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
     pure("Hubs", ["PeerProtocol"], hot),
-    pure("Broker", ["BackupFormat", "ClientProtocol", "Hubs"]),
+    pure("Broker", ["BackupFormat", "Hubs", "JSON"]),
 ]
 targets["Sources/Web"] = [
-    pure("ClientProtocol", ["Primitives"]),
-    pure("WebSocket", ["CZLib", "Primitives"], hot),
     pure("Access", ["Rooms"], hot),
-    shell("HTTPClient", ["CCurl", "EventLoops", "SystemOpenSSL", "WebSocket"]),
+    pure("ClientProtocol", ["JSON"]),
+    shell("HTTPClient", ["CCurl", "EventLoops", "HTTP", "SystemOpenSSL"]),
+    pure("WebSocket", ["CZLib", "HTTP"], hot),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
-    pure("Sessions", ["Access", "FanOut", "Hubs", "Tracing", "WebSocket"]),
+    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
 ]
 targets["Sources/Redis"] = [
     shell("RESPServer", ["FanOut", "Hubs", "Locks", "Tracing"]),
-    pure("RedisBackplane", ["ClientProtocol", "Hubs"]),
+    pure("RedisBackplane", ["Hubs", "JSON"]),
     shell("RedisAdapter", ["EventLoops", "RedisBackplane", "SystemOpenSSL"]),
 ]
 targets["Sources/Server"] = [
@@ -143,14 +145,14 @@ targets["Sources/Server"] = [
             "Console/permissions.js", "Console/plot.js", "Console/rooms.js", "chat.html", "outbox.js",
         ]
     ),
-    shell("ClusterConfiguration", ["RESP", "SWIM", "TOML", "WebSocket"], cold),
-    shell("Admin", ["Access", "Channels", "Logging", "PeerProtocol", "Tracing", "WebSocket"]),
+    shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"], cold),
+    shell("Admin", ["Access", "Channels", "HTTP", "Logging", "PeerProtocol", "Tracing"]),
     shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RedisAdapter", "RedisBackplane", "RedisTakeover"]),
 ]
 targets["Sources/Tools"] = [
-    shell("CommandKit", ["ClientProtocol", "LogStorage"], cold),
+    shell("CommandKit", ["JSON", "LogStorage"], cold),
     pure("RedisImport", ["Keys"]),
     shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),

@@ -1,9 +1,9 @@
 import Access
 import FoundationEssentials
+import HTTP
 import PeerProtocol
 import Primitives
 import SystemOpenSSL
-import WebSocket
 
 /// Who may use the admin port. Requests have a password as `Authorization: Bearer …`, or as `Basic …` with any user, or
 /// the token of an operator as `Bearer …`. Operators may also present a certificate when they connect.

@@ -1,9 +1,9 @@
 import FoundationEssentials
+import HTTP
 import Logging
 import PeerProtocol
 import Primitives
 import SystemOpenSSL
-import WebSocket
 
 /// Who is at the other end of a connection to the admin port.
 struct AdminPeer: Sendable {

@@ -1,5 +1,5 @@
-import ClientProtocol
 import FoundationEssentials
+import JSON
 
 /// A request to a node's gossip keyring: `GET /gossip/keys`, or `POST /gossip/keys` with one of these JSON objects:
 ///

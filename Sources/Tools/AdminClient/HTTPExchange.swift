@@ -1,10 +1,10 @@
 import Channels
 import ClusterConfiguration
+import HTTP
 import NIOCore
 import NIOPosix
 import Primitives
 import SystemOpenSSL
-import WebSocket
 
 /// A client's certificate and key for mTLS. Both paths are empty if it presents no certificate.
 package struct TLSIdentity: Equatable, Sendable {

@@ -1,4 +1,4 @@
-import ClientProtocol
+import JSON
 import Primitives
 
 /// Converts message payloads of the command line.

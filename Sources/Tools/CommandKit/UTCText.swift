@@ -1,4 +1,3 @@
-import ClientProtocol
 import Glibc
 import Primitives
 

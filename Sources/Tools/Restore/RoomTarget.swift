@@ -1,10 +1,10 @@
 import Admin
 import AdminClient
 import Backup
-import ClientProtocol
 import ClusterConfiguration
 import CommandKit
 import EventLoops
+import JSON
 import Primitives
 import Rooms
 import VencejoClient

@@ -1,9 +1,9 @@
 import Admin
 import AdminClient
 import Backup
-import ClientProtocol
 import ClusterConfiguration
 import EventLoops
+import JSON
 import Primitives
 import Rooms
 

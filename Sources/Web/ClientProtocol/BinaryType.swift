@@ -1,3 +1,5 @@
+import JSON
+
 /// The media type of a binary payload, such as MessagePack. It travels in the publication's tag `content_type`, so that
 /// every SDK shows it. The server never looks into the payload.
 package struct BinaryType: Sendable {
@@ -46,5 +48,12 @@ package struct BinaryType: Sendable {
         (request.channel, request.data, request.isBinary, request.tags) = (channel, payload, true, tags[...])
         request.idempotencyKey = idempotencyKey
         return request
+    }
+}
+
+extension PayloadForm {
+    /// Payloads with a `BinaryType` are binary even if they look like text.
+    package static func classifyOpaque(_ bytes: ArraySlice<UInt8>, tags: ArraySlice<UInt8>) -> PayloadForm {
+        classifyOpaque(bytes) == .text && BinaryType(tags: tags) == nil ? .text : .binary
     }
 }

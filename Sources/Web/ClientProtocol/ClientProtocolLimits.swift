@@ -1,3 +1,5 @@
+import JSON
+
 /// Limits for the contents of client frames. The WebSocket parser limits the size of the frames themselves.
 package struct ClientProtocolLimits: Sendable {
     /// The longest channel name in bytes.

@@ -1,3 +1,5 @@
+import JSON
+
 /// A publication as clients get it.
 package struct OutgoingPublication: Equatable, Sendable {
     package var data: ArraySlice<UInt8>

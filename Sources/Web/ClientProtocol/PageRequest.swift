@@ -1,3 +1,6 @@
+import JSON
+import Primitives
+
 /// Our extension of `presence`: which page of the list to return.
 package struct PageRequest: Equatable, Sendable {
     /// The cursor from the previous page's result, or 0 for the first page.

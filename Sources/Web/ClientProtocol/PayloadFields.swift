@@ -1,3 +1,5 @@
+import JSON
+
 /// The members `data` and `b64data` of a publish that is being read.
 struct PayloadFields {
     private var json: ArraySlice<UInt8>?

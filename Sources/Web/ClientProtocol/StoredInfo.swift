@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// A client's `info` as logs and peers keep it. That must be JSON, because nodes of every version copy it into JSON

@@ -1,11 +1,11 @@
 import Access
 import ClientProtocol
 import EventLoops
+import HTTP
 import HTTPClient
 import Primitives
 import Sessions
 import Tokens
-import WebSocket
 
 /// Authenticates the clients of one shard by calling a backend, as Centrifugo's connect proxy does. Confined to the
 /// shard's loop. Source: https://centrifugal.dev/docs/server/proxy#connect-proxy

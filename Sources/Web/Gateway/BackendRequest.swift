@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import HTTPClient
+import JSON
 import Primitives
 import Tokens
 

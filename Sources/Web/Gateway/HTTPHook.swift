@@ -1,12 +1,12 @@
 import Access
 import ClientProtocol
 import EventLoops
+import HTTP
 import HTTPClient
 import Primitives
 import Rooms
 import Sessions
 import Tokens
-import WebSocket
 
 /// Calls a backend about the connected clients of one shard, as Centrifugo's proxies do. Confined to the shard's loop.
 /// Source: https://centrifugal.dev/docs/server/proxy

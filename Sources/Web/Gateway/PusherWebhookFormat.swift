@@ -1,4 +1,5 @@
 import ClientProtocol
+import JSON
 import Primitives
 import Sessions
 

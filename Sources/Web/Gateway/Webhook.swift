@@ -1,10 +1,10 @@
-import ClientProtocol
 import EventLoops
+import HTTP
 import HTTPClient
+import JSON
 import Primitives
 import Sessions
 import SystemOpenSSL
-import WebSocket
 
 /// Posts a room's messages to a URL, signed according to Standard Webhooks. Confined to the shard's loop.
 /// Source: https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md

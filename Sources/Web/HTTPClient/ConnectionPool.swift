@@ -1,8 +1,8 @@
 import CCurl
 import EventLoops
+import HTTP
 import NIOCore
 import Primitives
-import WebSocket
 
 /// Runs requests to one server with libcurl. An idle pool soon closes all its descriptors.
 ///

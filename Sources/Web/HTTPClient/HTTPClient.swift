@@ -1,7 +1,7 @@
 import EventLoops
+import HTTP
 import NIOCore
 import Primitives
-import WebSocket
 
 /// Sends requests to one URL, such as a backend's or an identity provider's. It queues them, looks up the name and
 /// follows redirects, and leaves HTTP itself to libcurl.

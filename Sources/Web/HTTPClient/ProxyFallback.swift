@@ -1,5 +1,5 @@
+import HTTP
 import Locks
-import WebSocket
 
 /// Finds out whether a server at a private address is reached through the environment's proxy or directly. Such a proxy
 /// is often meant for the internet only, and refuses private addresses.

@@ -1,5 +1,5 @@
+import HTTP
 import Primitives
-import WebSocket
 
 /// Decides which requests go through a forward proxy. Those to loopback never do.
 package struct ProxyRules: Sendable {

@@ -1,5 +1,4 @@
 import Access
-import ClientProtocol
 import Primitives
 import WebSocket
 

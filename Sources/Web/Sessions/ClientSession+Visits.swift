@@ -1,6 +1,6 @@
 import Access
-import ClientProtocol
 import Hubs
+import JSON
 import Primitives
 import Rooms
 import Tracing

@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import JSON
 import Primitives
 
 /// Parses the responses of a backend's hooks, in the format of Centrifugo's proxies.

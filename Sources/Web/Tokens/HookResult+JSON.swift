@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import JSON
 
 /// Reads the results of Centrifugo's proxies. Source: `internal/proxyproto/proxy.proto` of Centrifugo 6.
 extension HookResult {

@@ -1,5 +1,5 @@
 import Access
-import ClientProtocol
+import JSON
 import Primitives
 
 /// A JSON Web Token as it is sent: header, claims and signature in base64url, separated by dots (RFC 7515, 7.1).

@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import JSON
 import Primitives
 import Rooms
 

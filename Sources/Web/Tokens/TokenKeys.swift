@@ -1,5 +1,5 @@
 import Access
-import ClientProtocol
+import JSON
 import Locks
 import Primitives
 import SystemOpenSSL

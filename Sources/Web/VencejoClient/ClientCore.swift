@@ -1,6 +1,7 @@
 import Channels
 import ClientProtocol
 import Glibc
+import JSON
 import NIOCore
 import NIOPosix
 import Primitives

@@ -1,4 +1,5 @@
 import ClientProtocol
+import HTTP
 import NIOCore
 import NIOPosix
 import Primitives

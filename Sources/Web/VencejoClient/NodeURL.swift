@@ -1,4 +1,4 @@
-import WebSocket
+import HTTP
 
 /// The URL of a node's gateway: `ws://host:port/path`, or `wss://…` with TLS.
 struct NodeURL: Equatable, Sendable {

@@ -1,6 +1,8 @@
 import ClientProtocol
+import JSON
 import NIOCore
 import NIOPosix
+import Primitives
 
 /// A client of a Vencejo cluster that publishes, subscribes and reads histories. It keeps one connection. If that ends,
 /// it connects to another node and continues its subscriptions after their last positions.

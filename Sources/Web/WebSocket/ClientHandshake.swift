@@ -1,3 +1,4 @@
+import HTTP
 import Primitives
 
 /// Why our client refuses a server's answer to its upgrade request (RFC 6455, 4.1).

@@ -1,3 +1,4 @@
+import HTTP
 import Primitives
 
 /// The contents of a valid upgrade request (RFC 6455, 4.2.1).

@@ -1,3 +1,5 @@
+import HTTP
+
 /// Negotiates permessage-deflate with a client (RFC 7692).
 ///
 /// Messages never refer to earlier ones ("no context takeover"). A publication can therefore be compressed once for all

@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import ClientProtocol
+@testable import JSON
 
 @Suite("Client commands (Centrifugo protocol v2)")
 struct ClientFrameDecoderTests {

@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import ClientProtocol
+@testable import JSON
 
 @Suite("JSON scanner (RFC 8259)")
 struct JSONScannerTests {

@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import ClientProtocol
+@testable import JSON
 
 @Suite("Plain JSON protocol of /ws, and the server API")
 struct PlainProtocolTests {

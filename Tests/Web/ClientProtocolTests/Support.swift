@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import ClientProtocol
+@testable import JSON
 
 func ascii(_ text: String) -> [UInt8] { Array(text.utf8) }
 func slice(_ text: String) -> ArraySlice<UInt8> { Array(text.utf8)[...] }

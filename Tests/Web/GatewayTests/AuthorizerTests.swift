@@ -4,12 +4,12 @@ import EventLoops
 import Foundation
 import Gateway
 import Glibc
+import HTTP
 import HTTPClient
 import Primitives
 import Sessions
 import TestKit
 import Testing
-import WebSocket
 
 /// Identifying clients without a token, through a backend or a trusted proxy.
 @Suite(.serialized, .ownThread)

@@ -1,13 +1,13 @@
 import EventLoops
 import Foundation
 import Gateway
+import HTTP
 import HTTPClient
 import Locks
 import Primitives
 import Sessions
 import TestKit
 import Testing
-import WebSocket
 
 /// Backends that were written for Centrifugo's connect proxy, over real connections.
 @Suite(.serialized, .ownThread)

@@ -1,5 +1,4 @@
 import Access
-import ClientProtocol
 import Gateway
 import Hubs
 import Primitives

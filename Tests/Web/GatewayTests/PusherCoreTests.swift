@@ -1,8 +1,8 @@
 import ClientProtocol
 import Gateway
+import HTTP
 import Rooms
 import Testing
-import WebSocket
 
 @testable import Sessions
 

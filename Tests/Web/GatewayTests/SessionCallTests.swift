@@ -2,6 +2,7 @@ import Access
 import ClientProtocol
 import EventLoops
 import Gateway
+import HTTP
 import HTTPClient
 import NIOCore
 import Primitives
@@ -9,7 +10,6 @@ import Rooms
 import Sessions
 import TestKit
 import Testing
-import WebSocket
 
 /// Forwards calls to the test's only edge.
 private final class OwnEdge: SessionFinder {

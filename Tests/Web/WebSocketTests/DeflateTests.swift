@@ -2,6 +2,7 @@ import Primitives
 import TestKit
 import Testing
 
+@testable import HTTP
 @testable import WebSocket
 
 @Suite("permessage-deflate (RFC 7692)")

@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import WebSocket
+@testable import HTTP
 
 @Suite("HTTP/1.1 request bodies")
 struct HTTPBodyTests {

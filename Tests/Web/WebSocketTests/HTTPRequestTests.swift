@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import HTTP
 @testable import WebSocket
 
 @Suite("HTTP/1.1 request heads")

@@ -1,5 +1,5 @@
+import HTTP
 import Testing
-import WebSocket
 
 @Suite("Addresses of HTTP servers")
 struct HTTPURLTests {

@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import HTTP
 @testable import WebSocket
 
 @Suite("Opening handshake (RFC 6455)")

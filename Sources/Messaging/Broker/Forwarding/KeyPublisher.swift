@@ -1,5 +1,5 @@
-import ClientProtocol
 import Hubs
+import JSON
 import Keys
 import Primitives
 import Rooms

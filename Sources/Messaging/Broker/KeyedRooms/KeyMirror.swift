@@ -1,4 +1,3 @@
-import ClientProtocol
 import DequeModule
 import Hubs
 import Keys

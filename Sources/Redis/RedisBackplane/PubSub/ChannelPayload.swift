@@ -1,4 +1,4 @@
-import ClientProtocol
+import JSON
 import Rooms
 
 /// The payload of a message on a channel: the message's JSON itself, so that other programs can read and write it.

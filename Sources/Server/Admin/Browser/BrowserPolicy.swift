@@ -1,5 +1,5 @@
+import HTTP
 import NIOCore
-import WebSocket
 
 /// What the admin port asks of browsers. An operator's browser can reach the port, and so can every page in it.
 enum BrowserPolicy {

@@ -1,5 +1,5 @@
+import HTTP
 import TOML
-import WebSocket
 
 extension ClusterConfiguration {
     /// The hooks that decide about connected clients, with the names of their settings.

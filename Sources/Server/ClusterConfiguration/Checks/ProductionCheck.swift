@@ -1,5 +1,5 @@
+import HTTP
 import Primitives
-import WebSocket
 
 extension ClusterConfiguration {
     /// Something that a careful operator would close before untrusted clients can reach the cluster.

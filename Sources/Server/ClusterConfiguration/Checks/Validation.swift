@@ -1,6 +1,6 @@
+import HTTP
 import Primitives
 import TOML
-import WebSocket
 
 /// Checks that involve more than one setting.
 extension ClusterConfiguration {

@@ -1,6 +1,6 @@
+import HTTP
 import Primitives
 import TOML
-import WebSocket
 
 extension ClusterConfiguration {
     /// `[lifecycle]`: the room that receives connection, join and leave events.

@@ -1,5 +1,5 @@
+import HTTP
 import Primitives
-import WebSocket
 
 extension ClusterConfiguration {
     /// `[http_client]`: the requests that nodes send to hooks, webhooks and identity providers.

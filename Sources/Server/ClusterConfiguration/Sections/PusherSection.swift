@@ -1,6 +1,6 @@
+import HTTP
 import Primitives
 import TOML
-import WebSocket
 
 extension ClusterConfiguration {
     /// `[[pusher_app]]`: an application that uses Pusher's protocol.

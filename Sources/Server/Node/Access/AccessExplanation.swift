@@ -1,10 +1,10 @@
 import Access
-import ClientProtocol
 import ClusterConfiguration
 import EventLoops
+import HTTP
+import JSON
 import Logging
 import Tokens
-import WebSocket
 
 /// The answer of `vencejo explain`: whether a client may do something in a room, and by which rule.
 package struct AccessExplanation: Equatable, Sendable {

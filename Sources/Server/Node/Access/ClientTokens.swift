@@ -1,12 +1,12 @@
 import ClusterConfiguration
 import EventLoops
+import HTTP
 import HTTPClient
 import Locks
 import Logging
 import NIOCore
 import Primitives
 import Tokens
-import WebSocket
 
 /// The signing keys that verify client tokens. Reloaded when the configuration or the key file changes.
 final class ClientTokens: Sendable {

@@ -1,9 +1,9 @@
 import Access
 import ClusterConfiguration
 import Gateway
+import HTTP
 import HTTPClient
 import Sessions
-import WebSocket
 
 /// Connects the client edges to the backends that the configuration names.
 struct NodeHooks: Sendable {

@@ -4,6 +4,7 @@ import ClientProtocol
 import ClusterConfiguration
 import EventLoops
 import Gateway
+import JSON
 import Locks
 import NIOCore
 import PeerProtocol

@@ -1,7 +1,7 @@
 import Assets
-import ClientProtocol
 import ClusterConfiguration
 import Glibc
+import JSON
 import Sessions
 
 /// The chat that the nodes of `vencejo cluster` serve. Its page is an ordinary anonymous client: it gets no token, and

@@ -1,7 +1,7 @@
 import ClusterConfiguration
+import HTTP
 import HTTPClient
 import Logging
-import WebSocket
 
 extension ClusterConfiguration {
     var httpClientOptions: HTTPClient.Options {

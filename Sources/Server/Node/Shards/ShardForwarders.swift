@@ -2,6 +2,7 @@ import Broker
 import ClusterConfiguration
 import EventLoops
 import Gateway
+import HTTP
 import Hubs
 import Keys
 import Logging
@@ -9,7 +10,6 @@ import Primitives
 import RESP
 import Rooms
 import Sessions
-import WebSocket
 
 /// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
 final class ShardForwarders {

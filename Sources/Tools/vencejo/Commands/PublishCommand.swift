@@ -1,6 +1,5 @@
 import AdminClient
 import ArgumentParser
-import ClientProtocol
 import CommandKit
 import VencejoClient
 

@@ -1,8 +1,8 @@
 import AdminClient
 import ArgumentParser
-import ClientProtocol
 import CommandKit
 import Glibc
+import Primitives
 import VencejoClient
 
 /// `vencejo subscribe`.

@@ -1,8 +1,8 @@
 import ArgumentParser
-import ClientProtocol
 import ClusterConfiguration
 import CommandKit
 import EventLoops
+import JSON
 import Tokens
 
 /// `vencejo token`: makes a token for a client, to try things out. In production, backends make them.

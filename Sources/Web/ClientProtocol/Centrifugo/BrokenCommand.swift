@@ -1,3 +1,5 @@
+import JSON
+
 /// What can be recovered from a command that is not valid JSON, such as one with Python's `NaN`: its id, so that the
 /// caller gets the error, and its end, so that the following commands still run.
 struct BrokenCommand {

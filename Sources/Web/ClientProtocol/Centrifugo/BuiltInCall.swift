@@ -1,3 +1,5 @@
+import JSON
+
 /// An `rpc` command that the node serves itself. Its data is JSON, in the Protobuf format too.
 package struct BuiltInCall: Equatable, Sendable {
     package enum Action: Equatable, Sendable {

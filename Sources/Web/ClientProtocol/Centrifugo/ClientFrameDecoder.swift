@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Why a frame is not of this protocol at all, which closes the connection with `Disconnect.badRequest` (3501).

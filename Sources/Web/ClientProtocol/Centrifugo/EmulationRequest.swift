@@ -1,3 +1,5 @@
+import JSON
+
 /// The body of `POST /emulation`: commands of a client whose transport only carries the server's messages.
 package struct EmulationRequest: Equatable, Sendable {
     /// These two are from the connect reply.

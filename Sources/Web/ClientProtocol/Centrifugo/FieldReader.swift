@@ -1,3 +1,6 @@
+import JSON
+import Primitives
+
 /// Reads the members of protocol objects in one pass. JSON errors are thrown. A member of the wrong type is skipped and
 /// sets `isBad`, so that the command can be answered with 107 instead of closing the connection.
 struct FieldReader {

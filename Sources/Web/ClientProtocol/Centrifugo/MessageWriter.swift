@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// The two encodings of the Centrifugo client protocol v2. Both have the same fields.

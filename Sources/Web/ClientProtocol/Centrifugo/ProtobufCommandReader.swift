@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Reads a command of `client.proto`. As in JSON, a field that exceeds a limit or has the wrong type makes the command

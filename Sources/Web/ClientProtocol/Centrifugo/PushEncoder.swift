@@ -1,3 +1,5 @@
+import JSON
+
 /// Encodes messages that are not replies: `{"push":{"channel":…,"<kind>":{…}}}` and the ping `{}`.
 ///
 /// `gap`, `dropped` and `given_up` are our extensions. Standard SDKs ignore pushes of an unknown kind.

@@ -1,3 +1,6 @@
+import JSON
+import Primitives
+
 /// A decoded message of the server: a reply, a push or a ping. Members that this client does not need are skipped.
 package struct ServerMessage {
     package struct Failure: Error {

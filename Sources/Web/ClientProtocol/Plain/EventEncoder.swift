@@ -1,3 +1,5 @@
+import JSON
+
 /// Encodes the server-sent events of `/sse`. Source: https://html.spec.whatwg.org/multipage/server-sent-events.html
 package enum EventEncoder {
     package static func appendPublication(

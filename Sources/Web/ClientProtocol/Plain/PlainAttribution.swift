@@ -1,3 +1,5 @@
+import JSON
+
 /// Prevents spoofing. `/ws` clients read a message's sender and room from its payload, but an SDK client can put
 /// anything there.
 package enum PlainAttribution {

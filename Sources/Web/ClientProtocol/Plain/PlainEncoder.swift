@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Encodes the server's messages on `/ws`.

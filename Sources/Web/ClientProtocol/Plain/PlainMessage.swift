@@ -1,3 +1,5 @@
+import JSON
+
 /// The plain JSON protocol of `/ws`: one JSON object per text frame, without a handshake, and with optional ids. It is
 /// the protocol of chat servers with a `RedisWebSocketManager` (docs/redis/redis-mode.md), plus a few messages for
 /// rooms.

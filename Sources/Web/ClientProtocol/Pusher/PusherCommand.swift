@@ -1,3 +1,5 @@
+import JSON
+
 /// A message from a Pusher client.
 package enum PusherCommand: Equatable, Sendable {
     /// The channel's name is not checked yet, because the error for a bad one has to repeat it.

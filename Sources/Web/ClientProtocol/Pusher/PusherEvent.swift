@@ -1,3 +1,5 @@
+import JSON
+
 /// What a Pusher event has besides its data. It travels in the tags of an ordinary publication, so the clients of other
 /// protocols get the data unchanged, and their backends can trigger events by setting the tag `event`.
 ///

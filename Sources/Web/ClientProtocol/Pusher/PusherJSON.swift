@@ -1,3 +1,5 @@
+import JSON
+
 /// Builds JSON from encoded parts. Pusher nests documents in strings, so they cannot be written in one pass.
 enum PusherJSON {
     static let null = Array("null".utf8)

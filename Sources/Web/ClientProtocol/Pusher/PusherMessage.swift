@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Encodes the messages to a Pusher client. Their `data` is a string that holds JSON, except in `pusher:error` and in

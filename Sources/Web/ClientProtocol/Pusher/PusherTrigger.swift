@@ -1,3 +1,5 @@
+import JSON
+
 /// One event for one channel, from a request to Pusher's HTTP API.
 package struct PusherTrigger: Equatable, Sendable {
     private static let channelsMax = 100

@@ -1,3 +1,5 @@
+import JSON
+
 /// A user as an app's backend describes it, in `user_data` or in a presence channel's `channel_data`.
 package struct PusherUser: Equatable, Sendable {
     private static let idBytesMax = 180

@@ -1,3 +1,5 @@
+import JSON
+
 /// An element of the `events` in a Pusher webhook.
 package struct PusherWebhookEvent: Equatable, Sendable {
     private typealias JSON = PusherJSON

@@ -1,3 +1,5 @@
+import JSON
+
 /// Reads requests with several calls: batches and pipelines. A malformed call fails alone, as in Centrifugo.
 struct CallList {
     /// Pipelines run one call at a time, so they may be longer than batches.

@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Adapts the server API to javacent, the Java library for Centrifugo. It fails on any member of a response that it

@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Why the body of a server API request was refused, explained for the developer of the caller.
@@ -41,11 +42,6 @@ extension ServerAPI {
 
     static let channelForm = "the name of a room, a string of 1 to 255 bytes without control characters"
 
-    /// Some Windows editors write a byte order mark, which RFC 8259, 8.1 allows readers to ignore.
-    package static func withoutByteOrderMark(_ body: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
-    }
-
     /// Reads a body that is one JSON object. `take` must read exactly one value per call. Members that are null count
     /// as missing, except for the payload.
     static func readBody(
@@ -54,7 +50,7 @@ extension ServerAPI {
         example: StaticString,
         _ take: (MemberName, inout FieldReader) throws(JSONError) -> Void
     ) throws(BodyRefusal) {
-        let body = withoutByteOrderMark(body)
+        let body = JSONScanner.withoutByteOrderMark(body)
         let problem = body.withUnsafeBytes { raw -> String? in
             if let problem = wholeProblem(raw, example) { return problem }
             var reader = FieldReader(raw, frame: body, from: 0, depthLimit: limits.depth)

@@ -1,3 +1,5 @@
+import JSON
+
 /// The fields that turn a server API publish into a scheduled message.
 package struct ScheduleFields: Equatable, Sendable {
     /// The year 2200 if read as seconds, but still 1970 if read as milliseconds. A smaller value most likely means that

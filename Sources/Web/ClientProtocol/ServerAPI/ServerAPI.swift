@@ -1,3 +1,5 @@
+import JSON
+
 /// The bodies of the server API, `POST /api/<method>`, in the format of Centrifugo v6.
 ///
 ///     /api/publish     {"channel": …, "data": …, …}       -> {"result": {"offset": n, "epoch": "…"}}

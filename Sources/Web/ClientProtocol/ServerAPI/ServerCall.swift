@@ -1,3 +1,5 @@
+import JSON
+
 /// A method of the server API: the last part of its path.
 package enum ServerMethod: String, CaseIterable, Sendable {
     case publish
@@ -128,7 +130,7 @@ extension ServerAPI {
         _ body: ArraySlice<UInt8>,
         limits: ClientProtocolLimits = ClientProtocolLimits()
     ) throws(BodyRefusal) -> ServerCall {
-        try CallList.pipeline(withoutByteOrderMark(body), limits)
+        try CallList.pipeline(JSONScanner.withoutByteOrderMark(body), limits)
     }
 
     /// Reads the data of the call `vencejo.presence`, by which a member of a room describes itself.

@@ -1,3 +1,6 @@
+import JSON
+import Primitives
+
 /// A server API call about connections. There is no cluster-wide registry of them, so the call goes to every node.
 package struct SessionCall: Equatable, Sendable {
     package enum Action: Equatable, Sendable {

@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// A call of the server API about a keyed room, with the names and fields of Centrifugo's map calls.

@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// Who wants to do what in which room. Every protocol translates its requests into this, for the `RoomGate`.
 struct AccessRequest {

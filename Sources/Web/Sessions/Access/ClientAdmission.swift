@@ -1,7 +1,7 @@
 import Access
 import ClientProtocol
+import HTTP
 import Primitives
-import WebSocket
 
 /// A client that may connect.
 struct AdmittedClient {

@@ -2,7 +2,6 @@ import Access
 import ClientProtocol
 import Primitives
 import Rooms
-import WebSocket
 
 /// Authenticates the clients of all protocols, by token or through an authorizer, and enforces revocations.
 final class ClientAuthenticator {

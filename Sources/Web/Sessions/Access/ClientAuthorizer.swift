@@ -1,6 +1,6 @@
 import Access
 import ClientProtocol
-import WebSocket
+import HTTP
 
 /// An external service that identifies clients, such as a backend that checks their cookies. Confined to the edge's
 /// thread.

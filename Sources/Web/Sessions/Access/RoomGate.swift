@@ -1,9 +1,10 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// Proof that the `RoomGate` has admitted a request. `GatedRooms` takes nothing else, and only this file can make one.
 struct RoomPass {

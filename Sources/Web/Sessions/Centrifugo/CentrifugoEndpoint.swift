@@ -1,5 +1,5 @@
 import ClientProtocol
-import WebSocket
+import HTTP
 
 /// Opens the sessions of Centrifugo's SDKs.
 enum CentrifugoEndpoint {

@@ -1,9 +1,10 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// A session of the Centrifugo client protocol, JSON or Protobuf. It handles `connect` and server-side subscriptions,
 /// and passes the other commands to its `CommandHandler`s.

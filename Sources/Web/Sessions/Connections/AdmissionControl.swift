@@ -1,7 +1,7 @@
 import Access
+import HTTP
 import Hubs
 import Primitives
-import WebSocket
 
 /// Decides whether a new connection is served, redirected or refused, and counts connections against the node's limits.
 final class AdmissionControl {

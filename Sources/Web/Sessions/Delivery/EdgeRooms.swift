@@ -1,8 +1,8 @@
 import ClientProtocol
 import Hubs
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// The edge's data about a room. It is needed while some session of the shard is subscribed.
 struct RoomRecord {

@@ -1,6 +1,7 @@
 import ClientProtocol
 import DequeModule
 import Hubs
+import JSON
 import Primitives
 import Rooms
 

@@ -1,9 +1,8 @@
 import Access
-import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// Serves stored rooms at `/streams/ROOM` by the Durable Streams protocol. It identifies the client of one request, and
 /// passes it to a `StreamReader` or a `StreamWriter`.

@@ -1,8 +1,8 @@
-import ClientProtocol
+import HTTP
 import Hubs
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// The part of a stream that a response covers.
 struct StreamRange {

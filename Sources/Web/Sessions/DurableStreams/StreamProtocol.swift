@@ -1,8 +1,8 @@
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// What the responses of the Durable Streams protocol have in common.
 enum StreamProtocol {

@@ -1,5 +1,5 @@
+import HTTP
 import Rooms
-import WebSocket
 
 /// Where a read of a stream starts.
 enum StreamOffset: Hashable {

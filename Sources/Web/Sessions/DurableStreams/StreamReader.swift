@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// Answers one GET or HEAD request for a stream, once the client is known to have access.
 ///

@@ -1,7 +1,7 @@
-import ClientProtocol
+import HTTP
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// A validated PUT, POST or DELETE request for a stream.
 struct StreamWriteRequest {

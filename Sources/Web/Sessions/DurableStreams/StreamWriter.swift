@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// Carries out one write to a stream. Its messages pass the `RoomGate` together, and are stored together.
 final class StreamWriter {

@@ -1,6 +1,6 @@
 import ClientProtocol
+import HTTP
 import Primitives
-import WebSocket
 
 /// The fallback transports of Centrifugo's SDKs. An HTTP stream carries the server's messages. The request for it has
 /// the client's first commands, and all later ones are posted to `/emulation` at any node.

@@ -1,8 +1,8 @@
 import Access
 import ClientProtocol
+import HTTP
 import Primitives
 import Rooms
-import WebSocket
 
 /// Handles one request for `/sse`. All rooms are authorized before the stream starts, so that a refusal is a status.
 struct EventEndpoint {

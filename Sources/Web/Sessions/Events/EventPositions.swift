@@ -1,4 +1,3 @@
-import ClientProtocol
 import Hubs
 import Primitives
 import Rooms

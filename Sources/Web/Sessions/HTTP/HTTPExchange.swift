@@ -1,8 +1,8 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
-import WebSocket
 
 /// The HTTP side of one connection. It reads one request at a time, passes it to the `HTTPRouter`, and writes the
 /// response. Handlers reach it through their `HTTPRequest`.

@@ -1,8 +1,8 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
-import WebSocket
 
 package typealias HTTPHeaders = [(name: String, value: String)]
 

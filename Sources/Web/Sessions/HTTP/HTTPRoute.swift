@@ -1,4 +1,4 @@
-import WebSocket
+import HTTP
 
 /// An endpoint of the gateway's port: the requests that it takes, and their handler.
 final class HTTPRoute {

@@ -1,5 +1,5 @@
+import HTTP
 import Primitives
-import WebSocket
 
 /// Passes each request to its endpoint, after the checks that all endpoints share: the node's capacity, the page's
 /// origin, and the method.

@@ -1,5 +1,5 @@
+import HTTP
 import Primitives
-import WebSocket
 
 /// A file that the gateway serves from memory to anyone.
 package struct StaticFile: Sendable {

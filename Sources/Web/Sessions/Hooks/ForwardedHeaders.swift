@@ -1,5 +1,5 @@
 import ClientProtocol
-import WebSocket
+import HTTP
 
 /// Selects the headers of a client, such as its cookies, that are passed on to backends.
 package struct ForwardedHeaders: Sendable {

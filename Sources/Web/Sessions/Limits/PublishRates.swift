@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// The `RoomGate`'s rules on how fast clients may publish: rate limits, quotas and load shedding.
 struct PublishRates {

@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import HTTP
 import Primitives
 import Rooms
 import WebSocket

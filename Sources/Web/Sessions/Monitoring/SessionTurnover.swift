@@ -1,6 +1,5 @@
 import ClientProtocol
 import Primitives
-import WebSocket
 
 /// Why a client has to reconnect. Only the node that loses the client knows this.
 package enum ReconnectCause: CaseIterable, Sendable {

@@ -1,4 +1,5 @@
 import ClientProtocol
+import JSON
 import Rooms
 
 /// The pushes of `/ws`: payloads without an envelope, and notices about lost messages.

@@ -1,4 +1,4 @@
-import WebSocket
+import HTTP
 
 /// Opens the sessions of `/ws`.
 enum PlainEndpoint {

@@ -1,7 +1,8 @@
 import Access
 import ClientProtocol
+import HTTP
+import JSON
 import Rooms
-import WebSocket
 
 /// One request to Pusher's HTTP API. It is translated into calls of the server API, and so shares their limits.
 final class PusherAPI {

@@ -1,6 +1,6 @@
 import Access
 import ClientProtocol
-import WebSocket
+import HTTP
 
 /// Accepts the WebSockets of Pusher clients at `/app/KEY`.
 enum PusherEndpoint {

@@ -1,5 +1,5 @@
 import ClientProtocol
-import WebSocket
+import HTTP
 
 /// Identifies a Pusher client from its handshake, as the other protocols do when they connect. Only the unsigned
 /// channels of shared rooms need that, so it happens once, when the client first asks for one.

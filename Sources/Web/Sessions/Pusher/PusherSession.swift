@@ -1,9 +1,10 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
+import JSON
 import Primitives
 import Rooms
-import WebSocket
 
 /// A session of Pusher's protocol 7.
 final class PusherSession: ClientSession, SessionProtocol {

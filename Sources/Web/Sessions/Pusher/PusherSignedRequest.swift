@@ -1,6 +1,6 @@
 import ClientProtocol
+import HTTP
 import Primitives
-import WebSocket
 
 /// The query of a request to Pusher's HTTP API, once its signature is verified. The signature covers the method, the
 /// path and the query, which includes a digest of the body.

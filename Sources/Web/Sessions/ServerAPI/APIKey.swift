@@ -1,4 +1,4 @@
-import WebSocket
+import HTTP
 
 /// The API key that a request presents.
 struct APIKey {

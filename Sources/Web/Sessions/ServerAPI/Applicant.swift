@@ -1,7 +1,7 @@
 import Access
 import ClientProtocol
+import HTTP
 import Rooms
-import WebSocket
 
 /// A client whose request for a stream has not been answered yet, such as while a hook decides on it.
 final class Applicant: ListedClient {

@@ -1,7 +1,7 @@
 import Access
 import ClientProtocol
+import HTTP
 import Primitives
-import WebSocket
 
 /// Handles one request to `/api` or `/api/METHOD`.
 struct ServerAPIEndpoint {

@@ -1,9 +1,9 @@
 import Access
 import ClientProtocol
+import HTTP
 import Hubs
 import Primitives
 import Rooms
-import WebSocket
 
 /// Carries out the calls of the server API that one HTTP connection makes, one request at a time.
 struct ServerCalls {

@@ -1,5 +1,6 @@
 import ClientProtocol
 import DequeModule
+import HTTP
 import Primitives
 import WebSocket
 

@@ -1,4 +1,5 @@
 import ClientProtocol
+import HTTP
 import HistoryChecker
 import Hubs
 import Primitives

@@ -1,7 +1,7 @@
 import EventLoops
+import HTTP
 import Primitives
 import Testing
-import WebSocket
 
 @testable import HTTPClient
 

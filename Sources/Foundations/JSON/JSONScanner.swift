@@ -15,14 +15,14 @@ package struct JSONScanner {
     /// The maximum number of members of an object that is read member by member.
     package static let memberLimit = 512
 
-    let base: UnsafeRawBufferPointer
+    package let base: UnsafeRawBufferPointer
     package private(set) var position: Int
     private let depthLimit: Int
     private var depth = 0
     /// The nesting depth of the last object or array that was read as a whole.
-    private(set) var levels = 0
+    package private(set) var levels = 0
     /// The last value has half of a surrogate pair, as JavaScript writes it for a string that was cut inside an emoji.
-    private(set) var hasLoneSurrogate = false
+    package private(set) var hasLoneSurrogate = false
     /// No member or element of the innermost object or array was read yet.
     private var isFresh = false
 
@@ -296,6 +296,11 @@ package struct JSONScanner {
 // MARK: Reading scalars
 
 extension JSONScanner {
+    /// Some Windows editors write a byte order mark, which RFC 8259, 8.1 allows readers to ignore.
+    package static func withoutByteOrderMark(_ body: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body
+    }
+
     /// Returns the unescaped text of a string value as UTF-8.
     package func text(_ value: JSONValue) -> [UInt8] {
         precondition(value.kind == .string)

@@ -1,16 +1,16 @@
 /// A non-negative JSON number with a fraction or an exponent. It is evaluated in decimal, because a `Double` would
 /// round large offsets.
-struct JSONNumber {
-    private(set) var wholePart: UInt64 = 0
+package struct JSONNumber {
+    package private(set) var wholePart: UInt64 = 0
     private var hasFraction = false
 
     /// Nil if the number is not whole.
-    var exact: UInt64? { hasFraction ? nil : wholePart }
+    package var exact: UInt64? { hasFraction ? nil : wholePart }
 
     /// Returns nil if the number is negative or too large.
     ///
     /// - Parameter text: a number that a `JSONScanner` has validated.
-    init?(_ text: Slice<UnsafeRawBufferPointer>) {
+    package init?(_ text: Slice<UnsafeRawBufferPointer>) {
         let mantissa = text.prefix { $0 | 0x20 != UInt8(ascii: "e") }
         let digits = mantissa.map { $0 &- UInt8(ascii: "0") }.filter { $0 < 10 }
         guard digits.contains(where: { $0 > 0 }) else { return }

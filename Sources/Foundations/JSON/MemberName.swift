@@ -1,12 +1,12 @@
 /// A member's name that can be compared with literals: `switch name { case "channel": … }`.
-struct MemberName: Equatable {
-    let token: JSONValue
+package struct MemberName: Equatable {
+    package let token: JSONValue
     private let bytes: UnsafeRawBufferPointer
     /// The name, if it differs from `bytes`.
     private var normalized: [UInt8]?
 
     /// - Parameter ignoresCase: the name is compared in lower case, as Go's and .NET's decoders do.
-    init(_ token: JSONValue, _ scanner: JSONScanner, ignoresCase: Bool) {
+    package init(_ token: JSONValue, _ scanner: JSONScanner, ignoresCase: Bool) {
         self.token = token
         bytes = UnsafeRawBufferPointer(rebasing: scanner.base[token.content])
         guard token.isEscaped || ignoresCase && bytes.contains(where: MemberName.isCapital) else { return }
@@ -15,9 +15,9 @@ struct MemberName: Equatable {
 
     private static func isCapital(_ byte: UInt8) -> Bool { byte &- UInt8(ascii: "A") < 26 }
 
-    var text: String { withBytes { String(decoding: $0, as: UTF8.self) } }
+    package var text: String { withBytes { String(decoding: $0, as: UTF8.self) } }
 
-    func renamed(_ name: String) -> MemberName {
+    package func renamed(_ name: String) -> MemberName {
         var copy = self
         copy.normalized = Array(name.utf8)
         return copy
@@ -27,19 +27,19 @@ struct MemberName: Equatable {
         normalized.map { $0.withUnsafeBytes(body) } ?? body(bytes)
     }
 
-    var hash: Int {
+    package var hash: Int {
         withBytes { raw in
             guard let first = raw.first, let last = raw.last else { return 0 }
             return raw.count &+ Int(first) &* 7 &+ Int(last) &* 31
         }
     }
 
-    static func == (a: MemberName, b: MemberName) -> Bool {
+    package static func == (a: MemberName, b: MemberName) -> Bool {
         a.withBytes { left in b.withBytes { right in left.elementsEqual(right) } }
     }
 
     @inline(__always)
-    static func ~= (literal: StaticString, name: MemberName) -> Bool {
+    package static func ~= (literal: StaticString, name: MemberName) -> Bool {
         guard name.normalized == nil else {
             return name.withBytes {
                 $0.elementsEqual(UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))

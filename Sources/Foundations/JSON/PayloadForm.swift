@@ -33,8 +33,8 @@ package enum PayloadForm: UInt8, Sendable {
         (try? JSONScanner.validate(raw)) != nil
     }
 
-    /// For payloads that are known not to be JSON. Those with a `BinaryType` are binary even if they look like text.
-    package static func classifyOpaque(_ bytes: ArraySlice<UInt8>, tags: ArraySlice<UInt8> = []) -> PayloadForm {
-        bytes.withUnsafeBytes(UTF8Text.isValid) && BinaryType(tags: tags) == nil ? .text : .binary
+    /// For payloads that are known not to be JSON.
+    package static func classifyOpaque(_ bytes: ArraySlice<UInt8>) -> PayloadForm {
+        bytes.withUnsafeBytes(UTF8Text.isValid) ? .text : .binary
     }
 }

@@ -13,7 +13,7 @@ package struct HTTPFields: Sendable {
 
     /// Parses the lines of `storage` from `position` to the empty line. `HTTPHeadScanner` has already checked that
     /// every line ends with CR LF.
-    init(storage: [UInt8], from position: Int, limit: Int) throws(HTTPError) {
+    package init(storage: [UInt8], from position: Int, limit: Int) throws(HTTPError) {
         self.storage = storage
         fields.reserveCapacity(16)
         var start = position
@@ -76,7 +76,7 @@ package struct HTTPFields: Sendable {
     package func first(_ name: String) -> ArraySlice<UInt8>? { index(of: name).map { storage[fields[$0].value] } }
 
     /// Returns the value of `name`, or nil unless it occurs exactly once.
-    func only(_ name: String) -> ArraySlice<UInt8>? {
+    package func only(_ name: String) -> ArraySlice<UInt8>? {
         guard let found = index(of: name), index(of: name, from: found + 1) == nil else { return nil }
         return storage[fields[found].value]
     }

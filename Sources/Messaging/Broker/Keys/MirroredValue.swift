@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// The value of a Redis key as it appears in a room that mirrors the key.

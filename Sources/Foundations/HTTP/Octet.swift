@@ -1,11 +1,11 @@
 /// The character classes of RFC 9110, 5.6.
-enum Octet {
-    static let carriageReturn = UInt8(ascii: "\r")
-    static let lineFeed = UInt8(ascii: "\n")
+package enum Octet {
+    package static let carriageReturn = UInt8(ascii: "\r")
+    package static let lineFeed = UInt8(ascii: "\n")
 
     static func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
 
-    static func isToken(_ byte: UInt8) -> Bool {
+    package static func isToken(_ byte: UInt8) -> Bool {
         switch byte {
         case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
             UInt8(ascii: "0")...UInt8(ascii: "9"):
@@ -18,14 +18,14 @@ enum Octet {
         }
     }
 
-    static func isBase64Digit(_ byte: UInt8) -> Bool {
+    package static func isBase64Digit(_ byte: UInt8) -> Bool {
         switch lowercased(byte) {
         case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "0")...UInt8(ascii: "9"): true
         default: byte == UInt8(ascii: "+") || byte == UInt8(ascii: "/")
         }
     }
 
-    static func lowercased(_ byte: UInt8) -> UInt8 {
+    package static func lowercased(_ byte: UInt8) -> UInt8 {
         byte >= UInt8(ascii: "A") && byte <= UInt8(ascii: "Z") ? byte | 0x20 : byte
     }
 
@@ -38,9 +38,9 @@ enum Octet {
         }
     }
 
-    static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool { matches(bytes, text) { $0 == $1 } }
+    package static func equals(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool { matches(bytes, text) { $0 == $1 } }
 
-    static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
+    package static func equalsIgnoringCase(_ bytes: ArraySlice<UInt8>, _ text: String) -> Bool {
         matches(bytes, text) { $0 == $1 || lowercased($0) == lowercased($1) }
     }
 
@@ -54,7 +54,7 @@ enum Octet {
         }
     }
 
-    static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+    package static func trimmed(_ bytes: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         var part = bytes
         while let first = part.first, isBlank(first) { part = part.dropFirst() }
         while let last = part.last, isBlank(last) { part = part.dropLast() }

@@ -1,5 +1,3 @@
-import Primitives
-
 /// Parses ISO 8601 times as programs and databases print them: `2027-01-31T09:30:00.250+02:00`, `20270131T0730Z`,
 /// `2027-01-31 09:30:00 +0200`. The offset is required, because the writer's time zone is unknown.
 package struct ISOTime {

@@ -1,8 +1,8 @@
 /// Suggests the right name for a misspelt one.
-enum NearestName {
+package enum NearestName {
     /// Returns a name that differs from `name` only in how its words are joined (`idempotencyKey`, `idempotency_key`)
     /// or in at most two letters (`chanel`, `channel`). Returns nil if there is none.
-    static func find(_ name: String, among names: [String]) -> String? {
+    package static func find(_ name: String, among names: [String]) -> String? {
         let wanted = letters(name)
         guard !wanted.isEmpty, wanted.count <= 64 else { return nil }
         var best: (name: String, distance: Int)?

@@ -8,7 +8,7 @@ package struct JSONMembers {
     /// - Parameter ignoresCase: also finds `expire_at` as `Expire_At` or `expireAt`, here and in nested objects. Not
     ///   for tokens: their claims are case-sensitive, and an identity provider's other claims must grant nothing.
     package init(_ text: [UInt8], ignoresCase: Bool = false) throws(JSONError) {
-        let bytes = Array(ServerAPI.withoutByteOrderMark(text[...]))
+        let bytes = Array(JSONScanner.withoutByteOrderMark(text[...]))
         self.bytes = bytes
         self.ignoresCase = ignoresCase
         // `withUnsafeBytes` does not support typed errors, so the error is returned as a value.

@@ -88,7 +88,7 @@ package enum JSONWriter {
 
     /// Appends an ASCII constant unchanged.
     @inline(__always)
-    static func append(literal: StaticString, to out: inout [UInt8]) {
+    package static func append(literal: StaticString, to out: inout [UInt8]) {
         out.append(contentsOf: UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
     }
 }

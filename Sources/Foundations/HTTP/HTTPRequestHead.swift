@@ -35,7 +35,7 @@ package final class HTTPRequestHead: Sendable {
     /// The length of the head, including the empty line. The body or the next request starts there.
     package let byteCount: Int
 
-    init(
+    package init(
         method: HTTPMethod,
         target: (path: ArraySlice<UInt8>, query: ArraySlice<UInt8>?),
         minorVersion: Int,

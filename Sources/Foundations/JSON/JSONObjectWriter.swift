@@ -1,16 +1,18 @@
+import Primitives
+
 /// Writes the members of an object, with commas between them.
-struct JSONObjectWriter {
+package struct JSONObjectWriter {
     private var isFirst = true
 
     /// For an object that the caller has already opened.
-    init() {}
+    package init() {}
 
     /// Opens the object.
-    init(_ out: inout [UInt8]) { out.append(UInt8(ascii: "{")) }
+    package init(_ out: inout [UInt8]) { out.append(UInt8(ascii: "{")) }
 
     /// Writes the name (plain ASCII without quotes) and the colon. The value must follow.
     @inline(__always)
-    mutating func name(_ name: StaticString, _ out: inout [UInt8]) {
+    package mutating func name(_ name: StaticString, _ out: inout [UInt8]) {
         separate(&out)
         out.append(UInt8(ascii: "\""))
         JSONWriter.append(literal: name, to: &out)
@@ -18,7 +20,7 @@ struct JSONObjectWriter {
         out.append(UInt8(ascii: ":"))
     }
 
-    mutating func name(text: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    package mutating func name(text: ArraySlice<UInt8>, _ out: inout [UInt8]) {
         separate(&out)
         JSONWriter.append(text: text, to: &out)
         out.append(UInt8(ascii: ":"))
@@ -30,37 +32,37 @@ struct JSONObjectWriter {
         isFirst = false
     }
 
-    mutating func number(_ name: StaticString, _ value: UInt64, _ out: inout [UInt8]) {
+    package mutating func number(_ name: StaticString, _ value: UInt64, _ out: inout [UInt8]) {
         self.name(name, &out)
         JSONWriter.append(number: value, to: &out)
     }
 
-    mutating func text(_ name: StaticString, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    package mutating func text(_ name: StaticString, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
         self.name(name, &out)
         JSONWriter.append(text: value, to: &out)
     }
 
-    mutating func text(_ name: StaticString, _ value: String, _ out: inout [UInt8]) {
+    package mutating func text(_ name: StaticString, _ value: String, _ out: inout [UInt8]) {
         self.name(name, &out)
         JSONWriter.append(text: value, to: &out)
     }
 
-    mutating func value(_ name: StaticString, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
+    package mutating func value(_ name: StaticString, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
         self.name(name, &out)
         JSONWriter.append(value: value, to: &out)
     }
 
-    mutating func boolean(_ name: StaticString, _ value: Bool, _ out: inout [UInt8]) {
+    package mutating func boolean(_ name: StaticString, _ value: Bool, _ out: inout [UInt8]) {
         self.name(name, &out)
         JSONWriter.append(literal: value ? "true" : "false", to: &out)
     }
 
-    mutating func epoch(_ name: StaticString, _ value: UInt64, _ out: inout [UInt8]) {
+    package mutating func epoch(_ name: StaticString, _ value: UInt64, _ out: inout [UInt8]) {
         self.name(name, &out)
         out.append(UInt8(ascii: "\""))
         EpochText.append(value, to: &out)
         out.append(UInt8(ascii: "\""))
     }
 
-    func end(_ out: inout [UInt8]) { out.append(UInt8(ascii: "}")) }
+    package func end(_ out: inout [UInt8]) { out.append(UInt8(ascii: "}")) }
 }

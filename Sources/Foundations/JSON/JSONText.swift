@@ -1,5 +1,5 @@
 /// Helper functions for the contents of JSON strings: finding special bytes and unescaping.
-enum JSONText {
+package enum JSONText {
     /// Returns the first index from `start` on with a quote, a backslash, a control character or a non-ASCII byte, or
     /// `count` if there is none. Checks eight bytes at a time.
     @inline(__always)
@@ -87,7 +87,7 @@ enum JSONText {
 
     /// Appends validated JSON with U+FFFD in place of each lone surrogate, which keeps its length. The parsers of PHP,
     /// Swift and Rust would reject the whole frame or response around it.
-    static func appendWellFormed(_ json: UnsafeRawBufferPointer, to out: inout [UInt8]) {
+    package static func appendWellFormed(_ json: UnsafeRawBufferPointer, to out: inout [UInt8]) {
         let start = out.count
         out.append(contentsOf: json)
         var index = 0
