@@ -100,7 +100,7 @@ targets["Sources/Consensus"] = [
     pure("Placement", ["Primitives"]),
     pure("Raft", ["Primitives"], hot),
     pure("SWIM", ["Primitives"]),
-    shell("Cluster", ["EventLoops", "Logging", "PeerProtocol", "SWIM", "SystemOpenSSL"]),
+    shell("Cluster", ["EventLoops", "Logging", "SWIM", "SystemOpenSSL"]),
 ]
 targets["Sources/Storage"] = [
     pure("BackupFormat", ["Primitives"]),
@@ -115,24 +115,24 @@ targets["Sources/StateMachines"] = [
 targets["Sources/Messaging"] = [
     pure("FanOut", [], hot),
     pure("HistoryChecker", ["Primitives"]),
+    pure("Hubs", ["Rooms"], hot),
     pure("Tracing", ["JSON", "Rooms"], hot),
     pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
-    pure("Hubs", ["PeerProtocol"], hot),
-    pure("Broker", ["BackupFormat", "Hubs", "JSON"]),
+    pure("Broker", ["BackupFormat", "Hubs", "JSON", "PeerProtocol"]),
 ]
 targets["Sources/Web"] = [
     pure("Access", ["Rooms"], hot),
     pure("ClientProtocol", ["JSON"]),
     shell("HTTPClient", ["CCurl", "EventLoops", "HTTP", "SystemOpenSSL"]),
     pure("WebSocket", ["CZLib", "HTTP"], hot),
+    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
-    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
 ]
 targets["Sources/Redis"] = [
-    shell("RESPServer", ["FanOut", "Hubs", "Locks", "Tracing"]),
-    pure("RedisBackplane", ["Hubs", "JSON"]),
+    shell("RESPServer", ["FanOut", "Hubs", "Keys", "Locks", "Tracing"]),
+    pure("RedisBackplane", ["Hubs", "JSON", "RESP"]),
     shell("RedisAdapter", ["EventLoops", "RedisBackplane", "SystemOpenSSL"]),
 ]
 targets["Sources/Server"] = [
@@ -146,7 +146,7 @@ targets["Sources/Server"] = [
         ]
     ),
     shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"], cold),
-    shell("Admin", ["Access", "Channels", "HTTP", "Logging", "PeerProtocol", "Tracing"]),
+    shell("Admin", ["Access", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RedisAdapter", "RedisBackplane", "RedisTakeover"]),
@@ -154,8 +154,8 @@ targets["Sources/Server"] = [
 targets["Sources/Tools"] = [
     shell("CommandKit", ["JSON", "LogStorage"], cold),
     pure("RedisImport", ["Keys"]),
-    shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
+    shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("Import", ["AdminClient", "CommandKit", "RedisImport"], cold),
     shell("Backup", ["AdminClient", "BackupEngine"], cold),
     shell("Doctor", ["Import", "Node"], cold),
@@ -177,7 +177,7 @@ targets["Tests/Foundations"] = [
 ]
 targets["Tests/Consensus"] = [
     suite("GossipTests", ["TestKit", "vencejo"]),
-    suite("MeshTests", ["Cluster", "TestKit"]),
+    suite("MeshTests", ["Cluster", "PeerProtocol", "TestKit"]),
     suite("PlacementTests", ["Placement"]),
     suite("RaftTests", ["Raft", "TestKit"], files: ["Scripts"]),
     suite("SWIMTests", ["SWIM", "TestKit"]),
@@ -208,7 +208,7 @@ targets["Tests/Redis"] = [
     program("resp-test-server", ["LocalRESP"], path: "Tests/Redis/RESPTestServer"),
     suite("RESPServerTests", ["LocalRESP", "TestKit"]),
     suite("RedisAdapterTests", ["TestKit", "vencejo"]),
-    suite("RedisBackplaneTests", ["RedisBackplane"]),
+    suite("RedisBackplaneTests", ["Keys", "RedisBackplane"]),
 ]
 targets["Tests/Server"] = [
     suite("AdminTests", ["Admin", "TestKit"]),

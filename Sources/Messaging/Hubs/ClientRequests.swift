@@ -1,4 +1,3 @@
-import Keys
 import Rooms
 
 /// The id of a client connection on this shard: a slot and a generation. The generation distinguishes a late event for

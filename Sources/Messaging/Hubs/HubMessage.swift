@@ -1,5 +1,3 @@
-import Keys
-import PeerProtocol
 import Primitives
 import Rooms
 

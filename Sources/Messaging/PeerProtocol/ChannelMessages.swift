@@ -12,17 +12,6 @@ package struct SubscriberCount: Equatable, Sendable {
     }
 }
 
-/// The number of subscribers that a node has for a pattern.
-package struct PatternCount: Equatable, Sendable {
-    package var pattern: Glob
-    package var count: UInt32
-
-    package init(pattern: Glob, count: UInt32) {
-        self.pattern = pattern
-        self.count = count
-    }
-}
-
 /// What has changed in a node's list of patterns.
 package struct PatternChanges: Equatable, Sendable {
     /// The version of the list that the changes were made to. If the owner has another one, it does not answer, and the

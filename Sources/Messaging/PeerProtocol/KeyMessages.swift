@@ -1,4 +1,3 @@
-import Keys
 import Primitives
 
 /// The owner's results for a relay's batches.

@@ -2,15 +2,7 @@ import Primitives
 import Raft
 import Rooms
 
-/// The two queues of a link. Messages in the same queue stay in order.
-@usableFromInline package enum PeerLane: Sendable {
-    /// Messages that someone is waiting for, or whose order matters.
-    case live
-    /// Bulk data, which live messages may overtake. It may be dropped, and the receiver then asks for it again.
-    case bulk
-}
-
-extension PeerMessage {
+extension PeerMessage: LinkMessage {
     /// Messages with less data than this are live, because they delay no others.
     package static let bulkBytes = 16 << 10
 
@@ -29,7 +21,9 @@ extension PeerMessage {
     /// The reply to a registration is live: until it arrives, a relay ignores live messages of the room, and the reply
     /// tells it what it has missed. Replies to reads of keys are live, too, because a RESP3 connection must receive
     /// invalidations in order with its own reads.
-    package func lane(bulkBytes: Int = PeerMessage.bulkBytes) -> PeerLane {
+    package func lane() -> PeerLane { lane(bulkBytes: PeerMessage.bulkBytes) }
+
+    package func lane(bulkBytes: Int) -> PeerLane {
         switch self {
         case .snapshotChunk: return .bulk
         case .raft(_, let message):

@@ -1,7 +1,6 @@
 import Access
 import FoundationEssentials
 import HTTP
-import PeerProtocol
 import Primitives
 import SystemOpenSSL
 

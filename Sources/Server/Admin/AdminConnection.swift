@@ -2,7 +2,7 @@ import Channels
 import FoundationEssentials
 import HTTP
 import NIOCore
-import PeerProtocol
+import Primitives
 
 /// One client connection of the admin port. It passes one request at a time to `AdminHandler`, and reads nothing in
 /// the meantime.

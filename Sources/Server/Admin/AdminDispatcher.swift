@@ -1,5 +1,5 @@
 import HTTP
-import PeerProtocol
+import Primitives
 
 /// Routes requests, whether they arrived on this node's port or were forwarded by another node.
 package struct AdminDispatcher: Sendable {

@@ -1,7 +1,6 @@
 import FoundationEssentials
 import HTTP
 import Logging
-import PeerProtocol
 import Primitives
 import SystemOpenSSL
 

@@ -1,4 +1,4 @@
-import PeerProtocol
+import Primitives
 
 /// The closures that answer the admin service's requests. Each is called once per request and must return soon.
 package struct AdminRoutes: Sendable {

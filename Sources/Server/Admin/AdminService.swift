@@ -2,7 +2,6 @@ import Channels
 import Logging
 import NIOCore
 import NIOPosix
-import PeerProtocol
 import SystemOpenSSL
 
 /// The node's admin port: metrics, health and status over HTTP. `AdminAccess` decides who may use it.

@@ -1,5 +1,5 @@
 import FoundationEssentials
-import PeerProtocol
+import Primitives
 
 /// The answer to `/quotas`: how much of the cluster-wide quotas is in use, as one node sees it.
 package struct QuotaReport: Codable, Sendable {

@@ -147,7 +147,9 @@ import Testing
                         for index in 0..<count {
                             send(number(thread * count + index), at: a)
                             send(.keepalive, at: b)
-                            if index % 4 == 0 { try await a.onLoop { [to] in _ = $0.send(to: to, .keepalive) } }
+                            if index % 4 == 0 {
+                                try await a.onLoop { [to] in _ = $0.send(to: to, PeerMessage.keepalive) }
+                            }
                         }
                     }
                 }

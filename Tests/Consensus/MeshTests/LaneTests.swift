@@ -81,7 +81,7 @@ import Testing
         )
         #expect(lane.holdsBack(small))
         #expect(!lane.holdsBack(append(2, from: 5, size: 1, commit: 1)))
-        #expect(!lane.holdsBack(heartbeat) && !lane.holdsBack(.keepalive))
+        #expect(!lane.holdsBack(heartbeat) && !lane.holdsBack(PeerMessage.keepalive))
         #expect(lane.next()?.count == 10)
         #expect(lane.holdsBack(small))
         #expect(lane.next()?.count == 20)

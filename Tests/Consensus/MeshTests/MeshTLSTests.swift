@@ -46,7 +46,7 @@ import Testing
             for size in [1, 70_000, 20 << 20, 3] {
                 mesh.send(
                     to: y,
-                    .announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
+                    PeerMessage.announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
                 )
             }
             for _ in 0..<8 { mesh.send(to: y, LaneTests.chunk(1 << 20)) }

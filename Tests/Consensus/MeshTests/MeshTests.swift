@@ -234,7 +234,7 @@ import Testing
         let to = b.identity.node
         try await a.onLoop { mesh in
             let body = [UInt8](repeating: 1, count: 100_000)[...]
-            for _ in 0..<20 { mesh.send(to: to, .announce(PartitionID(1), RoomName("r"), body: body)) }
+            for _ in 0..<20 { mesh.send(to: to, PeerMessage.announce(PartitionID(1), RoomName("r"), body: body)) }
         }
         #expect(await eventually { a.seen { $0.downs } == ["b: the outbound queue is above 1048576 bytes"] })
         #expect(await eventually { b.seen { $0.downs.count } == 1 })
@@ -253,7 +253,7 @@ import Testing
         let (a, b, _) = try await pair(settings: settings)
         #expect(try await bothUp(a, b))
         let to = b.identity.node
-        try await a.onLoop { _ = $0.send(to: to, .snapshotProgress(.control, index: 1, received: 0)) }
+        try await a.onLoop { _ = $0.send(to: to, PeerMessage.snapshotProgress(.control, index: 1, received: 0)) }
         #expect(await eventually { b.seen { $0.downs } == ["a: nothing was heard for 1500 ms"] })
         #expect(await eventually { b.seen { $0.ups } == ["a", "a"] })
         // The new link carries no messages for longer than the limit, as between nodes that are still waiting for
@@ -298,7 +298,7 @@ import Testing
             [1, 70_000, 20 << 20, 33 << 20, 3].map { size in
                 mesh.send(
                     to: to,
-                    .announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
+                    PeerMessage.announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
                 )
             }
         }
@@ -306,7 +306,7 @@ import Testing
         #expect(await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
         #expect(a.seen { $0.downs }.isEmpty)
         let unsent = try await a.onLoop { mesh in
-            mesh.send(to: NodeID(12345), .keepalive)
+            mesh.send(to: NodeID(12345), PeerMessage.keepalive)
             return mesh.unsent
         }
         #expect(unsent == 1)

@@ -11,7 +11,6 @@ import Raft
 /// A `Mesh` on its own shard, with a record of its events.
 final class TestNode: Sendable {
     struct Seen {
-        var events: [MeshEvent] = []
         var ups: [String] = []
         var downs: [String] = []
         var refusals: [String] = []
@@ -64,14 +63,20 @@ final class TestNode: Sendable {
                 case .refused(_, let reason, let isUnauthenticated):
                     seen.refusals.append(reason)
                     if isUnauthenticated { seen.strangersRefusals += 1 }
-                case .message(let from, .snapshotProgress(_, let index, _)):
-                    seen.numbers[from, default: []].append(index)
+                }
+            }
+        } onMessage: { content, sender throws(DecodeError) in
+            let message = try PeerMessage(decoding: content)
+            box.seen.withLock { seen in
+                switch message {
+                case .snapshotProgress(_, let index, _):
+                    seen.numbers[sender, default: []].append(index)
                     seen.chunksBefore.append(seen.chunks + seen.bodies.count)
-                case .message(_, .snapshotChunk): seen.chunks += 1
-                case .message(_, .raft(_, let raft)):
+                case .snapshotChunk: seen.chunks += 1
+                case .raft(_, let raft):
                     if case .append(let request) = raft.body { seen.appends.append(request.previousIndex + 1) }
-                case .message(_, .announce(_, _, let body)): seen.bodies.append(body.count)
-                case .message: break
+                case .announce(_, _, let body): seen.bodies.append(body.count)
+                default: break
                 }
             }
         }

@@ -4,7 +4,6 @@ import Glibc
 import Hubs
 import Locks
 import NIOCore
-import PeerProtocol
 import Primitives
 import RESP
 import RedisAdapter

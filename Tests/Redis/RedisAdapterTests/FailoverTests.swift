@@ -1,7 +1,6 @@
 import EventLoops
 import Hubs
 import Locks
-import PeerProtocol
 import Primitives
 import RedisAdapter
 import RedisBackplane

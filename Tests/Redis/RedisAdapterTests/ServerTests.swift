@@ -1,5 +1,4 @@
 import Foundation
-import PeerProtocol
 import Primitives
 import RESP
 import RedisAdapter

@@ -1,5 +1,4 @@
 import Hubs
-import PeerProtocol
 import Primitives
 import RESP
 import RedisBackplane

@@ -1,5 +1,4 @@
 import Keys
-import PeerProtocol
 import Primitives
 import RESP
 import RedisBackplane

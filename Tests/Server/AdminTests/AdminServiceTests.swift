@@ -7,7 +7,6 @@ import Glibc
 import Logging
 import NIOCore
 import NIOPosix
-import PeerProtocol
 import Primitives
 import Rooms
 import SystemOpenSSL

@@ -1,5 +1,4 @@
 import NIOCore
-import PeerProtocol
 import Primitives
 
 /// The queue of a link for bulk messages, which live messages may overtake. Contains complete frames, oldest first.
@@ -24,7 +23,9 @@ package struct BulkLane {
     package var count: Int { frames.count }
 
     /// Whether a message must be queued here, too, because appends of its group must stay in order.
-    package func holdsBack(_ message: PeerMessage) -> Bool { !appends.isEmpty && hasAppends(of: message.appendGroup) }
+    package func holdsBack(_ message: some LinkMessage) -> Bool {
+        !appends.isEmpty && hasAppends(of: message.appendGroup)
+    }
 
     func hasAppends(of group: GroupID?) -> Bool { group.flatMap { appends[$0] } != nil }
 

@@ -1,4 +1,3 @@
-import PeerProtocol
 import Primitives
 
 /// Messages that another shard has encoded, to send them itself or to leave only the copying to the mesh's loop.
@@ -21,7 +20,7 @@ package struct EncodedMessages: Sendable {
     package var isEmpty: Bool { frames.isEmpty }
     var areLive: Bool { frames.allSatisfy { $0.lane == .live } }
 
-    package mutating func add(_ message: PeerMessage, for receiver: NodeID) {
+    package mutating func add(_ message: some LinkMessage, for receiver: NodeID) {
         let start = bytes.count
         var writer = ByteWriter()
         swap(&writer.bytes, &bytes)

@@ -1,7 +1,6 @@
 import EventLoops
 import Logging
 import NIOCore
-import PeerProtocol
 import Primitives
 import SystemOpenSSL
 
@@ -30,6 +29,9 @@ package final class Mesh: @unchecked Sendable {
         var statistics: LinkStatistics
     }
 
+    /// Takes the content of a frame, which is only valid during the call. An error resets the link.
+    package typealias Receiver = (_ content: UnsafeRawBufferPointer, _ sender: NodeID) throws(DecodeError) -> Void
+
     package let direct: DirectSender
     private(set) var identity: MeshIdentity
     private(set) var settings: MeshSettings
@@ -40,6 +42,7 @@ package final class Mesh: @unchecked Sendable {
     private let admit: (Hello) -> String?
     private let dismiss: (Hello) -> String?
     private let onEvent: (MeshEvent) -> Void
+    let onMessage: Receiver
     let witness: (any MeshWitness)?
     /// The watermark that this node announced last.
     private var ownWatermark: [UInt8] = []
@@ -86,6 +89,7 @@ package final class Mesh: @unchecked Sendable {
     ///   - dismiss: returns the reason if the cluster has removed this peer by force. It overrides all other refusals.
     ///   - witness: stores the watermarks of other nodes, and checks the ones that they have stored for this node.
     ///   - onEvent: called with all events, in order. It may call `send`, but not `stop`.
+    ///   - onMessage: the same for the messages of a link that is up.
     package init(
         shard: Shard,
         identity: MeshIdentity,
@@ -97,7 +101,8 @@ package final class Mesh: @unchecked Sendable {
         admit: @escaping (Hello) -> String? = { _ in nil },
         dismiss: @escaping (Hello) -> String? = { _ in nil },
         witness: (any MeshWitness)? = nil,
-        onEvent: @escaping (MeshEvent) -> Void
+        onEvent: @escaping (MeshEvent) -> Void,
+        onMessage: @escaping Receiver
     ) {
         self.shard = shard
         self.identity = identity
@@ -110,6 +115,7 @@ package final class Mesh: @unchecked Sendable {
         self.dismiss = dismiss
         self.witness = witness
         self.onEvent = onEvent
+        self.onMessage = onMessage
         self.peers = peers.filter { $0.name != identity.name }
             .map { PeerState(peer: $0, statistics: LinkStatistics(name: $0.name)) }
         var system = SystemRandomNumberGenerator()
@@ -249,7 +255,7 @@ package final class Mesh: @unchecked Sendable {
     /// Queues a message, which is sent with all others at the end of this turn. Without a link, it is dropped and
     /// counted. Returns false if the message is larger than a frame may be, and can never be sent.
     @discardableResult
-    package func send(to node: NodeID, _ message: PeerMessage) -> Bool {
+    package func send(to node: NodeID, _ message: some LinkMessage) -> Bool {
         if let link = link(to: node) { return link.send(message) }
         unsent += 1
         return true
@@ -317,8 +323,6 @@ package final class Mesh: @unchecked Sendable {
         let bound = NIOLoopBound(link, eventLoop: shard.loop)
         shard.loop.execute { bound.value.feedBulk() }
     }
-
-    func deliver(_ message: consuming PeerMessage, from link: MeshLink) { onEvent(.message(from: link.node, message)) }
 
     func count(_ link: MeshLink, _ change: (inout LinkStatistics) -> Void) {
         // The peer of an accepted connection is unknown before its proof, so these few bytes are not counted.

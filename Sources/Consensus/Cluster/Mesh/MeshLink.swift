@@ -1,6 +1,5 @@
 import EventLoops
 import NIOCore
-import PeerProtocol
 import Primitives
 import SystemOpenSSL
 
@@ -303,7 +302,7 @@ final class MeshLink: ByteStreamHandler {
 
     /// Queues a message, which is sent at the end of this turn. Returns false if the message was dropped because it is
     /// larger than a frame may be.
-    func send(_ message: PeerMessage) -> Bool {
+    func send(_ message: some LinkMessage) -> Bool {
         guard state == .established else { return false }
         if message.lane() == .bulk || bulk.holdsBack(message) {
             var frame = ByteWriter()
@@ -507,12 +506,9 @@ final class MeshLink: ByteStreamHandler {
                     let watermark = frame[(PeerFrame.prefixBytes + 1)...].prefix(WatermarkFrame.limit)
                     witness.hear([UInt8](watermark), from: node)
                 } else {
-                    let message = try PeerMessage(
-                        decoding: UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])
-                    )
+                    try mesh.onMessage(UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...]), node)
                     mesh.count(self) { $0.messagesIn += 1 }
                     lastMessage = mesh.now
-                    mesh.deliver(message, from: self)
                 }
             }
         } catch {

@@ -1,4 +1,3 @@
-import PeerProtocol
 import Primitives
 import SystemOpenSSL
 
@@ -67,7 +66,6 @@ package enum MeshEvent: Sendable {
     /// The link has ended, and messages in both directions may be lost. Both sides continue from their last known
     /// positions.
     case down(NodeID, name: String, reason: String)
-    case message(from: NodeID, PeerMessage)
     /// A handshake ended with a refusal by either side. Only a few of these are reported per second. If
     /// `isUnauthenticated` is true, the reason was written by a client that has not proven that it knows the secret.
     case refused(address: String, reason: String, isUnauthenticated: Bool)

@@ -1,5 +1,6 @@
 import PeerProtocol
 import Primitives
+import Rooms
 
 /// Patterns with their numbers of subscribers. A change takes the same time however many there are.
 struct PatternList {

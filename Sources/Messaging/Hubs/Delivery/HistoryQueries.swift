@@ -1,4 +1,3 @@
-import PeerProtocol
 import Primitives
 import Rooms
 

@@ -1,5 +1,5 @@
-import PeerProtocol
 import Primitives
+import Rooms
 
 /// The patterns that a hub's sessions subscribe to, and the requests that wait until all owners know them.
 final class PatternSubscriptions {

@@ -1,5 +1,6 @@
 import Hubs
 import Keys
+import Primitives
 
 /// Client-side caching: which of a shard's clients have read which keys, and who is notified of a change.
 extension RESPEdge {

@@ -1,5 +1,4 @@
 import Hubs
-import PeerProtocol
 import RESP
 import Rooms
 

@@ -1,6 +1,5 @@
 import DequeModule
 import Hubs
-import PeerProtocol
 import Primitives
 import RESP
 import Rooms

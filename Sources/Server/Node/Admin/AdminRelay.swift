@@ -92,7 +92,7 @@ final class AdminRelay: @unchecked Sendable {
             end(token) { "\($0) has not answered \(own) within \(timeout.milliseconds) ms" }
         }
         waiting[token] = Waiter(peer: peer, name: name, alarm: alarm, done: done)
-        mesh.send(to: peer, .adminRequest(token: token, request))
+        mesh.send(to: peer, PeerMessage.adminRequest(token: token, request))
     }
 
     /// Why this node cannot ask another one. `reason` follows this node's name in the message.
@@ -141,7 +141,7 @@ final class AdminRelay: @unchecked Sendable {
     func receive(_ message: PeerMessage, from peer: NodeID) -> Bool {
         switch message {
         case .adminRequest(let token, let request):
-            answer(request) { [mesh] in mesh.send(to: peer, .adminReply(token: token, $0)) }
+            answer(request) { [mesh] in mesh.send(to: peer, PeerMessage.adminReply(token: token, $0)) }
         case .adminReply(let token, let reply):
             guard let waiter = waiting[token], waiter.peer == peer else { return true }
             waiting[token] = nil

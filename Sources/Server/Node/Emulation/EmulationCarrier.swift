@@ -33,6 +33,6 @@ struct MeshEmulationCarrier: EmulationCarrier {
         }
         guard mesh.isUp(peer.id) else { return failed(.unavailable("there is no link to the session's node")) }
         guard mesh.queuedBytes(to: peer.id) <= Self.backlogLimit else { return failed(.overloaded) }
-        mesh.send(to: peer.id, .emulation(packet))
+        mesh.send(to: peer.id, PeerMessage.emulation(packet))
     }
 }

@@ -116,7 +116,9 @@ final class ClusterQuotas: ClusterQuota {
             guard due <= now else { return }
             due = max(due + QuotaLedger.reportInterval, now)
             guard members.list.featureLevel >= ClusterQuotas.featureLevel else { return }
-            for (node, usage) in ledger.withLock({ $0.reports(at: now) }) { mesh.send(to: node, .quotaUsage(usage)) }
+            for (node, usage) in ledger.withLock({ $0.reports(at: now) }) {
+                mesh.send(to: node, PeerMessage.quotaUsage(usage))
+            }
         }
     }
 

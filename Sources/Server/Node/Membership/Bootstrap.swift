@@ -91,18 +91,18 @@ final class Bootstrap: @unchecked Sendable {
             } else if reason.hasPrefix("refused by the peer: \(DuplicateCheck.wentBack)") {
                 exitInDoubt(reason)
             }
-        case .message(let node, let message): if router == nil { keep(message, from: node) }
         }
         router?.receive(event)
     }
 
-    private func keep(_ message: PeerMessage, from node: NodeID) {
+    func receive(_ message: PeerMessage, from node: NodeID) {
+        if let router { return router.receive(message, from: node) }
         switch message {
         case .copies, .standing:
             if kept.count == Bootstrap.keptMax { kept.removeFirst() }
             kept.append((node, message))
         case .adminRequest(let token, _):
-            links?.send(to: node, .adminReply(token: token, AdminReply(refusing: 503, excuse, by: name)))
+            links?.send(to: node, PeerMessage.adminReply(token: token, AdminReply(refusing: 503, excuse, by: name)))
         default: break
         }
     }
@@ -119,7 +119,7 @@ final class Bootstrap: @unchecked Sendable {
     func open(_ router: MeshRouter) {
         self.router = router
         for (node, name) in linked { router.receive(.up(node, name: name)) }
-        for (node, message) in kept { router.receive(.message(from: node, message)) }
+        for (node, message) in kept { router.receive(message, from: node) }
         kept = []
     }
 }

@@ -34,7 +34,7 @@ final class MeshRouter: Sendable {
         logger = node.logger
     }
 
-    /// A link went up or down, received a message or was refused.
+    /// A link went up or down, or was refused.
     func receive(_ event: MeshEvent) {
         switch event {
         case .up(let node, let peer):
@@ -46,14 +46,18 @@ final class MeshRouter: Sendable {
             relay.lost(node)
             quotas?.link(to: node, isUp: false)
             for shard in 0..<map.shards { first.deliver(.peerDown(node), to: shard) }
-        case .message(let node, .quotaUsage(let usage)): quotas?.receive(usage, from: node)
-        case .message(_, .emulation(let packet)): emulation.receive(packet)
-        case .message(let node, let message):
-            if !relay.receive(message, from: node) { deliver(message, from: node) }
         case .refused(let address, let reason, let isUnauthenticated):
             logger.warning("mesh connection refused", metadata: ["address": "\(address)", "reason": "\(reason)"])
             guard !isUnauthenticated else { return }
             if reason.contains(MemberList.givenUp) { givenUp(address, reason) }
+        }
+    }
+
+    func receive(_ message: PeerMessage, from node: NodeID) {
+        switch message {
+        case .quotaUsage(let usage): quotas?.receive(usage, from: node)
+        case .emulation(let packet): emulation.receive(packet)
+        default: if !relay.receive(message, from: node) { deliver(message, from: node) }
         }
     }
 

@@ -60,7 +60,10 @@ final class NodeMesh: Sendable {
             admit: { bootstrap.refusal($0) },
             dismiss: { bootstrap.dismissal($0) },
             witness: bootstrap,
-            onEvent: { bootstrap.receive($0) }
+            onEvent: { bootstrap.receive($0) },
+            onMessage: { content, node throws(DecodeError) in
+                bootstrap.receive(try PeerMessage(decoding: content), from: node)
+            }
         )
         do {
             _ = try await links.start()

@@ -21,3 +21,14 @@ package enum ChannelReply: Equatable, Sendable {
     case scheduled(SchedulePage)
     case table(TablePage)
 }
+
+/// The number of subscribers that a node has for a pattern.
+package struct PatternCount: Equatable, Sendable {
+    package var pattern: Glob
+    package var count: UInt32
+
+    package init(pattern: Glob, count: UInt32) {
+        self.pattern = pattern
+        self.count = count
+    }
+}

@@ -1,5 +1,3 @@
-import Primitives
-
 /// Refuses a second process with the identity of a node: one that started from a clone of its data directory, or from
 /// an older image of its disk. Two such processes would vote twice, or one would vote with an outdated log.
 package struct DuplicateCheck: Sendable {
