@@ -90,17 +90,17 @@ targets["Sources/Foundations"] = [
     pure("TOML"),
     pure("Primitives", ["CPosixShims", "DequeModule"], hot),
     shell("SystemOpenSSL", ["COpenSSL"]),
-    shell("EventLoops", ["Locks", "NIOCore", "Primitives"], hot),
+    shell("EventLoops", ["Locks", "NIOCore", "Primitives", "SystemOpenSSL"], hot),
     pure("HTTP", ["Primitives"], hot),
     pure("JSON", ["Primitives"], hot),
     pure("RESP", ["Primitives"], hot),
-    shell("Channels", ["EventLoops", "NIOPosix", "SystemOpenSSL"]),
+    shell("Channels", ["EventLoops", "NIOPosix"]),
 ]
 targets["Sources/Consensus"] = [
     pure("Placement", ["Primitives"]),
     pure("Raft", ["Primitives"], hot),
     pure("SWIM", ["Primitives"]),
-    shell("Cluster", ["EventLoops", "Logging", "SWIM", "SystemOpenSSL"]),
+    shell("Cluster", ["EventLoops", "Logging", "SWIM"]),
 ]
 targets["Sources/Storage"] = [
     pure("BackupFormat", ["Primitives"]),
@@ -123,17 +123,18 @@ targets["Sources/Messaging"] = [
 targets["Sources/Web"] = [
     pure("Access", ["Rooms"], hot),
     pure("ClientProtocol", ["JSON"]),
-    shell("HTTPClient", ["CCurl", "EventLoops", "HTTP", "SystemOpenSSL"]),
+    shell("HTTPClient", ["CCurl", "EventLoops", "HTTP"]),
     pure("WebSocket", ["CZLib", "HTTP"], hot),
     pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
-    shell("Gateway", ["HTTPClient", "RESPServer", "Sessions", "Tokens"]),
+    shell("Gateway", ["HTTPClient", "Sessions", "Tokens"]),
 ]
 targets["Sources/Redis"] = [
     shell("RESPServer", ["FanOut", "Hubs", "Keys", "Locks", "Tracing"]),
     pure("RedisBackplane", ["Hubs", "JSON", "RESP"]),
-    shell("RedisAdapter", ["EventLoops", "RedisBackplane", "SystemOpenSSL"]),
+    shell("RESPGateway", ["EventLoops", "RESPServer"]),
+    shell("RedisAdapter", ["EventLoops", "RedisBackplane"]),
 ]
 targets["Sources/Server"] = [
     embedding(
@@ -147,9 +148,15 @@ targets["Sources/Server"] = [
     ),
     shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"], cold),
     shell("Admin", ["Access", "Channels", "HTTP", "Logging", "Tracing"]),
-    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "CommandKit"]),
+    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "LogStorage"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
-    shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RedisAdapter", "RedisBackplane", "RedisTakeover"]),
+    shell(
+        "Node",
+        [
+            "Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisBackplane",
+            "RedisTakeover",
+        ]
+    ),
 ]
 targets["Sources/Tools"] = [
     shell("CommandKit", ["JSON", "LogStorage"], cold),
@@ -157,7 +164,7 @@ targets["Sources/Tools"] = [
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
     shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
     shell("Import", ["AdminClient", "CommandKit", "RedisImport"], cold),
-    shell("Backup", ["AdminClient", "BackupEngine"], cold),
+    shell("Backup", ["AdminClient", "BackupEngine", "CommandKit"], cold),
     shell("Doctor", ["Import", "Node"], cold),
     shell("Restore", ["Backup", "Import"], cold),
     program(
@@ -204,7 +211,7 @@ targets["Tests/Web"] = [
     suite("WebSocketTests", ["TestKit", "WebSocket"]),
 ]
 targets["Tests/Redis"] = [
-    shell("LocalRESP", ["Gateway"]),
+    shell("LocalRESP", ["RESPGateway"]),
     program("resp-test-server", ["LocalRESP"], path: "Tests/Redis/RESPTestServer"),
     suite("RESPServerTests", ["LocalRESP", "TestKit"]),
     suite("RedisAdapterTests", ["TestKit", "vencejo"]),

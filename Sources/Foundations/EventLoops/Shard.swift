@@ -23,8 +23,8 @@ package final class Shard: @unchecked Sendable {
 
     private var stepWork: [() -> Void] = []
     private var flushWork: [() -> Void] = []
-    private var needsStep = false
-    private var needsFlush = false
+    private var isStepDue = false
+    private var isFlushDue = false
     private var isPosted = false
     private var isRunning = false
     private var unflushed: [ByteStream] = []
@@ -56,7 +56,7 @@ package final class Shard: @unchecked Sendable {
     /// phase. Repeated calls are cheap.
     package func setNeeds(_ phase: Phase) {
         assert(loop.inEventLoop)
-        if phase == .step { needsStep = true } else { needsFlush = true }
+        if phase == .step { isStepDue = true } else { isFlushDue = true }
         // While the phases run, a later phase can still be requested for this turn. An earlier one runs in the next
         // turn (see `endTurn`).
         guard !isPosted, !isRunning else { return }
@@ -68,17 +68,17 @@ package final class Shard: @unchecked Sendable {
     func endTurn() {
         isPosted = false
         isRunning = true
-        if needsStep {
-            needsStep = false
+        if isStepDue {
+            isStepDue = false
             for work in stepWork { work() }
         }
-        if needsFlush {
-            (needsFlush, isFlushing) = (false, true)
+        if isFlushDue {
+            (isFlushDue, isFlushing) = (false, true)
             for work in flushWork { work() }
             flushStreams()
         }
         isRunning = false
-        guard needsStep || needsFlush else { return }
+        guard isStepDue || isFlushDue else { return }
         // Runs in the next turn, after the sockets were read.
         isPosted = true
         loop.needsEndOfTurn(of: self)
@@ -175,6 +175,13 @@ package final class Shard: @unchecked Sendable {
     package func pin(toCPU cpu: Int) -> Int32 {
         (try? loop.submit { vencejo_pin_to_cpu(Int32(cpu)) }.wait()) ?? -1
     }
+
+    // MARK: What the edges ask of their loop
+
+    package var now: Instant { MonotonicClock.now() }
+    package var wall: Timestamp { WallClock.now() }
+    package func needsSettling() { setNeeds(.step) }
+    package func needsFlush() { setNeeds(.flush) }
 }
 
 /// The only periodic timer of a shard. It is used to check the deadlines of connections, sessions and groups, instead

@@ -1,7 +1,6 @@
 import BackupFormat
 import Broker
 import ClusterConfiguration
-import CommandKit
 import EventLoops
 import Keys
 import LogFormat

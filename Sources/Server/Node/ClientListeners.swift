@@ -3,6 +3,7 @@ import EventLoops
 import Gateway
 import Hubs
 import NIOCore
+import RESPGateway
 import RESPServer
 import Sessions
 

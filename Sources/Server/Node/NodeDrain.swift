@@ -6,6 +6,7 @@ import Gateway
 import Logging
 import NIOCore
 import Primitives
+import RESPGateway
 import RESPServer
 
 /// Drains a node and puts it back into service. `Drain` makes the decisions. This actor reports the remaining load to

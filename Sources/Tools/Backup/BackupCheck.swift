@@ -1,6 +1,7 @@
 import BackupEngine
 import BackupFormat
 import CommandKit
+import EventLoops
 import Primitives
 
 /// Verifies a backup or a directory of backups, and prints the points in time that they can restore.

@@ -1,6 +1,7 @@
 import BackupEngine
 import BackupFormat
 import CommandKit
+import EventLoops
 import Glibc
 import LogStorage
 import Primitives

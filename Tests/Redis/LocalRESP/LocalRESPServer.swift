@@ -1,8 +1,8 @@
 import EventLoops
-import Gateway
 import Hubs
 import NIOCore
 import Primitives
+import RESPGateway
 import RESPServer
 import SystemOpenSSL
 

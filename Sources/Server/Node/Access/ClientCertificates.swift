@@ -1,4 +1,5 @@
 import ClusterConfiguration
+import EventLoops
 import Gateway
 import Logging
 import SystemOpenSSL

@@ -4,6 +4,7 @@ import Gateway
 import Hubs
 import NIOCore
 import Primitives
+import RESPGateway
 import RESPServer
 import Rooms
 import Sessions

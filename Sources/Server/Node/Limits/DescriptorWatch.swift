@@ -1,5 +1,6 @@
 import Gateway
 import Logging
+import RESPGateway
 import RESPServer
 
 /// Limits the file descriptors that clients may use, so that files, links and the admin port always have some left.

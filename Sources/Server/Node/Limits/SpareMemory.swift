@@ -2,6 +2,7 @@ import CPosixShims
 import Gateway
 import Glibc
 import LogStorage
+import RESPGateway
 import RESPServer
 
 /// Memory that the process has and does not use. The allocator keeps what is freed, for example by the log after a load

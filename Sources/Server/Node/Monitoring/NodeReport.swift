@@ -8,6 +8,7 @@ import Hubs
 import Locks
 import LogStorage
 import Primitives
+import RESPGateway
 import RESPServer
 import Raft
 import Rooms

@@ -2,6 +2,7 @@ import Admin
 import EventLoops
 import Gateway
 import Primitives
+import RESPGateway
 import RESPServer
 
 /// The resources of the process. Where Prometheus's client libraries have a name for a metric, it is used here too.

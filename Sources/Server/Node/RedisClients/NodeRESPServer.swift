@@ -9,6 +9,7 @@ import Locks
 import Logging
 import Primitives
 import RESP
+import RESPGateway
 import RESPServer
 import Rooms
 import SWIM

@@ -4,6 +4,7 @@ import Gateway
 import Glibc
 import Logging
 import NIOCore
+import RESPGateway
 import RESPServer
 
 /// The ports on which a node listens for Redis clients: one each for the standalone server, the cluster, the Sentinel

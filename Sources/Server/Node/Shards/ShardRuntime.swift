@@ -15,6 +15,7 @@ import Logging
 import NIOCore
 import PeerProtocol
 import Primitives
+import RESPGateway
 import RESPServer
 import Rooms
 import Sessions

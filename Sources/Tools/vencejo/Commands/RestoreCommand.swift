@@ -3,6 +3,7 @@ import ArgumentParser
 import BackupEngine
 import ClusterConfiguration
 import CommandKit
+import EventLoops
 import Logging
 import Node
 import Restore

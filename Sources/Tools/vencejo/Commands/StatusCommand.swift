@@ -3,6 +3,7 @@ import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
+import EventLoops
 import Primitives
 
 /// `vencejo status`.

@@ -1,5 +1,5 @@
 import BackupFormat
-import CommandKit
+import EventLoops
 import Foundation
 import Glibc
 import Primitives

@@ -1,7 +1,7 @@
 import AdminClient
 import BackupEngine
 import Broker
-import CommandKit
+import EventLoops
 import Foundation
 import Primitives
 import RESP

@@ -1,6 +1,6 @@
 import AdminClient
 import ClusterConfiguration
-import CommandKit
+import EventLoops
 import Foundation
 import Glibc
 import Primitives

@@ -51,6 +51,10 @@ package final class RESPShard: @unchecked Sendable {
     }
 }
 
+extension Shard: RESPLoop {
+    package func execute(_ body: @escaping @Sendable () -> Void) { loop.execute(body) }
+}
+
 /// What a node needs from its Redis clients' edges.
 extension RESPShard {
     package var metrics: RESPMetrics { edge.metrics }

@@ -1,4 +1,3 @@
-import EventLoops
 import Locks
 import Primitives
 import SystemOpenSSL
@@ -22,7 +21,7 @@ package final class ClientTLS: Sendable {
 /// RESP command does, so TLS and plaintext clients can share a port.
 ///
 /// Confined to its shard's loop.
-final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable {
+package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable {
     private enum Security {
         /// Nothing was received yet.
         case unknown
@@ -54,7 +53,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
     }
 
     /// Accepts a connection. `accept` gets the stream that the client's handler has to use, and returns the handler.
-    static func accept(
+    package static func accept(
         _ stream: ByteStream,
         _ tls: ClientTLS?,
         refusal: String,
@@ -68,7 +67,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
 
     // MARK: Input
 
-    func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
+    package func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
         switch security {
         case .unknown:
             guard choose(bytes[0]) else { return bytes.count }
@@ -126,7 +125,7 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         closed(.peer)
     }
 
-    func willFinish() {
+    package func willFinish() {
         guard case .encrypted(let session) = security else { return }
         session.end()
         stream.write(session.takeOutput())
@@ -146,20 +145,20 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         if input.count > stream.maxTail, !isPaused { stream.close() }
     }
 
-    var bytesNeeded: Int {
+    package var bytesNeeded: Int {
         get { isEncrypted ? needed : stream.bytesNeeded }
         set { if isEncrypted { needed = newValue } else { stream.bytesNeeded = newValue } }
     }
     private var needed = 1
 
-    var isEncrypted: Bool { if case .encrypted = security { true } else { false } }
+    package var isEncrypted: Bool { if case .encrypted = security { true } else { false } }
 
-    func pauseReading() {
+    package func pauseReading() {
         isPaused = true
         stream.pauseReading()
     }
 
-    func resumeReading() {
+    package func resumeReading() {
         isPaused = false
         guard !input.isEmpty else { return stream.resumeReading() }
         guard !isOfferDue else { return }
@@ -174,22 +173,22 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         }
     }
 
-    var hasEnded: Bool { stream.hasEnded && !isOfferDue && !isOffering }
+    package var hasEnded: Bool { stream.hasEnded && !isOfferDue && !isOffering }
     private var hasPeerEnded: Bool {
         guard case .encrypted(let session) = security else { return false }
         return session.hasPeerEnded
     }
-    var owesAnswer: Bool { isOfferDue || handler?.owesAnswer == true }
+    package var owesAnswer: Bool { isOfferDue || handler?.owesAnswer == true }
 
     // MARK: Output
 
-    var queuedBytes: Int { stream.queuedBytes }
-    var sendQueueBytes: Int { stream.sendQueueBytes }
-    var hasFailedWrite: Bool { stream.hasFailedWrite }
-    var isFromLoopback: Bool { stream.isFromLoopback }
-    var peerAddress: String { stream.peerAddress }
+    package var queuedBytes: Int { stream.queuedBytes }
+    package var sendQueueBytes: Int { stream.sendQueueBytes }
+    package var hasFailedWrite: Bool { stream.hasFailedWrite }
+    package var isFromLoopback: Bool { stream.isFromLoopback }
+    package var peerAddress: String { stream.peerAddress }
 
-    func write(_ bytes: [UInt8]) {
+    package func write(_ bytes: [UInt8]) {
         // A connection that is refused before its first byte is closed silently, because the client may speak TLS.
         if case .unknown = security { return }
         guard case .encrypted(let session) = security else { return stream.write(bytes) }
@@ -201,29 +200,29 @@ final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked Sendable 
         }
     }
 
-    func flush() { stream.flush() }
-    func setSendTimeout(_ timeout: Interval) { stream.setSendTimeout(timeout) }
+    package func flush() { stream.flush() }
+    package func setSendTimeout(_ timeout: Interval) { stream.setSendTimeout(timeout) }
 
-    func send(_ bytes: [UInt8]) {
+    package func send(_ bytes: [UInt8]) {
         if case .plain = security { return stream.send(bytes) }
         write(bytes)
         stream.flush()
     }
 
-    func flushAtEndOfTurn() { stream.flushAtEndOfTurn() }
+    package func flushAtEndOfTurn() { stream.flushAtEndOfTurn() }
 
     // MARK: End
 
-    func close() { stream.close() }
+    package func close() { stream.close() }
 
-    func finish(linger: Interval) {
+    package func finish(linger: Interval) {
         willFinish()
         stream.finish(linger: linger)
     }
 
-    func writabilityChanged(_ isWritable: Bool) { handler?.writabilityChanged(isWritable) }
+    package func writabilityChanged(_ isWritable: Bool) { handler?.writabilityChanged(isWritable) }
 
-    func closed(_ reason: StreamCloseReason) {
+    package func closed(_ reason: StreamCloseReason) {
         guard !isOffering else {
             endedWhileOffering = reason
             return
