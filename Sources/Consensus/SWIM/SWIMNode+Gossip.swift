@@ -90,13 +90,12 @@ extension SWIMNode {
 
     /// Exchanges the state with all seeds as long as no other member is known.
     mutating func joinIfAlone(_ now: Instant) {
-        guard isAlone, !isLeaving else { return joinBackoff = settings.joinBackoff }
+        guard isAlone, !isLeaving else { return joinAttempts = 0 }
         guard !seeds.isEmpty, now >= nextJoinAt else { return }
         for seed in seeds { pushPull(with: seed.address, now) }
-        // Wait between half and all of the backoff, so that nodes that start together do not retry together.
-        let half = joinBackoff.nanoseconds / 2
-        nextJoinAt = now + Interval(nanoseconds: half + random.below(half + 1))
-        joinBackoff = min(joinBackoff * 2, settings.reconnectInterval)
+        let backoff = Backoff(first: settings.joinBackoff, longest: settings.reconnectInterval)
+        nextJoinAt = now + backoff.pause(doubled: joinAttempts, jitter: &random)
+        joinAttempts += 1
     }
 
     mutating func seedAnswered(_ address: GossipAddress) {

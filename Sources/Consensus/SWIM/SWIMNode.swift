@@ -94,7 +94,7 @@ package struct SWIMNode: Sendable {
     var repairPause: Interval
     var seeds: [Seed] = []
     var nextJoinAt = Instant.zero
-    var joinBackoff: Interval
+    var joinAttempts = 0
 
     /// `incarnation` should be higher than in the last run, if that is known. Otherwise, the node finds out and
     /// increases it.
@@ -116,7 +116,6 @@ package struct SWIMNode: Sendable {
         digest = me.stateHash
         repairPause = settings.repairInterval
         nextSequence = UInt32(truncatingIfNeeded: random.next())
-        joinBackoff = settings.joinBackoff
         // Random delays, so that nodes that start together do not act together.
         nextProbeAt = now + Interval(nanoseconds: random.below(settings.probeInterval.nanoseconds))
         nextGossipAt = now + Interval(nanoseconds: random.below(settings.gossipInterval.nanoseconds))
@@ -167,7 +166,7 @@ package struct SWIMNode: Sendable {
             }
             seeds.append(Seed(address: address))
         }
-        joinBackoff = settings.joinBackoff
+        joinAttempts = 0
         nextJoinAt = now
         joinIfAlone(now)
     }

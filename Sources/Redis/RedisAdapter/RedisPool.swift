@@ -185,10 +185,10 @@ final class RedisPool {
         guard isAllowed, request.retries > 0, !isStopped, refusal() == nil else {
             return request.completion(.failure(error))
         }
-        let attempt = settings.retryAttempts - request.retries
+        let backoff = Backoff(first: .milliseconds(20), longest: .milliseconds(1280))
+        request.notBefore = MonotonicClock.now() + backoff.pause(doubled: settings.retryAttempts - request.retries)
         request.retries -= 1
         retried += 1
-        request.notBefore = MonotonicClock.now() + .milliseconds(20) * (1 << UInt64(min(attempt, 6)))
         let again = Request(
             request.commands,
             next: request.next,

@@ -1,3 +1,5 @@
+import Primitives
+
 /// Decides when an import reconnects to its source, and when it gives up. Every snapshot costs the source a fork, so an
 /// import that gets nowhere must not keep requesting them.
 package struct SourceBackoff {
@@ -6,6 +8,7 @@ package struct SourceBackoff {
         case giveUp(String)
     }
 
+    private static let pauses = Backoff(first: .seconds(1), longest: .seconds(8))
     private static let snapshotLimit = 5
     /// With the delays between them, these take about a minute.
     private static let connectionLimit = 10
@@ -46,6 +49,6 @@ package struct SourceBackoff {
         }
         // The first retry is immediate, while the source's backlog still has what is missing.
         let failures = max(connections, wasFullSync ? snapshots : 0)
-        return .retry(afterSeconds: failures == 1 ? 0 : Double(1 << min(failures - 1, 3)))
+        return .retry(afterSeconds: failures == 1 ? 0 : SourceBackoff.pauses.pause(doubled: failures - 1).seconds)
     }
 }

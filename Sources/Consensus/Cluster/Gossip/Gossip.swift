@@ -56,7 +56,7 @@ package final class Gossip: @unchecked Sendable {
     private var handedOver: [GossipAddress] = []
     private var isResolving = false
     private var nextJoin = Instant.zero
-    private var joinPause: Interval
+    private var joinAttempts = 0
     /// When the node started trying these seeds.
     private var joinStart = Instant.zero
     /// The silent seeds that have been logged, each with the reason.
@@ -93,7 +93,6 @@ package final class Gossip: @unchecked Sendable {
         self.keep = keep
         self.onEvent = onEvent
         seal = try GossipSeal(keyring: keyring, label: label)
-        joinPause = settings.minJoinPause
     }
 
     // MARK: Lifecycle
@@ -173,7 +172,7 @@ package final class Gossip: @unchecked Sendable {
         for text in strings { seeds.append(try GossipSeed(text, defaultPort: settings.defaultPort)) }
         self.seeds = seeds
         nextJoin = .zero
-        joinPause = settings.minJoinPause
+        joinAttempts = 0
         joinStart = MonotonicClock.now()
     }
 
@@ -264,10 +263,10 @@ package final class Gossip: @unchecked Sendable {
             drain()
         }
         if living.isEmpty {
-            nextJoin = now + joinPause
-            joinPause = min(joinPause * 2, settings.maxJoinPause)
+            nextJoin = now + settings.joinBackoff.pause(doubled: joinAttempts)
+            joinAttempts += 1
         } else {
-            joinPause = settings.minJoinPause
+            joinAttempts = 0
             nextJoin = now + settings.reseedInterval
         }
         if now - joinStart >= settings.seedTimeout { logSilentSeeds(resolved) }

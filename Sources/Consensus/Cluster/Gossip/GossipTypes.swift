@@ -13,10 +13,8 @@ package struct GossipSettings: Sendable {
     package var maxStreams = 64
     /// Maximum size of a datagram in bytes. Larger ones are rejected. SWIM sends smaller ones.
     package var maxDatagram = 2048
-    /// While no other member is alive, seeds are tried again after this pause. It doubles each time, up to
-    /// `maxJoinPause`.
-    package var minJoinPause = Interval.milliseconds(500)
-    package var maxJoinPause = Interval.seconds(10)
+    /// While no other member is alive, seeds are tried again after this pause.
+    package var joinBackoff = Backoff(first: .milliseconds(500), longest: .seconds(10))
     /// While other members are alive, seeds that are not among them are tried at this interval. The parts of a cluster
     /// that was split for a long time therefore find each other.
     package var reseedInterval = Interval.seconds(30)

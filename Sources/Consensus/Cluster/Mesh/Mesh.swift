@@ -25,7 +25,7 @@ package final class Mesh: @unchecked Sendable {
         var outage: LinkOutage? = LinkOutage(since: MonotonicClock.now())
         var isDialling = false
         var nextDial = Instant.zero
-        var failures: UInt64 = 0
+        var failures = 0
         var statistics: LinkStatistics
     }
 
@@ -354,7 +354,7 @@ package final class Mesh: @unchecked Sendable {
             port: peer.port,
             settings: streamSettings,
             timeout: .nanoseconds(Int64(clamping: settings.handshakeTimeout.nanoseconds)),
-            rotation: Int(clamping: peers[index].failures)
+            rotation: peers[index].failures
         ) { stream in
             guard !self.isStopped else { return nil }
             let link = self.opened(
@@ -414,15 +414,12 @@ package final class Mesh: @unchecked Sendable {
         return link
     }
 
-    /// Schedules the next attempt to dial. The pause grows with the number of failures, and half of it is random, so
-    /// that nodes that have lost each other at the same time do not retry in lockstep.
+    /// Schedules the next attempt to dial.
     private func dialEnded(_ index: Int) {
         peers[index].isDialling = false
-        let doubled = settings.minRetry.nanoseconds << min(peers[index].failures, 10)
-        let pause = max(1, min(settings.maxRetry.nanoseconds, doubled))
+        let pause = settings.retry.pause(doubled: peers[index].failures, jitter: &random)
         peers[index].failures += 1
-        let part = pause / 2 + random.below(pause / 2 + 1)
-        peers[index].nextDial = MonotonicClock.now() + Interval(nanoseconds: part)
+        peers[index].nextDial = MonotonicClock.now() + pause
     }
 
     // MARK: Admission
@@ -521,7 +518,7 @@ package final class Mesh: @unchecked Sendable {
         peers[index].outage = LinkOutage(since: now)
         // A link that ends immediately counts as a failure, so that two nodes that replace each other's links do not do
         // so in an endless loop.
-        if MonotonicClock.now() - link.since > settings.maxRetry { peers[index].failures = 0 }
+        if MonotonicClock.now() - link.since > settings.retry.longest { peers[index].failures = 0 }
         if link.role == .dialler { dialEnded(index) }
         logger.info("link down", metadata: ["peer": "\(link.name)", "reason": "\(reason)"])
         onEvent(.down(link.node, name: link.name, reason: reason))

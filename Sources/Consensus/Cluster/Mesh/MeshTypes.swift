@@ -89,9 +89,8 @@ package struct MeshSettings: Sendable {
     /// Maximum number of connections whose handshake is not complete. Above that, the oldest is closed.
     package var maxHandshakes = 128
     package var handshakeTimeout = Interval.seconds(3)
-    /// The first pause before dialling again. It doubles each time, up to `maxRetry`, and half of it is random.
-    package var minRetry = Interval.milliseconds(50)
-    package var maxRetry = Interval.seconds(1)
+    /// The pause before dialling again. Half of it is random.
+    package var retry = Backoff(first: .milliseconds(50), longest: .seconds(1))
     /// A link that has received messages, but none for this time, is reset and dialled again. After a network failure,
     /// TCP retransmits less and less often, and could take minutes to notice that the network works again. Only useful
     /// if peers send keepalives. nil turns this off.

@@ -10,7 +10,7 @@ final class LeadershipTransfers {
         /// When the leadership may next be offered to the preferred owner. The interval grows with each offer that
         /// fails.
         var nextReturn = Instant.zero
-        var returnAttempts: UInt64 = 0
+        var returnAttempts = 0
         /// When the leadership may next be offered to another node, while this node gives up its leaderships.
         var nextHandOver = Instant.zero
         /// The leader that told this node to take over.
@@ -168,9 +168,9 @@ final class LeadershipTransfers {
                 progress.match + LeadershipTransfers.entriesBehind >= replica.raft.lastIndex
             else { continue }
             // A node that follows but cannot win the election must not interrupt the partition again and again.
-            let attempts = rows[replica.row].returnAttempts
-            rows[replica.row].nextReturn =
-                context.now + context.settings.rebalanceInterval * (UInt64(4) << min(attempts, 6))
+            let interval = context.settings.rebalanceInterval
+            let backoff = Backoff(first: interval * 4, longest: interval * 256)
+            rows[replica.row].nextReturn = context.now + backoff.pause(doubled: rows[replica.row].returnAttempts)
             rows[replica.row].returnAttempts += 1
             replica.raft.transferLeadership(to: preferred)
             replica.mark()

@@ -53,29 +53,3 @@ package struct CircuitBreaker: Sendable {
     /// Allows the next attempt immediately.
     package mutating func retryNow(at now: Instant) { opensUntil = min(opensUntil, now) }
 }
-
-/// Exponential backoff with jitter, so that the nodes do not all reconnect at the same time after a server has failed.
-/// Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015 ("equal jitter").
-package struct Backoff: Sendable {
-    private let base: Interval
-    private let ceiling: Interval
-    private var step: UInt64 = 0
-
-    package init(base: Interval, ceiling: Interval) {
-        self.base = base
-        self.ceiling = ceiling
-    }
-
-    package mutating func reset() { step = 0 }
-
-    /// Returns a random pause between half and all of `base` × 2^n, which is at most `ceiling`.
-    package mutating func next(_ random: inout Xoshiro256) -> Interval {
-        var full = ceiling.nanoseconds
-        if step < 32 {
-            let (product, overflow) = base.nanoseconds.multipliedReportingOverflow(by: 1 << step)
-            if !overflow { full = min(full, product) }
-        }
-        step = min(step + 1, 32)
-        return Interval(nanoseconds: full / 2 + random.below(full / 2 + 1))
-    }
-}

@@ -27,13 +27,14 @@ package struct LinkState: Sendable {
     package private(set) var attempts: UInt64 = 0
     /// When the next attempt is due.
     package private(set) var nextAttempt = Instant.zero
-    private var backoff: Backoff
+    private let backoff: Backoff
+    private var failures = 0
     private var random: Xoshiro256
 
     /// `retries` is the number of further attempts after the first failure, before the fallback.
     package init(retries: Int, base: Interval, ceiling: Interval, seed: UInt64) {
         breaker = CircuitBreaker(threshold: retries + 1)
-        backoff = Backoff(base: base, ceiling: ceiling)
+        backoff = Backoff(first: base, longest: ceiling)
         random = Xoshiro256(seed: seed)
     }
 
@@ -56,7 +57,7 @@ package struct LinkState: Sendable {
         phase = .up
         hasBeenUp = true
         breaker.succeeded()
-        backoff.reset()
+        failures = 0
         isFallback = false
         reason = ""
     }
@@ -66,7 +67,8 @@ package struct LinkState: Sendable {
         guard phase != .down else { return }
         phase = .down
         self.reason = reason
-        let pause = backoff.next(&random)
+        let pause = backoff.pause(doubled: failures, jitter: &random)
+        failures += 1
         nextAttempt = now + pause
         breaker.failed(at: now, pause: pause)
         if breaker.state == .open { isFallback = true }
@@ -75,7 +77,7 @@ package struct LinkState: Sendable {
     /// A server is known to be available again. The next attempt is due immediately, and the backoff is reset.
     package mutating func retryNow(at now: Instant) {
         guard phase == .down else { return }
-        backoff.reset()
+        failures = 0
         nextAttempt = now
         breaker.retryNow(at: now)
     }

@@ -3,6 +3,7 @@ import ClusterConfiguration
 import Glibc
 import NIOCore
 import Node
+import Primitives
 
 /// Keeps the nodes of a configuration running as child processes: starts and stops them, passes on their output, and
 /// restarts those that fail.
@@ -105,7 +106,8 @@ actor ClusterSupervisor {
                 failure = .failure
                 return
             }
-            let seconds = min(30, 1 << min(members[index].failures - 1, 5))
+            let backoff = Backoff(first: .seconds(1), longest: .seconds(30))
+            let seconds = Int(backoff.pause(doubled: members[index].failures - 1).seconds)
             report(nil, "\(name) stopped with \(exit); restarting it in \(seconds) s")
             for _ in 0..<seconds * 10 where !isStopping { try? await Task.sleep(for: .milliseconds(100)) }
         }
