@@ -25,8 +25,6 @@ package struct RedeliveryRules: Sendable, Equatable {
 /// Only the first one has a deadline. Acknowledgements are cumulative, so a consumer that is stuck at message 5 cannot
 /// acknowledge 6 and 7, even if it has processed them. Their timeout starts when 5 is settled.
 struct Redelivery {
-    private static let longestFactor: UInt64 = 16
-
     let rules: RedeliveryRules
     /// All messages up to this offset are acknowledged or given up.
     private(set) var settled: UInt64
@@ -69,7 +67,9 @@ struct Redelivery {
     func attempt(at offset: UInt64) -> UInt64 { offset == settled + 1 && attempts > 1 ? UInt64(attempts) : 0 }
 
     /// Doubles with each attempt, so that a consumer whose database is down is not flooded with retries.
-    private var backoff: Interval { rules.timeout * min(1 << UInt64(min(attempts - 1, 8)), Redelivery.longestFactor) }
+    private var backoff: Interval {
+        Backoff(first: rules.timeout, longest: rules.timeout * 16).pause(doubled: attempts - 1)
+    }
 
     /// - Parameter isStale: the first of these messages has expired. It is not sent, so nobody will acknowledge it.
     mutating func hand(upTo offset: UInt64, at now: Instant, isStale: Bool = false) {

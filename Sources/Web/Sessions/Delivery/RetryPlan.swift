@@ -31,8 +31,7 @@ package struct ForwardFailure: Equatable, Sendable {
 /// A batch is retried unchanged, so that the receiver can recognize it by its id. Once its content is the likely cause,
 /// it is halved until the offending event is alone. Only an event that has failed alone is given up on.
 struct RetryPlan {
-    private static let firstPause = Interval.milliseconds(250)
-    private static let longestPause = Interval.seconds(30)
+    private static let backoff = Backoff(first: .milliseconds(250), longest: .seconds(30))
 
     private let attemptsMax: Int
     /// The sizes of the batches that have to be sent next, in reverse order.
@@ -59,7 +58,7 @@ struct RetryPlan {
     /// Records the failure of the first batch, and returns whether to give up on it.
     mutating func fail(_ kind: ForwardFailure.Kind, count: Int, at now: Instant) -> Bool {
         failures += 1
-        nextAttempt = now + min(RetryPlan.firstPause * (1 << UInt64(min(failures - 1, 16))), RetryPlan.longestPause)
+        nextAttempt = now + RetryPlan.backoff.pause(doubled: failures - 1)
         if batches.isEmpty { batches = [count] }
         guard count > 1 else { return kind == .permanent || failures >= attemptsMax }
         let isRejected = kind == .rejected || kind == .permanent
