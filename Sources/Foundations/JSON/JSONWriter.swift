@@ -92,3 +92,19 @@ package enum JSONWriter {
         out.append(contentsOf: UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
     }
 }
+
+/// Escapes text in a JSON literal, such as `#"{"error":\#(json: reason)}"#`. Not for the hot path.
+extension DefaultStringInterpolation {
+    /// Appends a string with quotes, or `null`.
+    package mutating func appendInterpolation(json text: String?) {
+        guard let text else { return appendLiteral("null") }
+        var quoted: [UInt8] = []
+        JSONWriter.append(text: text, to: &quoted)
+        appendLiteral(String(decoding: quoted, as: UTF8.self))
+    }
+
+    package mutating func appendInterpolation(json texts: [String]) {
+        let elements: [String] = texts.map { "\(json: $0)" }
+        appendLiteral("[\(elements.joined(separator: ","))]")
+    }
+}

@@ -1,4 +1,5 @@
 import HTTP
+import JSON
 import Primitives
 
 /// Routes requests, whether they arrived on this node's port or were forwarded by another node.
@@ -193,7 +194,7 @@ package struct AdminDispatcher: Sendable {
     private func health(_ report: HealthReport) -> AdminReply {
         report.isHealthy
             ? reply(200, #"{"status":"ok"}"#)
-            : reply(503, #"{"status":"unavailable","reason":\#(JSONText.quote(report.reason))}"#)
+            : reply(503, #"{"status":"unavailable","reason":\#(json: report.reason)}"#)
     }
 
     func notAllowed(_ path: String) -> AdminReply {
@@ -222,7 +223,7 @@ extension AdminReply {
             node: node,
             status: status,
             contentType: "application/json",
-            body: Array(#"{"error":\#(JSONText.quote(reason))}"#.utf8)
+            body: Array(#"{"error":\#(json: reason)}"#.utf8)
         )
     }
 }

@@ -1,5 +1,6 @@
 import FoundationEssentials
 import HTTP
+import JSON
 import Logging
 import Primitives
 import SystemOpenSSL
@@ -114,7 +115,7 @@ struct AdminHandler: Sendable {
             }
         }
         if !isPost, AdminDispatcher.parts(of: target).path == "/whoami" {
-            return dispatcher.reply(200, #"{"permission":"\#(permission)","user":\#(JSONText.quote(sender.user))}"#)
+            return dispatcher.reply(200, #"{"permission":"\#(permission)","user":\#(json: sender.user)}"#)
         }
         let type = head.fields.text("content-type") ?? ""
         let request = AdminRequest(isPost: isPost, target: target, contentType: type, body: body)

@@ -2,6 +2,7 @@ import Access
 import Dispatch
 import FoundationEssentials
 import Glibc
+import JSON
 import Locks
 import Primitives
 import Rooms
@@ -238,9 +239,9 @@ package final class AuditLog: @unchecked Sendable {
         func add(_ name: String, _ value: String, evenIfEmpty: Bool = false) {
             guard evenIfEmpty || !value.isEmpty else { return }
             line.append(UInt8(ascii: ","))
-            JSONText.append(quoting: name, to: &line)
+            JSONWriter.append(text: name, to: &line)
             line.append(UInt8(ascii: ":"))
-            JSONText.append(quoting: value, to: &line)
+            JSONWriter.append(text: value, to: &line)
         }
         add("node", node)
         add("event", entry.subject.rawValue)

@@ -1,5 +1,3 @@
-import FoundationEssentials
-
 /// The answer to `/clients` and to `/disconnect`.
 package struct ClientList: Decodable, Sendable {
     package struct Connection: Decodable, Sendable {
@@ -40,6 +38,6 @@ package struct ClientList: Decodable, Sendable {
 
     package init(json: [UInt8]) throws {
         struct Answer: Decodable { var result: ClientList }
-        self = try JSONDecoder().decode(Answer.self, from: Data(json)).result
+        self = try AdminJSON.decode(Answer.self, from: json).result
     }
 }

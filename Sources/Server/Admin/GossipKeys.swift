@@ -1,4 +1,3 @@
-import FoundationEssentials
 import JSON
 
 /// A request to a node's gossip keyring: `GET /gossip/keys`, or `POST /gossip/keys` with one of these JSON objects:
@@ -15,12 +14,6 @@ package enum GossipKeysRequest: Equatable, Sendable {
     case use(fingerprint: String)
     case remove(fingerprint: String)
 
-    private struct Body: Encodable {
-        var operation: String
-        var key: String?
-        var fingerprint: String?
-    }
-
     /// Returns nil if the body is none of these objects.
     package init?(json: [UInt8]) {
         guard let body = try? JSONMembers(json, ignoresCase: true) else { return nil }
@@ -35,20 +28,18 @@ package enum GossipKeysRequest: Equatable, Sendable {
 
     /// The body of the request. Empty for `.list`.
     package func json() -> [UInt8] {
-        let body: Body
         switch self {
-        case .list: return []
-        case .show: body = Body(operation: "show")
-        case .install(let key): body = Body(operation: "install", key: key)
-        case .use(let fingerprint): body = Body(operation: "use", fingerprint: fingerprint)
-        case .remove(let fingerprint): body = Body(operation: "remove", fingerprint: fingerprint)
+        case .list: []
+        case .show: Array(#"{"operation":"show"}"#.utf8)
+        case .install(let key): Array(#"{"operation":"install","key":\#(json: key)}"#.utf8)
+        case .use(let fingerprint): Array(#"{"operation":"use","fingerprint":\#(json: fingerprint)}"#.utf8)
+        case .remove(let fingerprint): Array(#"{"operation":"remove","fingerprint":\#(json: fingerprint)}"#.utf8)
         }
-        return (try? JSONEncoder().encode(body)).map { [UInt8]($0) } ?? []
     }
 }
 
 /// A node's keyring.
-package struct GossipKeysReport: Codable, Equatable, Sendable {
+package struct GossipKeysReport: AdminReport, Equatable, Sendable {
     package var node: String
     /// The fingerprints. The first key encrypts.
     package var keys: [String]
@@ -59,14 +50,6 @@ package struct GossipKeysReport: Codable, Equatable, Sendable {
         self.node = node
         self.keys = keys
     }
-
-    package func json() -> String {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = .sortedKeys
-        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-    }
-
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(GossipKeysReport.self, from: Data(json)) }
 }
 
 /// A node's answer to a `GossipKeysRequest`.
@@ -82,7 +65,7 @@ package struct AdminRefusal: Codable, Sendable {
     package var error: String
 
     package init?(json: [UInt8]) {
-        guard let refusal = try? JSONDecoder().decode(AdminRefusal.self, from: Data(json)) else { return nil }
+        guard let refusal = try? AdminJSON.decode(AdminRefusal.self, from: json) else { return nil }
         self = refusal
     }
 }

@@ -1,4 +1,5 @@
 import FoundationEssentials
+import JSON
 import Logging
 
 /// Writes each message as a JSON object on a line of its own, for programs that collect logs:
@@ -32,7 +33,7 @@ package struct JSONLogHandler: LogHandler {
         for (name, value) in details.sorted(by: { $0.key < $1.key }) {
             members.append((members[..<5].contains { $0.0 == name } ? name + "_" : name, value.description))
         }
-        let text = members.map { "\(JSONText.quote($0.0)):\(JSONText.quote($0.1))" }.joined(separator: ",")
+        let text = members.map { "\(json: $0.0):\(json: $0.1)" }.joined(separator: ",")
         return Array("{\(text)}\n".utf8)
     }
 }

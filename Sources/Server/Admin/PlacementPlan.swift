@@ -1,7 +1,5 @@
-import FoundationEssentials
-
 /// The moves of a rebalancing: the answer to `POST /rebalance`.
-package struct PlacementPlan: Codable, Sendable, Equatable {
+package struct PlacementPlan: AdminReport, Sendable, Equatable {
     /// The replicas of one partition before and after the move, preferred owner first.
     package struct Move: Codable, Sendable, Equatable {
         package var partition: Int
@@ -26,12 +24,4 @@ package struct PlacementPlan: Codable, Sendable, Equatable {
     package var copies: Int { moves.reduce(0) { $0 + $1.added.count } }
     /// The number of partitions whose preferred owner changes.
     package var owners: Int { moves.count { $0.from.first != $0.to.first } }
-
-    package func json() -> String {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-    }
-
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(PlacementPlan.self, from: Data(json)) }
 }

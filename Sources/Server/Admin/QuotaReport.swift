@@ -1,8 +1,7 @@
-import FoundationEssentials
 import Primitives
 
 /// The answer to `/quotas`: how much of the cluster-wide quotas is in use, as one node sees it.
-package struct QuotaReport: Codable, Sendable {
+package struct QuotaReport: AdminReport, Sendable {
     package struct Row: Codable, Sendable {
         package let kind: String
         package let name: String
@@ -30,14 +29,6 @@ package struct QuotaReport: Codable, Sendable {
     package var refused: [String: UInt64] = [:]
 
     package init() {}
-
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(QuotaReport.self, from: Data(json)) }
-
-    package func json() -> String {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-    }
 
     package static var metrics: [Metric<QuotaReport>] {
         [

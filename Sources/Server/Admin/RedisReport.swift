@@ -1,4 +1,5 @@
 import FoundationEssentials
+import JSON
 
 /// What a node reports about Redis: the objects that the Python class `RedisWebSocketManager` gives to existing
 /// monitors, with the same keys, and the state of the connections.
@@ -151,6 +152,6 @@ extension AdminRoutes {
 
     /// The answer to `/health/redis` if Redis does not answer.
     package static func redisUnhealthy(_ error: String) -> String {
-        #"{"status":"unhealthy","error":\#(JSONText.quote(error)),"fallback_mode":true}"#
+        #"{"status":"unhealthy","error":\#(json: error),"fallback_mode":true}"#
     }
 }

@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Whether messages can get from a publisher to the sockets of a ready node in time.
@@ -44,9 +45,9 @@ package struct SocketHealth: Sendable {
     package var isHealthy: Bool { checks.allSatisfy { $0.problem == nil } }
 
     package func json() -> String {
-        let members = checks.map { "\"\($0.name)\":\(JSONText.quote($0.problem ?? "ok"))" }.joined(separator: ",")
-        let reason = JSONText.quote(checks.compactMap(\.problem).joined(separator: "; "))
-        let status = isHealthy ? #""ok""# : #""unavailable","reason":\#(reason)"#
+        let members = checks.map { "\(json: $0.name):\(json: $0.problem ?? "ok")" }.joined(separator: ",")
+        let reason = checks.compactMap(\.problem).joined(separator: "; ")
+        let status = isHealthy ? #""ok""# : #""unavailable","reason":\#(json: reason)"#
         return #"{"status":\#(status),"checks":{\#(members)}}"#
     }
 

@@ -1,7 +1,5 @@
-import FoundationEssentials
-
 /// The answer to `GET /status`, which `vencejo status` shows: one node's view of itself and of the cluster.
-package struct StatusReport: Codable, Sendable {
+package struct StatusReport: AdminReport, Sendable {
     package struct Node: Codable, Sendable {
         package var name: String
         package var id: String
@@ -111,7 +109,7 @@ package struct StatusReport: Codable, Sendable {
     }
 
     /// The progress of a drain.
-    package struct Drain: Codable, Sendable {
+    package struct Drain: AdminReport, Sendable {
         /// `handing over`, `moving clients` or `empty`.
         package var state: String
         /// The number of groups that the node still leads.
@@ -142,16 +140,10 @@ package struct StatusReport: Codable, Sendable {
             self.budgetMilliseconds = budgetMilliseconds
             self.elapsedMilliseconds = elapsedMilliseconds
         }
-
-        package func json() -> String {
-            let encoder = JSONEncoder()
-            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-            return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-        }
     }
 
     /// The load of the partitions that the node owns, per second.
-    package struct Load: Codable, Sendable {
+    package struct Load: AdminReport, Sendable {
         package struct Partition: Codable, Sendable {
             package var id: Int
             /// True for a partition of keys, false for one of rooms.
@@ -206,12 +198,6 @@ package struct StatusReport: Codable, Sendable {
         package init(partitions: [Partition], imbalance: Double?) {
             self.partitions = partitions
             self.imbalance = imbalance
-        }
-
-        package func json() -> String {
-            let encoder = JSONEncoder()
-            encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-            return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
         }
     }
 
@@ -329,12 +315,4 @@ package struct StatusReport: Codable, Sendable {
         self.events = events
         self.warnings = warnings
     }
-
-    package func json() -> String {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-    }
-
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(StatusReport.self, from: Data(json)) }
 }

@@ -1,5 +1,3 @@
-import FoundationEssentials
-
 /// The HTTP API's answer to a batch of `map_publish`.
 package struct TableReplies: Decodable, Sendable {
     package struct Failure: Decodable, Sendable {
@@ -23,5 +21,5 @@ package struct TableReplies: Decodable, Sendable {
     /// The whole batch was refused.
     package let error: Failure?
 
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(TableReplies.self, from: Data(json)) }
+    package init(json: [UInt8]) throws { self = try AdminJSON.decode(TableReplies.self, from: json) }
 }

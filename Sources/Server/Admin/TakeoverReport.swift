@@ -1,7 +1,5 @@
-import FoundationEssentials
-
 /// The progress of the takeover from Redis: the answer to `/takeover`.
-package struct TakeoverReport: Codable, Sendable, Equatable {
+package struct TakeoverReport: AdminReport, Sendable, Equatable {
     package enum State: String, Codable, Sendable {
         /// The rooms are in Redis, and this node does not copy them.
         case redis
@@ -23,12 +21,4 @@ package struct TakeoverReport: Codable, Sendable, Equatable {
     package var failure: String?
 
     package init(state: State) { self.state = state }
-
-    package func json() -> String {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        return (try? encoder.encode(self)).map { String(decoding: $0, as: UTF8.self) } ?? "{}"
-    }
-
-    package init(json: [UInt8]) throws { self = try JSONDecoder().decode(TakeoverReport.self, from: Data(json)) }
 }

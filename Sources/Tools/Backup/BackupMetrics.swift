@@ -1,6 +1,7 @@
 import CommandKit
 import EventLoops
 import Glibc
+import JSON
 import LogStorage
 
 /// A file in Prometheus's text format that says how the last backup or drill went, for operators to alert on.
@@ -68,7 +69,7 @@ package struct BackupMetrics {
         let value = Int(exactly: figure.value).map { "\($0)" } ?? "\(figure.value)"
         return [
             "# HELP \(name) \(figure.help)", "# TYPE \(name) gauge",
-            "\(name){cluster=\(JSONPayload.quote(cluster))} \(value)",
+            "\(name){cluster=\(json: cluster)} \(value)",
         ]
     }
 

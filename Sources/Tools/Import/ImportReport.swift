@@ -1,5 +1,6 @@
 import CommandKit
 import EventLoops
+import JSON
 import Primitives
 import RESP
 import RedisImport
@@ -94,9 +95,8 @@ final class ImportReport {
         isComplete = missing == 0 && refusals.isEmpty && !isTruncated
         let seconds = ((ImportClock.now - start) * 10).rounded() / 10
         if isJSON {
-            let rows = refusals.map { row in
-                "{\"reason\":\(JSONPayload.quote(row.reason)),\"count\":\(row.count),"
-                    + "\"example\":\(JSONPayload.quote(row.example))}"
+            let rows = refusals.map {
+                #"{"reason":\#(json: $0.reason),"count":\#($0.count),"example":\#(json: $0.example)}"#
             }
             return Output.line(
                 "{\"keys\":\(snapshot.keys),\"commands\":\(commands.commands),\"bytes\":\(bytes),"

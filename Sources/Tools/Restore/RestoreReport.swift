@@ -1,6 +1,7 @@
 import BackupEngine
 import CommandKit
 import EventLoops
+import JSON
 import Primitives
 import Rooms
 
@@ -40,8 +41,8 @@ struct RestoreReport {
         for (name, value) in values {
             let text =
                 switch value {
-                case let text as String: JSONPayload.quote(text)
-                case let strings as [String]: "[\(strings.map(JSONPayload.quote).joined(separator: ","))]"
+                case let text as String: "\(json: text)"
+                case let strings as [String]: "\(json: strings)"
                 default: value.description
                 }
             members.append("\"\(name)\":\(text)")

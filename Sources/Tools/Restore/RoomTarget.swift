@@ -92,13 +92,9 @@ struct ClientRooms: RoomTarget {
     }
 
     func carried(_ message: MessageBody) -> MessageBody? {
-        var json = Array(message.payload)
-        if !message.isJSON, !json.withUnsafeBytes({ (try? JSONScanner.validate($0)) != nil }) {
-            guard String(validating: json, as: UTF8.self) != nil else { return nil }
-            json = []
-            JSONWriter.append(text: message.payload, to: &json)
-        }
-        return MessageBody(payload: json[...], timeToLive: message.timeToLive)
+        guard message.isJSON || PayloadForm.classify(message.payload) != .binary else { return nil }
+        let json = message.isJSON ? message.payload : PayloadForm.asJSON(message.payload)
+        return MessageBody(payload: json, timeToLive: message.timeToLive)
     }
 
     func call(_ call: RestoreCall) async throws -> RestoreAnswer {

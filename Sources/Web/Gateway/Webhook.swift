@@ -84,9 +84,7 @@ package final class Webhook: EventReceiver {
 
     private func request(for events: [ForwardedEvent], signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8]) {
         if let pusher = settings.pusher { return try pusher.request(for: events, at: WallClock.now()) }
-        var body = Array(#"{"webhook":"#.utf8)
-        JSONWriter.append(text: settings.name, to: &body)
-        body += #","events":["#.utf8
+        var body = Array(#"{"webhook":\#(json: settings.name),"events":["#.utf8)
         body += events.map(\.json).joined(separator: [UInt8(ascii: ",")])
         body += "]}".utf8
         let (id, time) = (try id(of: events), String(WallClock.now() / 1000))

@@ -192,15 +192,9 @@ final class ClientCore: @unchecked Sendable {
     func linkOpened(_ link: ClientLink) {
         lastHeard = .now()
         connectID = nextRequestID()
-        var message: [UInt8] = []
-        message.append(contentsOf: "{\"id\":\(connectID),\"connect\":{\"name\":".utf8)
-        JSONWriter.append(text: settings.name, to: &message)
-        if let token = token.value {
-            message.append(contentsOf: ",\"token\":".utf8)
-            JSONWriter.append(text: token, to: &message)
-        }
-        message.append(contentsOf: "}}".utf8)
-        link.send(text: message)
+        var message = #"{"id":\#(connectID),"connect":{"name":\#(json: settings.name)"#
+        if let token = token.value { message += #","token":\#(json: token)"# }
+        link.send(text: Array("\(message)}}".utf8))
     }
 
     func linkClosed(_ ended: ClientLink, code: UInt16, reason: String, _ failure: ClientFailure?) {
@@ -271,10 +265,7 @@ final class ClientCore: @unchecked Sendable {
     private func refreshToken() {
         token.refresh { [self] failure in
             guard failure == nil, isConnected, let value = token.value else { return }
-            var rest = Array("\"refresh\":{\"token\":".utf8)
-            JSONWriter.append(text: value, to: &rest)
-            rest.append(contentsOf: "}}".utf8)
-            request(rest, isRepeatable: false) { [token] result in
+            request(Array(#""refresh":{"token":\#(json: value)}}"#.utf8), isRepeatable: false) { [token] result in
                 if case .success(let reply) = result {
                     token.accepted(for: reply.timeToLive)
                 } else {
@@ -352,22 +343,16 @@ final class ClientCore: @unchecked Sendable {
     }
 
     private func sendSubscribe(_ subscription: Subscription) {
-        var rest = Array("\"subscribe\":{\"channel\":".utf8)
-        JSONWriter.append(text: subscription.room, to: &rest)
+        var rest = #""subscribe":{"channel":\#(json: subscription.room)"#
         if let position = subscription.position {
-            rest.append(contentsOf: ",\"recover\":true,\"offset\":\(position.offset),\"epoch\":\"".utf8)
-            EpochText.append(position.epoch, to: &rest)
-            rest.append(UInt8(ascii: "\""))
+            rest += #","recover":true,"offset":\#(position.offset),"epoch":"\#(EpochText.of(position.epoch))""#
         } else if subscription.options.start == .beginning {
-            rest.append(contentsOf: ",\"recover\":true".utf8)
+            rest += #","recover":true"#
         }
         if let acknowledgement = subscription.options.acknowledgement {
-            rest.append(contentsOf: ",\"ack\":{\"window\":\(acknowledgement.window),\"cursor\":".utf8)
-            JSONWriter.append(text: acknowledgement.cursor, to: &rest)
-            rest.append(UInt8(ascii: "}"))
+            rest += #","ack":{"window":\#(acknowledgement.window),"cursor":\#(json: acknowledgement.cursor)}"#
         }
-        rest.append(contentsOf: "}}".utf8)
-        request(rest, isRepeatable: false) { [weak self, weak subscription] result in
+        request(Array("\(rest)}}".utf8), isRepeatable: false) { [weak self, weak subscription] result in
             guard let self, let subscription else { return }
             self.subscribed(subscription, result)
         }
@@ -427,10 +412,7 @@ final class ClientCore: @unchecked Sendable {
 
     private func unsubscribeOnly(_ room: String) {
         guard isConnected else { return }
-        var rest = Array("\"unsubscribe\":{\"channel\":".utf8)
-        JSONWriter.append(text: room, to: &rest)
-        rest.append(contentsOf: "}}".utf8)
-        request(rest, isRepeatable: false) { _ in }
+        request(Array(#""unsubscribe":{"channel":\#(json: room)}}"#.utf8), isRepeatable: false) { _ in }
     }
 
     private func deliver(_ publication: ServerMessage.Publication, to subscription: Subscription) {

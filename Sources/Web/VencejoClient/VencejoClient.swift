@@ -73,14 +73,9 @@ public final class VencejoClient: Sendable {
         idempotencyKey: String = "",
         timeToLiveMilliseconds: UInt64 = 0
     ) async throws -> PublishReceipt {
-        var rest = Array("\"publish\":{\"channel\":".utf8)
-        JSONWriter.append(text: room, to: &rest)
-        rest.append(contentsOf: ",\"data\":".utf8)
+        var rest = Array(#""publish":{"channel":\#(json: room),"data":"#.utf8)
         JSONWriter.append(value: data[...], to: &rest)
-        if !idempotencyKey.isEmpty {
-            rest.append(contentsOf: ",\"idempotency_key\":".utf8)
-            JSONWriter.append(text: idempotencyKey, to: &rest)
-        }
+        if !idempotencyKey.isEmpty { rest += #","idempotency_key":\#(json: idempotencyKey)"#.utf8 }
         if timeToLiveMilliseconds > 0 { rest.append(contentsOf: ",\"ttl_ms\":\(timeToLiveMilliseconds)".utf8) }
         rest.append(contentsOf: "}}".utf8)
         let reply = try await request(rest, isRepeatable: !idempotencyKey.isEmpty)
@@ -98,17 +93,10 @@ public final class VencejoClient: Sendable {
         limit: Int? = nil,
         reverse: Bool = false
     ) async throws -> HistoryPage {
-        var rest = Array("\"history\":{\"channel\":".utf8)
-        JSONWriter.append(text: room, to: &rest)
-        rest.append(contentsOf: ",\"limit\":\(limit ?? -1)".utf8)
-        if let since {
-            rest.append(contentsOf: ",\"since\":{\"offset\":\(since.offset),\"epoch\":\"".utf8)
-            EpochText.append(since.epoch, to: &rest)
-            rest.append(contentsOf: "\"}".utf8)
-        }
-        if reverse { rest.append(contentsOf: ",\"reverse\":true".utf8) }
-        rest.append(contentsOf: "}}".utf8)
-        let reply = try await request(rest, isRepeatable: true)
+        var rest = #""history":{"channel":\#(json: room),"limit":\#(limit ?? -1)"#
+        if let since { rest += #","since":{"offset":\#(since.offset),"epoch":"\#(EpochText.of(since.epoch))"}"# }
+        if reverse { rest += #","reverse":true"# }
+        let reply = try await request(Array("\(rest)}}".utf8), isRepeatable: true)
         let epoch = reply.epoch ?? 0
         return HistoryPage(
             messages: reply.publications.map { core.message($0, room: room, epoch: epoch) },
@@ -118,12 +106,8 @@ public final class VencejoClient: Sendable {
 
     /// Acknowledges all messages of the room up to `position`.
     public func acknowledge(_ room: String, _ position: RoomPosition) async throws {
-        var rest = Array("\"ack\":{\"channel\":".utf8)
-        JSONWriter.append(text: room, to: &rest)
-        rest.append(contentsOf: ",\"offset\":\(position.offset),\"epoch\":\"".utf8)
-        EpochText.append(position.epoch, to: &rest)
-        rest.append(contentsOf: "\"}}".utf8)
-        _ = try await request(rest, isRepeatable: false)
+        let place = #""offset":\#(position.offset),"epoch":"\#(EpochText.of(position.epoch))""#
+        _ = try await request(Array(#""ack":{"channel":\#(json: room),\#(place)}}"#.utf8), isRepeatable: false)
     }
 
     /// Measures one round trip to the node.

@@ -1,5 +1,7 @@
 /// A room's epoch on the wire: lower-case hexadecimal without leading zeros. For clients, it is an opaque string.
 package enum EpochText {
+    package static func of(_ epoch: UInt64) -> String { String(epoch, radix: 16) }
+
     package static func append(_ epoch: UInt64, to out: inout [UInt8]) {
         let digits: StaticString = "0123456789abcdef"
         let count = max(1, 16 - epoch.leadingZeroBitCount / 4)

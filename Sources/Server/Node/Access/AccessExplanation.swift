@@ -46,13 +46,7 @@ package struct AccessExplanation: Equatable, Sendable {
     static func denied(_ rule: String, _ reason: String) -> Self { Self(isAllowed: false, rule: rule, reason: reason) }
 
     package func json() -> String {
-        func quoted(_ text: String) -> String {
-            var out: [UInt8] = []
-            JSONWriter.append(text: text, to: &out)
-            return String(decoding: out, as: UTF8.self)
-        }
-        return #"{"allowed":\#(isAllowed),"rule":\#(quoted(rule)),"reason":\#(quoted(reason)),"#
-            + #""notes":[\#(notes.map(quoted).joined(separator: ","))]}"#
+        #"{"allowed":\#(isAllowed),"rule":\#(json: rule),"reason":\#(json: reason),"notes":\#(json: notes)}"#
     }
 
     /// Why no client could name this room, or nil.

@@ -156,26 +156,16 @@ final class ClusterSessions: Sendable {
 
     /// Turns the parameters of an operator's request into the body of a call.
     private static func body(_ parameters: [String: String]) -> [UInt8] {
-        func members(_ parameters: [String: String]) -> [[UInt8]] {
+        func members(_ parameters: [String: String]) -> [String] {
             parameters.map { name, value in
-                var member: [UInt8] = []
-                JSONWriter.append(text: name == "room" ? "channel" : name, to: &member)
-                member.append(UInt8(ascii: ":"))
-                if ["limit", "code"].contains(name), let number = UInt64(value) {
-                    JSONWriter.append(number: number, to: &member)
-                } else {
-                    JSONWriter.append(text: value, to: &member)
-                }
-                return member
+                if ["limit", "code"].contains(name), let number = UInt64(value) { return "\(json: name):\(number)" }
+                return "\(json: name == "room" ? "channel" : name):\(json: value)"
             }
-        }
-        func object(_ members: [[UInt8]]) -> [UInt8] {
-            [UInt8(ascii: "{")] + Array(members.joined(separator: [UInt8(ascii: ",")])) + [UInt8(ascii: "}")]
         }
         let farewell = parameters.filter { ["code", "reason"].contains($0.key) }
         var all = members(parameters.filter { farewell[$0.key] == nil })
-        if !farewell.isEmpty { all.append(Array(#""disconnect":"#.utf8) + object(members(farewell))) }
-        return object(all)
+        if !farewell.isEmpty { all.append(#""disconnect":{\#(members(farewell).joined(separator: ","))}"#) }
+        return Array("{\(all.joined(separator: ","))}".utf8)
     }
 
     /// Accepts the calls of one shard's backends, and delivers the answers on its loop.

@@ -42,14 +42,9 @@ package struct ChatDemo: Sendable {
 
     /// Tells the page which nodes it can fail over to, and which process to suggest killing.
     private func description(of name: String) -> [UInt8] {
-        func quoted(_ text: String) -> String {
-            var out: [UInt8] = []
-            JSONWriter.append(text: text, to: &out)
-            return String(decoding: out, as: UTF8.self)
-        }
         let nodes = configuration.nodes.map {
-            #"{"name":\#(quoted($0.id)),"host":\#(quoted($0.host)),"port":\#($0.gatewayPort)}"#
+            #"{"name":\#(json: $0.id),"host":\#(json: $0.host),"port":\#($0.gatewayPort)}"#
         }
-        return Array(#"{"name":\#(quoted(name)),"pid":\#(getpid()),"nodes":[\#(nodes.joined(separator: ","))]}"#.utf8)
+        return Array(#"{"name":\#(json: name),"pid":\#(getpid()),"nodes":[\#(nodes.joined(separator: ","))]}"#.utf8)
     }
 }

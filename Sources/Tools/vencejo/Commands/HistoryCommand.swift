@@ -1,6 +1,7 @@
 import AdminClient
 import ArgumentParser
 import CommandKit
+import Primitives
 import VencejoClient
 
 /// `vencejo history`.
@@ -46,7 +47,7 @@ struct HistoryCommand: AsyncParsableCommand {
                 Output.line(json ? SubscribeCommand.json(message) : SubscribeCommand.text(message))
             }
             if !json {
-                Output.error("-- \(room): newest offset \(top.offset), epoch \(JSONPayload.epoch(top.epoch))")
+                Output.error("-- \(room): newest offset \(top.offset), epoch \(EpochText.of(top.epoch))")
             }
         } catch {
             Output.error("vencejo: \(room): \(FailureText.describe(error))")

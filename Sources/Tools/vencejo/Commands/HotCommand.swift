@@ -3,6 +3,7 @@ import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
+import JSON
 
 /// `vencejo hot`.
 struct HotCommand: AsyncParsableCommand {
@@ -31,7 +32,7 @@ struct HotCommand: AsyncParsableCommand {
         let answers = await ClusterSurvey.ask(try configurationOptions.load())
         try ClusterSurvey.reportMissing(answers, "loads")
         if json {
-            let nodes = answers.map { "\(JSONPayload.quote($0.node.id)):\($0.report?.load?.json() ?? "null")" }
+            let nodes = answers.map { "\(json: $0.node.id):\($0.report?.load?.json() ?? "null")" }
             return Output.line("{\(nodes.joined(separator: ","))}")
         }
         var rows: [(node: String, load: StatusReport.Load.Partition)] = []

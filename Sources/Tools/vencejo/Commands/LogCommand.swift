@@ -1,6 +1,7 @@
 import ArgumentParser
 import CommandKit
 import Glibc
+import JSON
 import LogStorage
 
 /// `vencejo log`.
@@ -58,21 +59,20 @@ struct LogCommand: AsyncParsableCommand {
         }
 
         private static func json(_ report: CheckReport) -> String {
-            func list(_ texts: [String]) -> String { "[\(texts.joined(separator: ","))]" }
             let groups = report.groups.map { group in
                 """
-                {"group":\(JSONPayload.quote("\(group.group)")),"incarnation":\(group.incarnation),\
+                {"group":\(json: "\(group.group)"),"incarnation":\(group.incarnation),\
                 "first":\(group.firstIndex),"last":\(group.lastIndex),"snapshot":\(group.snapshotIndex),\
                 "faulty":\(group.isFaulty)}
                 """
             }
-            let tail = report.recovery.tornTail.map { JSONPayload.quote("\($0)") } ?? "null"
+            let tail = report.recovery.tornTail.map { "\($0)" }
             return """
                 {"clean":\(report.isClean),"needs_peers":\(report.needsPeers),"files":\(report.recovery.files),\
                 "records":\(report.recovery.records),"segments":\(report.segments),"blocks":\(report.blocks),\
                 "entries":\(report.entries),"snapshots":\(report.snapshots),"bytes":\(report.bytes),\
-                "torn_tail":\(tail),"damages":\(list(report.damages.map { JSONPayload.quote("\($0)") })),\
-                "repairs":\(list(report.repairs.map(JSONPayload.quote))),"groups":\(list(groups))}
+                "torn_tail":\(json: tail),"damages":\(json: report.damages.map { "\($0)" }),\
+                "repairs":\(json: report.repairs),"groups":[\(groups.joined(separator: ","))]}
                 """
         }
     }

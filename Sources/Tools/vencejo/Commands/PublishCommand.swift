@@ -1,6 +1,8 @@
 import AdminClient
 import ArgumentParser
 import CommandKit
+import JSON
+import Primitives
 import VencejoClient
 
 /// `vencejo publish`.
@@ -28,7 +30,9 @@ struct PublishCommand: AsyncParsableCommand {
     func run() async throws {
         let client = try await address.connect()
         do {
-            let receipt = try await client.publish(room, JSONPayload.encode(text), idempotencyKey: key ?? "")
+            // Text from a file may begin with a byte order mark.
+            let payload = PayloadForm.asJSON(JSONScanner.withoutByteOrderMark(Array(text.utf8)[...]))
+            let receipt = try await client.publish(room, Array(payload), idempotencyKey: key ?? "")
             Output.line(json ? Self.json(receipt) : Self.text(receipt, room: room))
         } catch {
             Output.error("vencejo: not acknowledged: \(FailureText.describe(error))")
@@ -41,16 +45,11 @@ struct PublishCommand: AsyncParsableCommand {
     private static func text(_ receipt: PublishReceipt, room: String) -> String {
         let repeated = receipt.isDuplicate ? " (it had been published before under this key)" : ""
         guard let position = receipt.position else { return "accepted by \(room)" + repeated }
-        return "acknowledged: \(room) offset \(position.offset), epoch \(JSONPayload.epoch(position.epoch))" + repeated
+        return "acknowledged: \(room) offset \(position.offset), epoch \(EpochText.of(position.epoch))" + repeated
     }
 
     private static func json(_ receipt: PublishReceipt) -> String {
-        var members: [String] = []
-        if let position = receipt.position {
-            members.append("\"offset\":\(position.offset)")
-            members.append("\"epoch\":\"\(JSONPayload.epoch(position.epoch))\"")
-        }
-        members.append("\"duplicate\":\(receipt.isDuplicate)")
-        return "{\(members.joined(separator: ","))}"
+        let position = receipt.position.map { #""offset":\#($0.offset),"epoch":"\#(EpochText.of($0.epoch))","# }
+        return #"{\#(position ?? "")"duplicate":\#(receipt.isDuplicate)}"#
     }
 }

@@ -4,6 +4,7 @@ import ArgumentParser
 import ClusterConfiguration
 import CommandKit
 import EventLoops
+import JSON
 import Primitives
 
 /// `vencejo status`.
@@ -34,9 +35,7 @@ struct StatusCommand: AsyncParsableCommand {
         let configuration = try configurationOptions.load()
         let answers = await ClusterSurvey.ask(configuration)
         if json {
-            let members = answers.map { answer in
-                "\(JSONPayload.quote(answer.node.id)):\(answer.report?.json() ?? "null")"
-            }
+            let members = answers.map { "\(json: $0.node.id):\($0.report?.json() ?? "null")" }
             Output.line("{\(members.joined(separator: ","))}")
         } else {
             printReport(configuration, answers)

@@ -2,6 +2,7 @@ import AdminClient
 import ArgumentParser
 import CommandKit
 import Glibc
+import JSON
 import Primitives
 import VencejoClient
 
@@ -58,7 +59,7 @@ struct SubscribeCommand: AsyncParsableCommand {
                 left -= 1
                 if left == 0 { return await client.close() }
             case .subscribed(let position, let wasRecovering, let recovered):
-                let place = position.map { " after offset \($0.offset), epoch \(JSONPayload.epoch($0.epoch))" } ?? ""
+                let place = position.map { " after offset \($0.offset), epoch \(EpochText.of($0.epoch))" } ?? ""
                 note("subscribed to \(room)\(place)")
                 if wasRecovering, !recovered { note("some earlier messages are no longer retained") }
             case .gap(let first, let last, let reason): note("offsets \(first)...\(last) are lost here: \(reason)")
@@ -94,16 +95,9 @@ struct SubscribeCommand: AsyncParsableCommand {
 
     /// Returns a message as a JSON object.
     static func json(_ message: ReceivedMessage) -> String {
-        var members = ["\"room\":\(JSONPayload.quote(message.room))"]
-        if message.offset > 0 {
-            members.append("\"offset\":\(message.offset)")
-            members.append("\"epoch\":\"\(JSONPayload.epoch(message.epoch))\"")
-        }
-        if !message.id.isEmpty {
-            members.append("\"id\":\(JSONPayload.quote(String(decoding: message.id, as: UTF8.self)))")
-        }
-        members.append("\"time\":\(message.time)")
-        members.append("\"data\":\(String(decoding: message.data, as: UTF8.self))")
-        return "{\(members.joined(separator: ","))}"
+        var text = #"{"room":\#(json: message.room)"#
+        if message.offset > 0 { text += #","offset":\#(message.offset),"epoch":"\#(EpochText.of(message.epoch))""# }
+        if !message.id.isEmpty { text += #","id":\#(json: String(decoding: message.id, as: UTF8.self))"# }
+        return text + #","time":\#(message.time),"data":\#(String(decoding: message.data, as: UTF8.self))}"#
     }
 }

@@ -42,21 +42,15 @@ struct TokenCommand: ParsableCommand {
     }
 
     private func claims(_ auth: ClusterConfiguration.Auth) -> [UInt8] {
-        func quoted(_ text: String) -> String {
-            var out: [UInt8] = []
-            JSONWriter.append(text: text, to: &out)
-            return String(decoding: out, as: UTF8.self)
-        }
-        func list(_ texts: [String]) -> String { "[" + texts.map(quoted).joined(separator: ",") + "]" }
         let now = WallClock.now() / 1000
         var members = ["\"iat\":\(now)"]
         if ttl > 0 { members.append("\"exp\":\(now + UInt64(ttl))") }
-        if let user { members.append("\"sub\":\(quoted(user))") }
-        if !auth.tokenAudience.isEmpty { members.append("\"aud\":\(quoted(auth.tokenAudience))") }
-        if !auth.tokenIssuer.isEmpty { members.append("\"iss\":\(quoted(auth.tokenIssuer))") }
-        if !rooms.isEmpty { members.append("\"channels\":\(list(rooms))") }
-        if let subscription { members.append("\"channel\":\(quoted(subscription))") }
-        if !roles.isEmpty { members.append("\(quoted(auth.tokenRoles)):\(list(roles))") }
+        if let user { members.append("\"sub\":\(json: user)") }
+        if !auth.tokenAudience.isEmpty { members.append("\"aud\":\(json: auth.tokenAudience)") }
+        if !auth.tokenIssuer.isEmpty { members.append("\"iss\":\(json: auth.tokenIssuer)") }
+        if !rooms.isEmpty { members.append("\"channels\":\(json: rooms)") }
+        if let subscription { members.append("\"channel\":\(json: subscription)") }
+        if !roles.isEmpty { members.append("\(json: auth.tokenRoles):\(json: roles)") }
         return Array("{\(members.joined(separator: ","))}".utf8)
     }
 }

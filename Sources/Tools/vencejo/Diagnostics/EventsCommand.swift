@@ -4,6 +4,7 @@ import ArgumentParser
 import ClusterConfiguration
 import CommandKit
 import EventLoops
+import JSON
 import Primitives
 
 /// `vencejo events`.
@@ -67,10 +68,8 @@ struct EventsCommand: AsyncParsableCommand {
         let today = UTCText.of(WallClock.now()).prefix(10)
         for (node, event) in rows.suffix(last) {
             if json {
-                Output.line(
-                    "{\"time\":\(event.time),\"node\":\(JSONPayload.quote(node)),"
-                        + "\"kind\":\(JSONPayload.quote(event.kind)),\"text\":\(JSONPayload.quote(event.text))}"
-                )
+                let details = #""kind":\#(json: event.kind),"text":\#(json: event.text)"#
+                Output.line(#"{"time":\#(event.time),"node":\#(json: node),\#(details)}"#)
             } else {
                 let day = UTCText.of(event.time).prefix(10)
                 let time = (day == today ? "" : "\(day)T") + TimeText.utc(event.time)
