@@ -138,33 +138,18 @@ final class ResponseCollector: ChannelInboundHandler {
 
     /// Returns nil until the response is complete.
     static func parse(_ bytes: [UInt8], atEnd: Bool) -> HTTPExchange.Response? {
-        let end = Array("\r\n\r\n".utf8)
-        guard let split = bytes.indices.first(where: { bytes[$0...].starts(with: end) }) else { return nil }
-        let head = String(decoding: bytes[..<split], as: UTF8.self).split(separator: "\r\n")
-        let words = head.first?.split(separator: " ") ?? []
-        guard words.count >= 2, words[0].hasPrefix("HTTP/1."), let status = Int(words[1]) else { return nil }
-        var length: Int?
-        var node: String?
-        var isChunked = false
-        for line in head.dropFirst() {
-            guard let colon = line.firstIndex(of: ":") else { continue }
-            let value = line[line.index(after: colon)...].drop { $0 == " " }
-            switch line[..<colon].lowercased() {
-            case "content-length": length = Int(value)
-            case "vencejo-node": node = String(value)
-            case "transfer-encoding": isChunked = value.lowercased() == "chunked"
-            default: break
-            }
-        }
-        let body = bytes[(split + end.count)...]
-        if isChunked {
+        var parser = HTTPResponseParser(headerLimit: .max, byteLimit: limit)
+        guard let head = bytes.withUnsafeBytes({ try? parser.parse($0) }) else { return nil }
+        let (status, node) = (Int(head.status.rawValue), head.fields.text("vencejo-node"))
+        let body = bytes[head.byteCount...]
+        if head.fields.text("transfer-encoding")?.lowercased() == "chunked" {
             // Nodes do not send chunks, but proxies and other programs do.
             var reader = HTTPBodyReader(chunksUpTo: limit)
             var consumed = 0
             let whole = body.withUnsafeBytes { try? reader.read($0, consumed: &consumed) }
             return whole.map { .init(status: status, body: $0, node: node) }
         }
-        if let length {
+        if let length = head.contentLength {
             return body.count >= length ? .init(status: status, body: Array(body.prefix(length)), node: node) : nil
         }
         return atEnd ? .init(status: status, body: Array(body), node: node) : nil
