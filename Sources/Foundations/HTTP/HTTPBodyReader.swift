@@ -1,3 +1,5 @@
+import Primitives
+
 /// Reads a message's body as it arrives, either with a Content-Length or in chunks (RFC 9112, 6 and 7.1).
 ///
 /// Chunks are copied from the connection's buffer as they arrive, so a body only takes its own size in memory. Chunk
@@ -81,7 +83,7 @@ package struct HTTPBodyReader: Sendable {
     private mutating func step(_ byte: UInt8) throws(HTTPError) {
         switch state {
         case .size:
-            if let digit = Octet.hexValue(byte) {
+            if let digit = Hex.value(byte) {
                 digits += 1
                 // Fifteen digits always fit into an integer. Larger numbers of leading zeros are refused.
                 guard digits <= 15 else { throw .malformedChunk }

@@ -118,8 +118,8 @@ package enum PercentDecoding {
             let byte = bytes[index]
             index += 1
             if byte == UInt8(ascii: "%") {
-                guard index + 2 <= bytes.endIndex, let high = Octet.hexValue(bytes[index]),
-                    let low = Octet.hexValue(bytes[index + 1])
+                guard index + 2 <= bytes.endIndex, let high = Hex.value(bytes[index]),
+                    let low = Hex.value(bytes[index + 1])
                 else { throw .malformedPercentEncoding }
                 out.append(high << 4 | low)
                 index += 2

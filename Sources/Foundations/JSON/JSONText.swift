@@ -1,3 +1,5 @@
+import Primitives
+
 /// Helper functions for the contents of JSON strings: finding special bytes and unescaping.
 package enum JSONText {
     /// Returns the first index from `start` on with a quote, a backslash, a control character or a non-ASCII byte, or
@@ -56,14 +58,7 @@ package enum JSONText {
     private static func codeUnit(in bytes: UnsafeRawBufferPointer, at index: Int) -> UInt32? {
         var unit: UInt32 = 0
         for offset in 0..<4 {
-            let byte = bytes[index + offset]
-            let digit: UInt8
-            switch byte {
-            case UInt8(ascii: "0")...UInt8(ascii: "9"): digit = byte - UInt8(ascii: "0")
-            case UInt8(ascii: "a")...UInt8(ascii: "f"): digit = byte - UInt8(ascii: "a") + 10
-            case UInt8(ascii: "A")...UInt8(ascii: "F"): digit = byte - UInt8(ascii: "A") + 10
-            default: return nil
-            }
+            guard let digit = Hex.value(bytes[index + offset]) else { return nil }
             unit = unit << 4 | UInt32(digit)
         }
         return unit

@@ -68,25 +68,14 @@ package struct SHA1: Hashable, Sendable {
     // MARK: Text
 
     /// 40 digits in lower case.
-    package var hexadecimal: [UInt8] {
-        let digits = Array("0123456789abcdef".utf8)
-        return [a, b, c, d, e].flatMap { word in
-            stride(from: 28, through: 0, by: -4).map { digits[Int(word >> UInt32($0)) & 15] }
-        }
-    }
+    package var hexadecimal: [UInt8] { Hex.encode(bytes) }
 
     /// Reads 40 digits in any case. Returns nil for anything else.
     package init?(hexadecimal text: [UInt8]) {
         guard text.count == 40 else { return nil }
         var words: (UInt32, UInt32, UInt32, UInt32, UInt32) = (0, 0, 0, 0, 0)
         for byte in text {
-            let digit: UInt8
-            switch byte {
-            case 48...57: digit = byte - 48
-            case 65...70: digit = byte - 55
-            case 97...102: digit = byte - 87
-            default: return nil
-            }
+            guard let digit = Hex.value(byte) else { return nil }
             // Shifts the five words left as a single number.
             words.0 = words.0 << 4 | words.1 >> 28
             words.1 = words.1 << 4 | words.2 >> 28

@@ -231,8 +231,8 @@ package struct RESPRequestParser: Sendable {
             inline.append(UInt8(ascii: "\\"))
             return start + 1
         }
-        if next == UInt8(ascii: "x"), start + 3 < line.count, let high = RESPRequestParser.hex(line[start + 2]),
-            let low = RESPRequestParser.hex(line[start + 3])
+        if next == UInt8(ascii: "x"), start + 3 < line.count, let high = Hex.value(line[start + 2]),
+            let low = Hex.value(line[start + 3])
         {
             inline.append(high << 4 | low)
             return start + 4
@@ -246,15 +246,6 @@ package struct RESPRequestParser: Sendable {
         default: inline.append(next)
         }
         return start + 2
-    }
-
-    private static func hex(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 48...57: byte - 48
-        case 65...70: byte - 55
-        case 97...102: byte - 87
-        default: nil
-        }
     }
 
     private static func isBlank(_ byte: UInt8) -> Bool { byte == 32 || (byte >= 9 && byte <= 13) || byte == 0 }

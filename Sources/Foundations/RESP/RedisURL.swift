@@ -1,3 +1,5 @@
+import Primitives
+
 /// The URL of a Redis server, with credentials: `redis://[[user]:password@]host[:port][/database][?name=value&…]`.
 /// Source: the provisional URI schemes `redis` and `rediss` at IANA, as redis-py's `from_url` reads them.
 package struct RedisURL: Equatable, Sendable {
@@ -122,7 +124,7 @@ package struct RedisURL: Equatable, Sendable {
                 bytes.append(plusIsSpace && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
                 continue
             }
-            guard let high = rest.popFirst().flatMap(nibble), let low = rest.popFirst().flatMap(nibble) else {
+            guard let high = rest.popFirst().flatMap(Hex.value), let low = rest.popFirst().flatMap(Hex.value) else {
                 throw Malformed(reason: "has an invalid % escape")
             }
             bytes.append(high << 4 | low)
@@ -131,14 +133,5 @@ package struct RedisURL: Equatable, Sendable {
             throw Malformed(reason: "has credentials or parameters that are not UTF-8")
         }
         return decoded
-    }
-
-    private static func nibble(_ digit: UInt8) -> UInt8? {
-        switch digit {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - 48
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): digit - 87
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): digit - 55
-        default: nil
-        }
     }
 }

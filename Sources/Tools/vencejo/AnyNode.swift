@@ -38,8 +38,7 @@ enum AnyNode {
         text.utf8.map { byte in
             let character = Character(UnicodeScalar(byte))
             if character.isASCII, character.isLetter || character.isNumber { return String(character) }
-            let digits = String(byte, radix: 16)
-            return "%" + (digits.utf8.count < 2 ? "0" : "") + digits
+            return "%" + Hex.text([byte])
         }.joined()
     }
 }

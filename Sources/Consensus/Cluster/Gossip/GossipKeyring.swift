@@ -17,7 +17,7 @@ package struct GossipKey: Equatable, Sendable, CustomStringConvertible, CustomRe
 
     /// Parses 64 hexadecimal digits.
     package init(hex: String) throws(KeyringError) {
-        guard let bytes = HexText.bytes(hex) else { throw .notHexadecimal }
+        guard let bytes = Hex.decode(Array(hex.utf8)) else { throw .notHexadecimal }
         try self.init(bytes)
     }
 
@@ -34,7 +34,7 @@ package struct GossipKey: Equatable, Sendable, CustomStringConvertible, CustomRe
     }
 
     /// Reveals the key.
-    package var hex: String { HexText.text(bytes) }
+    package var hex: String { Hex.text(bytes) }
     package var description: String { "key \(fingerprint)" }
     package var customMirror: Mirror { Mirror(self, children: []) }
 }
@@ -58,12 +58,12 @@ package struct KeyFingerprint: Hashable, Sendable, CustomStringConvertible {
 
     /// Parses 8 hexadecimal digits.
     package init?(hex: String) {
-        guard let bytes = HexText.bytes(hex), bytes.count == 4 else { return nil }
+        guard let bytes = Hex.decode(Array(hex.utf8)), bytes.count == 4 else { return nil }
         rawValue = bytes.reduce(0) { $0 << 8 | UInt32($1) }
     }
 
     package var description: String {
-        HexText.text((0..<4).map { UInt8(truncatingIfNeeded: rawValue >> UInt32(24 - 8 * $0)) })
+        Hex.text((0..<4).map { UInt8(truncatingIfNeeded: rawValue >> UInt32(24 - 8 * $0)) })
     }
 }
 
@@ -208,33 +208,4 @@ package enum KeyringChange: Equatable, Sendable {
     case install(GossipKey)
     case use(KeyFingerprint)
     case remove(KeyFingerprint)
-}
-
-/// Converts between bytes and hexadecimal digits.
-enum HexText {
-    static func text(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-    }
-
-    /// Returns nil unless the text consists of pairs of hexadecimal digits.
-    static func bytes(_ text: String) -> [UInt8]? {
-        var bytes: [UInt8] = []
-        var high: UInt8?
-        for unit in text.utf8 {
-            let digit: UInt8
-            switch unit {
-            case UInt8(ascii: "0")...UInt8(ascii: "9"): digit = unit - UInt8(ascii: "0")
-            case UInt8(ascii: "a")...UInt8(ascii: "f"): digit = unit - UInt8(ascii: "a") + 10
-            case UInt8(ascii: "A")...UInt8(ascii: "F"): digit = unit - UInt8(ascii: "A") + 10
-            default: return nil
-            }
-            if let first = high {
-                bytes.append(first << 4 | digit)
-                high = nil
-            } else {
-                high = digit
-            }
-        }
-        return high == nil ? bytes : nil
-    }
 }

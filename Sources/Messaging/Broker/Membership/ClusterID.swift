@@ -37,11 +37,7 @@ package struct ClusterID: Hashable, Sendable, CustomStringConvertible {
 
     /// Like a UUID.
     package var description: String {
-        func hex(_ value: UInt64) -> String {
-            let digits = String(value, radix: 16)
-            return String(repeating: "0", count: 16 - digits.utf8.count) + digits
-        }
-        let digits = Array(hex(high) + hex(low))
+        let digits = Array(Hex.padded(high) + Hex.padded(low))
         return [0..<8, 8..<12, 12..<16, 16..<20, 20..<32].map { String(digits[$0]) }.joined(separator: "-")
     }
 }

@@ -52,9 +52,7 @@ extension RESPConnection {
             case 7: text += "\\a"
             case 8: text += "\\b"
             case 32...126: text.unicodeScalars.append(UnicodeScalar(byte))
-            default:
-                let digits = String(byte, radix: 16)
-                text += "\\x" + (digits.utf8.count < 2 ? "0" : "") + digits
+            default: text += "\\x" + Hex.text([byte])
             }
         }
         return text + "\""

@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 import Rooms
 
 /// The payload of a message on a channel: the message's JSON itself, so that other programs can read and write it.
@@ -105,43 +106,11 @@ package enum ChannelPayload {
             if form == .text {
                 message.payload = text[...]
             } else {
-                guard let bytes = Hex.decode(text) else { return nil }
+                // Nodes only write lower case.
+                guard let bytes = Hex.decode(text), Hex.encode(bytes) == text else { return nil }
                 message.payload = bytes[...]
             }
             return message
-        }
-    }
-}
-
-/// Encodes binary data for JSON, which is rarely needed.
-enum Hex {
-    static func encode(_ bytes: some Collection<UInt8>) -> [UInt8] {
-        let digits = Array("0123456789abcdef".utf8)
-        var out: [UInt8] = []
-        out.reserveCapacity(bytes.count * 2)
-        for byte in bytes {
-            out.append(digits[Int(byte >> 4)])
-            out.append(digits[Int(byte & 15)])
-        }
-        return out
-    }
-
-    static func decode(_ text: [UInt8]) -> [UInt8]? {
-        guard text.count % 2 == 0 else { return nil }
-        var out: [UInt8] = []
-        out.reserveCapacity(text.count / 2)
-        for index in stride(from: 0, to: text.count, by: 2) {
-            guard let high = nibble(text[index]), let low = nibble(text[index + 1]) else { return nil }
-            out.append(high << 4 | low)
-        }
-        return out
-    }
-
-    private static func nibble(_ digit: UInt8) -> UInt8? {
-        switch digit {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - 48
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): digit - 87
-        default: nil
         }
     }
 }

@@ -16,12 +16,10 @@ package struct NodeIdentity: Sendable, Equatable {
     }
 
     package var text: String {
-        let digits = Array("0123456789abcdef")
         var text = ""
         for (index, byte) in uuid.enumerated() {
             if [4, 6, 8, 10].contains(index) { text.append("-") }
-            text.append(digits[Int(byte >> 4)])
-            text.append(digits[Int(byte & 15)])
+            text += Hex.text([byte])
         }
         return text
     }

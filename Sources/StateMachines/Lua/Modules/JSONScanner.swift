@@ -1,3 +1,5 @@
+import Primitives
+
 /// Splits JSON into tokens.
 struct JSONScanner {
     enum Token {
@@ -247,13 +249,8 @@ struct JSONScanner {
     private func hexadecimal(_ start: Int) -> UInt32? {
         var value: UInt32 = 0
         for index in start..<start + 4 {
-            let byte = byte(index)
-            switch byte | 32 {
-            case 97...102: value = value << 4 | UInt32((byte | 32) - 87)
-            default:
-                guard Lexer.isDigit(byte) else { return nil }
-                value = value << 4 | UInt32(byte - 48)
-            }
+            guard let digit = Hex.value(byte(index)) else { return nil }
+            value = value << 4 | UInt32(digit)
         }
         return value
     }

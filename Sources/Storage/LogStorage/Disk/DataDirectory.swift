@@ -29,7 +29,7 @@ struct DataDirectory: Sendable {
         return (GroupID(rawValue: group), incarnation)
     }
 
-    static func walName(_ sequence: UInt64) -> String { hex(sequence) + ".wal" }
+    static func walName(_ sequence: UInt64) -> String { Hex.padded(sequence) + ".wal" }
 
     static func parseWAL(_ name: String) -> UInt64? {
         guard name.hasSuffix(".wal"), name.utf8.count == 20 else { return nil }
@@ -37,7 +37,7 @@ struct DataDirectory: Sendable {
     }
 
     static func segmentName(_ sequence: UInt64, _ first: LogIndex, _ last: LogIndex) -> String {
-        "\(hex(sequence))-\(hex(first))-\(hex(last)).seg"
+        "\(Hex.padded(sequence))-\(Hex.padded(first))-\(Hex.padded(last)).seg"
     }
 
     static func parseSegment(_ name: String) -> (sequence: UInt64, first: LogIndex, last: LogIndex)? {
@@ -49,7 +49,9 @@ struct DataDirectory: Sendable {
         return (sequence, first, last)
     }
 
-    static func snapshotName(_ index: LogIndex, _ term: Term) -> String { "\(hex(index))-\(hex(term)).snap" }
+    static func snapshotName(_ index: LogIndex, _ term: Term) -> String {
+        "\(Hex.padded(index))-\(Hex.padded(term)).snap"
+    }
 
     static func parseSnapshot(_ name: String) -> (index: LogIndex, term: Term)? {
         guard name.hasSuffix(".snap") else { return nil }
@@ -73,11 +75,5 @@ struct DataDirectory: Sendable {
             default: false
             }
         }
-    }
-
-    /// Sixteen hexadecimal digits, so that names sort like their numbers.
-    private static func hex(_ value: UInt64) -> String {
-        let digits = String(value, radix: 16)
-        return String(repeating: "0", count: 16 - digits.count) + digits
     }
 }

@@ -73,10 +73,7 @@ struct InstallKey: AsyncParsableCommand {
     /// Generates a key with the kernel's random number generator.
     private func generate() -> String {
         var generator = SystemRandomNumberGenerator()
-        return (0..<32).map { _ in
-            let byte = UInt8.random(in: 0...255, using: &generator)
-            return (byte < 16 ? "0" : "") + String(byte, radix: 16)
-        }.joined()
+        return Hex.text((0..<32).map { _ in UInt8.random(in: 0...255, using: &generator) })
     }
 
     private func read(_ path: String) throws -> String {

@@ -54,8 +54,5 @@ struct StringComparison {
     }
 
     /// Returns 16 hexadecimal digits.
-    static func digest(of bytes: [UInt8]) -> [UInt8] {
-        let digits = Array(String(XXH3.hash(bytes), radix: 16).utf8)
-        return [UInt8](repeating: UInt8(ascii: "0"), count: 16 - digits.count) + digits
-    }
+    static func digest(of bytes: [UInt8]) -> [UInt8] { Array(Hex.padded(XXH3.hash(bytes)).utf8) }
 }
