@@ -36,7 +36,7 @@ package enum JSONLibrary {
 
     private static func encode(_ call: LuaCall) throws(LuaError) {
         guard call.count == 1 else { throw call.argumentError(0, "expected 1 argument") }
-        var writer = JSONWriter(call)
+        var writer = CJSONWriter(call)
         try writer.write(call[0])
         call.return(try call.string(writer.result))
     }
@@ -47,7 +47,7 @@ package enum JSONLibrary {
         if text.count >= 2, text[0] == 0 || text[1] == 0 {
             throw call.error("JSON parser does not support UTF-16 or UTF-32")
         }
-        var reader = JSONReader(call, text)
+        var reader = CJSONReader(call, text)
         call.return(try reader.read())
     }
 

@@ -1,5 +1,5 @@
 /// Parses a JSON value of any nesting depth. A NUL byte ends the input.
-struct JSONReader {
+struct CJSONReader {
     /// A table that still lacks values.
     private struct Container {
         let table: LuaTable
@@ -9,7 +9,7 @@ struct JSONReader {
 
     private let call: LuaCall
     private let settings: JSONSettings
-    private var scanner: JSONScanner
+    private var scanner: CJSONScanner
     private var containers: [Container] = []
     /// The values that Redis would have in the stack.
     private var used = 1
@@ -17,7 +17,7 @@ struct JSONReader {
     init(_ call: LuaCall, _ text: UnsafeBufferPointer<UInt8>) {
         self.call = call
         settings = JSONSettings(call)
-        scanner = JSONScanner(call, text, allowsInvalidNumbers: settings[.decodesInvalid] != 0)
+        scanner = CJSONScanner(call, text, allowsInvalidNumbers: settings[.decodesInvalid] != 0)
     }
 
     mutating func read() throws(LuaError) -> LuaValue {
@@ -54,7 +54,7 @@ struct JSONReader {
     }
 
     /// Reads a key that begins with `token`, and returns the first token of its value.
-    private mutating func readKey(_ token: JSONScanner.Token) throws(LuaError) -> JSONScanner.Token {
+    private mutating func readKey(_ token: CJSONScanner.Token) throws(LuaError) -> CJSONScanner.Token {
         guard case .string(let key) = token else { throw unexpected(token, "object key string") }
         containers[containers.count - 1].key = key
         let colon = try scanner.next()
@@ -64,7 +64,7 @@ struct JSONReader {
 
     /// Adds a value to the table around it, and that to the one around it if it ends there. Returns the first token of
     /// the next value, or nil when everything has been read.
-    private mutating func add(_ value: inout LuaValue) throws(LuaError) -> JSONScanner.Token? {
+    private mutating func add(_ value: inout LuaValue) throws(LuaError) -> CJSONScanner.Token? {
         while let container = containers.last {
             try call.reserve(32)
             if let key = container.key {
@@ -91,7 +91,7 @@ struct JSONReader {
         return nil
     }
 
-    private func unexpected(_ token: JSONScanner.Token, _ expected: String) -> LuaError {
+    private func unexpected(_ token: CJSONScanner.Token, _ expected: String) -> LuaError {
         call.error("Expected \(expected) but found \(token.name) at character \(scanner.start + 1)")
     }
 }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// Splits JSON into tokens.
-struct JSONScanner {
+struct CJSONScanner {
     enum Token {
         case objectStart, objectEnd, arrayStart, arrayEnd, colon, comma, end
         case string(LuaString)
@@ -214,7 +214,7 @@ struct JSONScanner {
                 position += count
                 continue
             }
-            guard let meaning = JSONScanner.meaning(of: letter) else { return mistake("invalid escape code") }
+            guard let meaning = CJSONScanner.meaning(of: letter) else { return mistake("invalid escape code") }
             bytes.append(meaning)
             position += 2
         }

@@ -1,5 +1,5 @@
 /// Writes values as JSON, however deeply they are nested.
-struct JSONWriter {
+struct CJSONWriter {
     /// A table that is being written.
     private struct Container {
         let table: LuaTable
@@ -128,7 +128,7 @@ struct JSONWriter {
         let buffer = string.buffer
         result.append(UInt8(ascii: "\""))
         var start = 0
-        for index in 0..<buffer.count where JSONWriter.isEscaped(buffer[index]) {
+        for index in 0..<buffer.count where CJSONWriter.isEscaped(buffer[index]) {
             result.append(contentsOf: buffer[start..<index])
             appendEscape(buffer[index])
             start = index + 1
