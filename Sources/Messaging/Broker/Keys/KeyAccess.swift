@@ -54,7 +54,7 @@ final class KeyAccess {
             return relay.read(batch, hub: hub, token: token)
         }
         let deadline = context.now + context.settings.requestTimeout
-        owner.take(KeyOwner.Read(requester: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
+        owner.reads.take(KeyOwner.Read(requester: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
     }
 
     /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
@@ -66,7 +66,7 @@ final class KeyAccess {
         else { return nil }
         let instant = directLog?.now
         if let instant { timekeeper.catchUp(to: instant) }
-        return owner.readInline(batch, from: relay.id, at: instant)
+        return owner.reads.runInline(batch, from: relay.id, at: instant)
     }
 
     /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and

@@ -3,29 +3,47 @@ import PeerProtocol
 import Primitives
 import Raft
 
-/// Batches that need a higher feature level than the log of the keys has, and everything that arrived after them.
+/// Writes the agreed feature level and settings to the log of a `KeyOwner`, so that all replicas follow them from the
+/// same entry on. Until then, it keeps the batches that need that level, and everything that arrived after them.
 ///
 /// Nodes do not learn at the same instant that the cluster has agreed on a level. Example: a client's node knows it,
 /// and lets a transaction with EVAL pass. In the log before the new level, EVAL would be an unknown command to all
 /// replicas, and they would run only the rest of the transaction.
-struct EarlyBatches {
-    var streams: [PublishStream] = []
-    var reads: [KeyOwner.Read] = []
-}
+struct KeyLevels {
+    struct State {
+        /// The feature level that this leader has put into the log, and the term in which it did so.
+        fileprivate var raised: (term: Term, level: UInt16)?
+        fileprivate var early: [PublishStream] = []
+    }
 
-/// The rules of a feature level take effect at a specific entry of the log.
-extension KeyOwner {
-    /// Writes a new feature level to the log, so that all replicas follow its rules from the same entry on.
-    func raiseLevel(from known: UInt16) {
-        let level = min(context.control.featureLevel, KeyCommands.all.newestLevel)
-        guard level > known, raisedLevel?.term != replica.raft.term || raisedLevel?.level != level else { return }
-        raisedLevel = (replica.raft.term, level)
-        let newLimit = memoryLimit(forLevel: level)
-        let newCategories = categories(forLevel: level)
-        gather {
+    let owner: KeyOwner
+    private var context: ShardContext { owner.context }
+
+    /// The level of the keys that the owner answers from.
+    var applied: UInt16 { owner.withKeys { $0.keyspace.level } }
+    /// The level that the cluster has agreed on, as far as this version knows it.
+    private var agreed: UInt16 { min(context.control.featureLevel, KeyCommands.all.newestLevel) }
+    var isAgreed: Bool { applied >= agreed }
+
+    /// The level under which the next command will be applied.
+    var ofNextEntry: UInt16 {
+        guard let raised = owner.levelState.raised, raised.term == owner.replica.raft.term else { return applied }
+        return max(applied, raised.level)
+    }
+
+    static func level(of batch: ArraySlice<UInt8>) -> UInt16 {
+        batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.level ?? 1
+    }
+
+    /// Writes the agreed level to the log, unless it is there or on its way.
+    func raise() {
+        let (level, term, raised) = (agreed, owner.replica.raft.term, owner.levelState.raised)
+        guard level > applied, raised?.term != term || raised?.level != level else { return }
+        owner.levelState.raised = (term, level)
+        let addSettings = changedSettings(at: level)
+        owner.gather {
             $0.level(level)
-            if let newLimit { $0.memoryLimit(newLimit) }
-            if let newCategories { $0.categories(newCategories) }
+            addSettings?(&$0)
         }
         beginStream()
     }
@@ -33,54 +51,39 @@ extension KeyOwner {
     /// Begins a new stream of the message backlog. It must precede the first batch whenever writes begin or resume,
     /// because the log may have lost messages that the rooms have.
     func beginStream() {
-        guard acceptsWrites, levelOfNextEntry >= FeatureLevel.keyEffects else { return }
+        guard owner.acceptsWrites, ofNextEntry >= FeatureLevel.keyEffects else { return }
         let channels = StoredChannels(context.shared.namespaces, context.settings.channelNames)
-        gather { $0.stream(context.random.next(), channels) }
+        owner.gather { $0.stream(context.random.next(), channels) }
     }
 
-    /// The keys follow the rules that the cluster has agreed on, as far as this version knows them.
-    var hasAgreedLevel: Bool {
-        withKeys { $0.keyspace.level } >= min(context.control.featureLevel, KeyCommands.all.newestLevel)
+    /// Returns a function that writes the agreed settings which differ from those in the log, or nil if none does. A
+    /// setting that some replicas may not know at this level has to wait until `raise`.
+    func changedSettings(at level: UInt16) -> ((inout KeyEntryWriter) -> Void)? {
+        let (limit, categories) = (context.shared.keyMemory, context.shared.keyCategories.limited(to: level))
+        let isNewLimit = limit != owner.state.memoryLimit && limit.policy.level <= level
+        let areNewCategories = level >= FeatureLevel.keyCategories && categories != owner.state.keyspace.categories
+        guard isNewLimit || areNewCategories else { return nil }
+        return {
+            if isNewLimit { $0.memoryLimit(limit) }
+            if areNewCategories { $0.categories(categories) }
+        }
     }
 
-    /// The feature level under which the next command will be applied.
-    var levelOfNextEntry: UInt16 {
-        let known = withKeys { $0.keyspace.level }
-        return raisedLevel.map { $0.term == replica.raft.term ? max(known, $0.level) : known } ?? known
+    /// Returns false if the batches have to wait for their level. They are then kept until `takeEarly`.
+    func admit(_ message: PublishStream) -> Bool {
+        if owner.levelState.early.isEmpty, isInLog(levelOf: message.commands) { return true }
+        owner.levelState.early.removeAll { $0.relay == message.relay && $0.attempt < message.attempt }
+        owner.levelState.early.append(message)
+        return false
     }
 
-    /// Returns false if the batches need a higher feature level than the log will have before them.
-    func isInLog(levelOf batches: [ArraySlice<UInt8>]) -> Bool {
-        let known = withKeys { $0.keyspace.level }
-        guard known < KeyCommands.all.newestLevel else { return true }
-        raiseLevel(from: known)
-        let level = levelOfNextEntry
-        return level == KeyCommands.all.newestLevel || batches.allSatisfy { KeyOwner.level(of: $0) <= level }
+    /// Returns false if the batches need a higher level than the log will have before them.
+    private func isInLog(levelOf batches: [ArraySlice<UInt8>]) -> Bool {
+        guard applied < KeyCommands.all.newestLevel else { return true }
+        raise()
+        let level = ofNextEntry
+        return level == KeyCommands.all.newestLevel || batches.allSatisfy { KeyLevels.level(of: $0) <= level }
     }
 
-    static func level(of batch: ArraySlice<UInt8>) -> UInt16 {
-        batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }?.level ?? 1
-    }
-
-    /// Retries the batches that arrived before the log had their feature level.
-    func takeEarly() {
-        guard !early.streams.isEmpty || !early.reads.isEmpty else { return }
-        let batches = early
-        early = EarlyBatches()
-        for stream in batches.streams { take(stream) }
-        for read in batches.reads { if read.deadline <= now { timeOut(read) } else { take(read) } }
-    }
-
-    /// Returns the agreed limit if it differs from the one in the log. A policy that some replicas may not know has to
-    /// wait until `raiseLevel`.
-    func memoryLimit(forLevel level: UInt16) -> MemoryLimit? {
-        let limit = context.shared.keyMemory
-        return limit != state.memoryLimit && limit.policy.level <= level ? limit : nil
-    }
-
-    /// Returns the agreed categories if the log has others, and all replicas know what they are.
-    func categories(forLevel level: UInt16) -> KeyCategories? {
-        let categories = context.shared.keyCategories.limited(to: level)
-        return level >= FeatureLevel.keyCategories && categories != state.keyspace.categories ? categories : nil
-    }
+    func takeEarly() -> [PublishStream] { exchange(&owner.levelState.early, with: []) }
 }

@@ -6,46 +6,51 @@ import Primitives
 import Raft
 
 /// The owner of a partition of keys. It puts batches of commands into the log and answers them when they are applied.
-/// It answers read-only batches while it has a lease, or once a majority has confirmed that it still leads.
+/// `KeyReads` answers the read-only batches.
 final class KeyOwner: Owner {
     typealias Read = PendingKeyRead
 
+    /// When writes are answered (`keys.ack`). It is decided when an ownership begins.
+    private enum Answers {
+        /// Once a majority has them.
+        case committed
+        /// Not serving. Early answers were agreed on when this owner last configured the partition.
+        case earlyOnceServing
+        /// As soon as they are written on this node.
+        case early(Speculation)
+    }
+
+    /// A second state, which contains every entry that is written on this node. It is dropped when the ownership ends,
+    /// and never becomes part of the replicated state. A class, so that changing it copies nothing.
+    private final class Speculation {
+        var keys: KeyPartition
+        /// Entries that are applied to `keys` as soon as they are written here.
+        var unwritten: Deque<(index: LogIndex, data: [UInt8])> = []
+        /// The last entry that is written here.
+        var written: LogIndex = 0
+
+        init(_ keys: KeyPartition) { self.keys = keys }
+    }
+
     /// The keys of the partition.
     var state: KeyPartition
+    private var answers = Answers.committed
+    /// When to look next for a node that can take the keys over, because the agreed `keys.ack` has changed.
+    private var nextHandOver = Instant.zero
     private var openEntry: KeyEntryWriter?
-    private var reads = ConfirmedReads<Read>()
-    private var readClock = ReadClock()
+    var readState = KeyReads.State()
+    var levelState = KeyLevels.State()
+    var slow = SlowLane()
+    var longReplies = LongReplies()
     private var publisher: KeyPublisher
     /// Nil until the backlog has messages, and while writes are stopped.
     private var forwarder: MessageForwarder?
     /// Nil until keys have dependencies in this ownership.
     private var invalidator: DependentInvalidator?
-    private var longReplies = LongReplies()
-    /// Empty between reads. Keeps its memory.
-    private var probes = KeyProbes()
-    /// Only with `keys.ack = "owner"`: a second state, which contains every entry that is written on this node. The
-    /// owner answers from it before a majority has the entries. It is dropped when the ownership ends, and never
-    /// becomes part of the replicated state.
-    private var ahead: KeyPartition?
-    /// Entries that are applied to `ahead` as soon as they are written here.
-    private var unwritten: Deque<(index: LogIndex, data: [UInt8])> = []
-    /// The last entry that is written here.
-    private var written: LogIndex = 0
-    var slow = SlowLane()
-    /// The estimated effort of the entry that was proposed last. It has an index if it was made for the very state that
-    /// the entry will be applied to.
-    private var estimate: (index: LogIndex?, effort: Int) = (nil, 0)
     /// A script has been slow on the event loop in this turn, whose time is therefore out of date.
     private var staleTurn: Instant?
-    /// This ownership answers writes before a majority has them.
-    private var answersAhead = false
-    /// When to look next for a node that can take the keys over, because the agreed `keys.ack` has changed.
-    private var nextHandOver = Instant.zero
     /// A command to expire keys is in the log, but not applied yet.
     private var isExpiring = false
-    /// The feature level that this leader has put into the log, and the term in which it did so.
-    var raisedLevel: (term: Term, level: UInt16)?
-    var early = EarlyBatches()
     /// Relays that are to be forgotten by a command that is not applied yet.
     private var forgotten: [RelayID] = []
     /// The nodes whose clients cache keys.
@@ -59,6 +64,10 @@ final class KeyOwner: Owner {
         super.init(replica, context)
     }
 
+    var reads: KeyReads { KeyReads(owner: self) }
+    var levels: KeyLevels { KeyLevels(owner: self) }
+    private var ahead: Speculation? { if case .early(let speculation) = answers { speculation } else { nil } }
+
     /// Gives access to the keys in place. A computed property of `state` would copy all fields first.
     func withState<R>(_ body: (inout KeyPartition) -> R) -> R { body(&state) }
 
@@ -69,33 +78,26 @@ final class KeyOwner: Owner {
     override var isBegun: Bool { state.seed != 0 }
 
     override func configuration() -> [UInt8]? {
-        answersAhead = context.shared.answersKeysEarly
-        let newLimit = memoryLimit(forLevel: state.keyspace.level)
-        let newCategories = categories(forLevel: state.keyspace.level)
-        guard !isBegun || newLimit != nil || newCategories != nil || answersAhead else { return nil }
+        let isEarly = context.shared.answersKeysEarly
+        answers = isEarly ? .earlyOnceServing : .committed
+        let addSettings = levels.changedSettings(at: state.keyspace.level)
+        guard !isBegun || addSettings != nil || isEarly else { return nil }
         // Uses the time of the newest entry, because a new cluster does not know its time yet.
         var writer = KeyEntryWriter(timestamp: newestTime, randomSeed: context.random.next())
         if !isBegun { writer.begin(seed: context.random.next() | 1) }
-        if let newLimit { writer.memoryLimit(newLimit) }
-        if let newCategories { writer.categories(newCategories) }
-        if answersAhead { writer.takeOver() }
+        addSettings?(&writer)
+        if isEarly { writer.takeOver() }
         return writer.bytes
     }
 
     override func settingsChanged() {
-        beginStream()
-        let level = levelOfNextEntry
-        let (limit, categories) = (memoryLimit(forLevel: level), categories(forLevel: level))
-        guard limit != nil || categories != nil else { return }
-        gather {
-            if let limit { $0.memoryLimit(limit) }
-            if let categories { $0.categories(categories) }
-        }
+        levels.beginStream()
+        if let addSettings = levels.changedSettings(at: levels.ofNextEntry) { gather(addSettings) }
     }
 
     override func began() {
-        if answersAhead, acceptsWrites { ahead = state } else { answersAhead = false }
-        beginStream()
+        answers = if case .earlyOnceServing = answers, acceptsWrites { .early(Speculation(state)) } else { .committed }
+        levels.beginStream()
         if state.keyspace.level >= FeatureLevel.keyEffects { effects.removeAll(where: KeyPublisher.isSentOnce) }
     }
 
@@ -109,24 +111,22 @@ final class KeyOwner: Owner {
     override var fingerprint: UInt64 { withState { SplitMix64.mix(SplitMix64.mix($0.now) ^ $0.keyspace.version) | 1 } }
 
     override func finishWrites() -> Bool {
-        guard super.finishWrites(), unwritten.isEmpty, !slow.isBusy else { return false }
-        for stream in early.streams { streams.interrupt(stream.relay) }
-        (ahead, answersAhead, invalidator, early.streams) = (nil, false, nil, [])
+        guard super.finishWrites(), ahead?.unwritten.isEmpty ?? true, !slow.isBusy else { return false }
+        for stream in levels.takeEarly() { streams.interrupt(stream.relay) }
+        (answers, invalidator) = (.committed, nil)
         state.gathersChanges = !trackers.isEmpty
         return true
     }
 
     override func historyWasReset() {
-        readClock.forgetHorizon()
+        readState.historyWasReset()
         let doubt = KeysChanged(partition: partition, changes: .everything)
         for node in trackers { context.send(.keysChanged(doubt), to: node) }
     }
 
     override func ended() {
         context.counters.keyEntriesUnconfirmed += unconfirmed
-        ahead = nil
-        unwritten.removeAll()
-        written = 0
+        if answersEarly { answers = .earlyOnceServing }
         isExpiring = false
         forgotten = []
         longReplies = LongReplies()
@@ -134,23 +134,20 @@ final class KeyOwner: Owner {
         historyWasReset()
         trackers = []
         state.gathersChanges = false
-        let waiting = reads.all + early.reads + readClock.waiting + slow.endOwnership()
-        readClock = ReadClock()
-        estimate = (nil, 0)
+        let waiting = exchange(&readState, with: KeyReads.State()).all + slow.endOwnership()
+        _ = levels.takeEarly()
         publisher.dropAll()
         (invalidator, forwarder) = (nil, nil)
-        reads = ConfirmedReads()
-        early = EarlyBatches()
         // A relay repeats its request by itself. A hub's read is only known here, so it is passed on.
-        for read in waiting { if case .hub = read.requester { refuse(read) } }
+        for read in waiting { if case .hub = read.requester { reads.refuse(read) } }
     }
 
     /// The number of entries that were answered, but are not known to be on a majority.
-    var unconfirmed: UInt64 { (ahead?.applied ?? 0) - min(ahead?.applied ?? 0, state.applied) }
+    var unconfirmed: UInt64 { ahead.map { $0.keys.applied - min($0.keys.applied, state.applied) } ?? 0 }
 
-    /// Gives in-place access to the state that the owner answers from: `ahead` if it exists, otherwise `state`.
+    /// Gives in-place access to the state that the owner answers from: the speculative one, or else `state`.
     func withKeys<R>(_ body: (inout KeyPartition) -> R) -> R {
-        if ahead != nil { return body(&ahead!) }
+        if case .early(let ahead) = answers { return body(&ahead.keys) }
         return body(&state)
     }
 
@@ -186,31 +183,28 @@ final class KeyOwner: Owner {
         return writer.bytes
     }
 
-    override var entriesInFlight: UInt64 { ahead == nil ? super.entriesInFlight : UInt64(unwritten.count) }
+    override var entriesInFlight: UInt64 { ahead.map { UInt64($0.unwritten.count) } ?? super.entriesInFlight }
 
-    override var isPaused: Bool { staleTurn == now || slow.holdsBackWrites(applied: withState { $0.applied }) }
+    override var isPaused: Bool { staleTurn == now || slow.delaysWrites(applied: withState { $0.applied }) }
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
         if context.settings.planted != .stampOnArrival { KeyEntryWriter.setTime(timeOfEntry(), of: &entry) }
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
-        estimate = (nil, effort)
+        slow.estimate = (nil, effort)
         return length < entry.count ? KeyEntryWriter.split(&entry, at: length, randomSeed: context.random.next()) : nil
     }
 
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
         guard isServing else { return }
-        if withKeys({ $0.applied }) + 1 == index { estimate.index = index }
-        slow.noteProposed(index, isSlow: estimate.effort >= context.settings.slowElements, isLast: !hasQueued)
-        if ahead != nil { unwritten.append((index, data)) }
+        if withKeys({ $0.applied }) + 1 == index { slow.estimate.index = index }
+        slow.noteProposed(index, isSlow: slow.estimate.effort >= context.settings.slowElements, isLast: !hasQueued)
+        ahead?.unwritten.append((index, data))
     }
 
     override func take(_ message: PublishStream) {
-        guard early.streams.isEmpty, isInLog(levelOf: message.commands) else {
-            early.streams.removeAll { $0.relay == message.relay && $0.attempt < message.attempt }
-            return early.streams.append(message)
-        }
+        guard levels.admit(message) else { return }
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that
         // jumped.
         if !withState({ $0.remembersRelays }) { housekeepRelays() }
@@ -230,8 +224,8 @@ final class KeyOwner: Owner {
     /// Writes a batch to the log, applies it and returns its outcome, all within the call. Returns nil, and has not run
     /// it, if anything is in flight that this batch would have to wait for or could share a write with.
     func writeAlone(_ batch: [UInt8], from relay: KeyRelay, to log: any DirectLog) -> KeyOutcome? {
-        guard openEntry == nil, !hasQueued, ahead == nil, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
-            hasAgreedLevel, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused,
+        guard openEntry == nil, !hasQueued, !answersEarly, trackers.isEmpty, !replica.isDirty, !context.hold.isActive,
+            levels.isAgreed, let sequence = relay.nextIfEmpty, withState({ $0.remembersRelays }), !isPaused,
             acceptsWrites
         else { return nil }
         // The reply may have to wait for invalidations in other partitions.
@@ -279,7 +273,8 @@ final class KeyOwner: Owner {
         if entry.data.first == CopyCommand.marker { return entry.data != CopyCommand.endLoad.encoded }
         let limit = context.settings.slowElements
         let effort =
-            estimate.index == entry.index ? estimate.effort : withState { $0.effort(ofEntry: entry.data, limit: limit) }
+            slow.estimate.index == entry.index
+            ? slow.estimate.effort : withState { $0.effort(ofEntry: entry.data, limit: limit) }
         replica.saver.noteApplied(effort: effort)
         return effort < limit
     }
@@ -295,21 +290,21 @@ final class KeyOwner: Owner {
         reportChanges(by: entry.data)
     }
 
-    /// Applies the entries up to `index`, which are written on this node, to `ahead` and answers them. When they are
-    /// committed, they are applied again to the replicated state.
+    /// Applies the entries up to `index`, which are written on this node, to the speculative state and answers them.
+    /// When they are committed, they are applied again to the replicated state.
     func runAhead(written index: LogIndex = 0) {
-        guard !unwritten.isEmpty, isServing, replica.raft.role == .leader else { return }
-        written = max(written, index)
+        guard let ahead, !ahead.unwritten.isEmpty, isServing, replica.raft.role == .leader else { return }
+        ahead.written = max(ahead.written, index)
         defer { effects.removeAll(keepingCapacity: true) }
-        while let entry = unwritten.first, entry.index <= written, !slow.isBusy {
-            unwritten.removeFirst()
+        while let entry = ahead.unwritten.first, entry.index <= ahead.written, !slow.isBusy {
+            ahead.unwritten.removeFirst()
             let limit = context.settings.slowElements
             if withKeys({ $0.effort(ofEntry: entry.data, limit: limit) }) >= limit {
                 begin(slow: .ahead(index: entry.index, data: entry.data))
                 break
             }
             do throws(DecodeError) {
-                try ahead?.apply(index: entry.index, data: entry.data, into: &effects)
+                try ahead.keys.apply(index: entry.index, data: entry.data, into: &effects)
             } catch {
                 return replica.fail(at: entry.index, "command: \(error)")
             }
@@ -320,26 +315,12 @@ final class KeyOwner: Owner {
         serveReads([])
     }
 
-    /// Answers a slow command whose state was adopted. The broker answers a committed entry, like all others.
-    func answer(_ command: SlowCommand) {
-        switch command.work {
-        case .committed(let entry):
-            replica.saver.noteApplied(effort: Int((now - slow.began).milliseconds) * SlowCommand.effortPerMillisecond)
-            freeGarbage(of: &state)
-            effects = command.effects
-            reportChanges(by: entry.data)
-        case .ahead(_, let data):
-            withKeys(freeGarbage)
-            reportChanges(by: data)
-            report(command.effects)
-        case .read(let read, _): reply(command.outcome, to: read)
-        }
-    }
-
     // MARK: Answers
 
-    override var answersEarly: Bool { ahead != nil }
+    override var answersEarly: Bool { if case .early = answers { true } else { false } }
     override func sendResults() { report(effects) }
+    override func closeReads() { reads.close() }
+    override func serveReads(_ answers: [ReadState]) { reads.serve(answers) }
 
     private func notingFlushes(_ effects: [KeyPartition.Effect]) -> [KeyPartition.Effect] {
         effects.count > 1 && context.control.featureLevel >= FeatureLevel.scriptAudit
@@ -407,36 +388,20 @@ final class KeyOwner: Owner {
         // The result `.waits` has to arrive before the reply to the blocked command.
         for var message in outgoing.results {
             guard let node = streams.node(of: message.relay) else { continue }
-            if node != context.settings.node {
-                let waiting =
-                    context.control.featureLevel >= FeatureLevel.linkShedding
-                    ? context.links.bytesWaiting(for: node) : 0
-                for (row, result) in message.results.enumerated() {
-                    let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
-                    guard isDeferred || !result.outcome.fitsFrame else { continue }
-                    let name = LongReplies.Name(relay: message.relay, isRead: false, number: result.sequence)
-                    let isKept = keep(result.outcome, as: name)
-                    if isKept || !result.outcome.fitsFrame { message.results[row].outcome = .unknown }
-                }
-            }
+            if node != context.settings.node { longReplies.fit(&message, for: node, context) }
             context.send(.keyResults(message), to: node)
         }
         for var message in outgoing.served {
             // The owner's streams may not know the relay yet, or its `hello` batch may not be applied yet.
-            let home = (ahead ?? state).node(of: message.relay).map { NodeID($0) }
+            let home = withKeys { $0.node(of: message.relay) }.map { NodeID($0) }
             guard let node = home ?? streams.node(of: message.relay) else { continue }
             if node != context.settings.node {
                 for row in message.replies.indices where message.replies[row].bytes.count > PeerFrame.repliesLimit {
-                    message.replies[row].bytes = KeyOwner.errors(1, "the reply is too long to pass between nodes")
+                    message.replies[row].bytes = LongReplies.errors(1, "the reply is too long to pass between nodes")
                 }
             }
             context.send(.keyServed(message), to: node)
         }
-    }
-
-    /// Returns `count` error replies.
-    private static func errors(_ count: Int, _ text: String) -> [UInt8] {
-        Array(repeatElement(Array("-ERR \(text)\r\n".utf8), count: count).joined())
     }
 
     // MARK: Clients that cache keys
@@ -450,7 +415,7 @@ final class KeyOwner: Owner {
 
     /// Tells the nodes whose clients cache keys what an entry has changed. Called when the entry is applied to the
     /// state that reads see, and before its results are sent: a node must know whose batch made the changes.
-    func reportChanges(by entry: [UInt8]) {
+    private func reportChanges(by entry: [UInt8]) {
         guard !trackers.isEmpty, let changes = withKeys({ $0.takeChanges() }) else { return }
         var message = KeysChanged(partition: partition, changes: changes)
         if !changes.hasIndirectChanges, let batch = KeyEntryWriter.onlyBatch(of: entry) {
@@ -465,24 +430,23 @@ final class KeyOwner: Owner {
 
     /// Expires keys and blocked commands, and forgets the blocked commands of nodes that are gone.
     override func housekeep() {
-        // If the request to the majority is lost, the heartbeats repeat it.
-        for read in reads.removeAll(where: { $0.deadline <= now }) + slow.takeOverdue(at: now) { timeOut(read) }
-        for read in readClock.takeOverdue(at: now) { timeOut(read) }
+        reads.timeOutOverdue()
         longReplies.expire(at: now)
         guard isServing else { return }
         release(publisher.takeOverdue(at: now))
         neededForwarder()?.tick()
         guard acceptsWrites else { return }
         // The entry for these reads may have got an earlier time, because the cluster's clock was corrected.
-        if !readClock.waiting.isEmpty { advanceLogTime() }
+        if readState.awaitsLogTime { reads.advanceLogTime() }
         if hasOpenEntry { replica.mark() }
         if withState({ $0.remembersRelays }) { housekeepRelays() }
         if !isExpiring, hasDeadline(by: time) {
             isExpiring = true
             gather { $0.expire() }
         }
-        raiseLevel(from: withKeys { $0.keyspace.level })
-        takeEarly()
+        levels.raise()
+        for stream in levels.takeEarly() { take(stream) }
+        reads.retryEarly()
         handOverIfOutdated()
         for peer in context.peers where !peer.isUp && now - peer.lastHeard > context.settings.waiterLease {
             let gone = withKeys { $0.relays(of: peer.id.rawValue) }
@@ -495,7 +459,7 @@ final class KeyOwner: Owner {
 
     /// How writes are answered is decided when an ownership begins. After a change, it goes to another node once.
     private func handOverIfOutdated() {
-        guard answersAhead != context.shared.answersKeysEarly, now >= nextHandOver else { return }
+        guard answersEarly != context.shared.answersKeysEarly, now >= nextHandOver else { return }
         nextHandOver = now + context.settings.rebalanceInterval
         guard let target = context.successor(of: replica)?.id else { return }
         replica.raft.transferLeadership(to: target)
@@ -508,193 +472,58 @@ final class KeyOwner: Owner {
         noteHousekeeping()
     }
 
-    // MARK: Reads
+    // MARK: Slow commands
 
-    /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
-    func readInline(_ batch: [UInt8], from relay: RelayID, at instant: Instant?) -> KeyOutcome? {
-        guard !slow.isBusy, hasAgreedLevel, replica.raft.leadsAlone || holdsLease(at: instant),
-            !isSlow(batch: batch[...])
-        else { return nil }
-        let time = time
-        if batch.withUnsafeBytes({ batch in withKeys { readClock.mustWait(batch, at: time, &$0) } }) { return nil }
-        meter.count(1, bytes: batch.count)
-        context.busyNames.sample(batch: batch[...], partition)
-        return batch.withUnsafeBytes { batch in
-            withKeys { keys in
-                // Only a pipeline has several keys whose lookups could overlap.
-                if batch.count > 128, keys.isWorthProbing {
-                    keys.note(batch, in: &probes)
-                    keys.prefetch(&probes)
-                }
-                return try? keys.read(batch, from: relay, now: time)
-            }
+    /// Must not be called while a slow command runs: estimating a script needs the interpreter that the command may be
+    /// using.
+    func effort(ofBatch batch: ArraySlice<UInt8>) -> Int {
+        let limit = context.settings.slowElements
+        return batch.withUnsafeBytes { batch in withKeys { $0.effort(ofBatch: batch, limit: limit) } }
+    }
+
+    func begin(slow work: SlowCommand.Work) {
+        let keys = if case .committed = work { state } else { withKeys { $0 } }
+        let command = SlowCommand(work, of: replica.group, on: keys, at: now)
+        slow.begin(command)
+        context.counters.slowCommands += 1
+        context.outbox.storage.append(.runSlowCommand(command))
+    }
+
+    /// Adopts the state that the command has produced. Returns false if that state is outdated.
+    func adopt(_ command: SlowCommand) -> Bool {
+        let isCurrent = slow.finish(command)
+        var keys = command.takeState()
+        if isCurrent {
+            let gathersChanges = withKeys { $0.gathersChanges }
+            if case .committed = command.work { swap(&state, &keys) } else { withKeys { swap(&$0, &keys) } }
+            // Clients may have started or stopped caching keys in the meantime.
+            withKeys { $0.gathersChanges = gathersChanges }
+        }
+        // The former state has the last references to all that the command has removed.
+        context.outbox.storage.append(.free(Garbage(consume keys)))
+        return isCurrent
+    }
+
+    /// Answers a slow command whose state was adopted. The broker answers a committed entry, like all others.
+    func answer(_ command: SlowCommand) {
+        switch command.work {
+        case .committed(let entry):
+            replica.saver.noteApplied(
+                effort: Int((now - command.began).milliseconds) * SlowCommand.effortPerMillisecond
+            )
+            freeGarbage(of: &state)
+            effects = command.effects
+            reportChanges(by: entry.data)
+        case .ahead(_, let data):
+            withKeys(freeGarbage)
+            reportChanges(by: data)
+            report(command.effects)
+        case .read(let read, _): reads.reply(command.outcome, to: read)
         }
     }
 
-    private func holdsLease(at instant: Instant?) -> Bool {
-        guard let instant else { return false }
-        let certainty = replica.raft.useLease(at: instant)
-        if certainty == .renewing { replica.mark() }
-        return certainty != .none
-    }
-
-    /// Answers the read once a majority has confirmed that this replica still leads.
-    func take(_ read: Read) {
-        if read.batch.first == KeyBatch.Kind.part.rawValue { return reply(part(for: read), to: read.requester) }
-        if slow.isBusy || !slow.reads.isEmpty, slow.contains(read) { return }
-        let pending = reads.count + early.reads.count + slow.reads.count + readClock.waiting.count
-        guard pending < context.settings.pendingFetches else {
-            switch read.requester {
-            case .relay(let node, let token): context.send(reply(.busy, token), to: node)
-            case .hub(let hub, let token): context.answer(token, .failure(.busy), to: hub)
-            }
-            return
-        }
-        let level = withKeys { $0.keyspace.level }
-        guard level == KeyCommands.all.newestLevel || KeyOwner.level(of: read.batch) <= level else {
-            var read = read
-            // By then, a relay has asked again.
-            read.deadline = min(read.deadline, now + context.settings.resendAfter)
-            return early.reads.append(read)
-        }
-        meter.count(1, bytes: read.batch.count)
-        context.busyNames.sample(batch: read.batch, partition)
-        // Reads of the same turn share one request to the majority.
-        if reads.join(read) { return }
-        guard reads.ask(read, &replica.raft) else { return refuse(read) }
-        replica.mark()
-    }
-
-    func timeOut(_ read: Read) {
-        if case .hub(let hub, let token) = read.requester { context.answer(token, .failure(.timeout), to: hub) }
-    }
-
-    private func reply(_ status: KeyReadReply.Status, _ token: UInt64) -> PeerMessage {
-        .keyReadReply(KeyReadReply(partition: partition, token: token, status: status))
-    }
-
-    /// This replica does not lead, so it cannot answer the read.
-    private func refuse(_ read: Read) {
-        switch read.requester {
-        case .relay(let node, let token): context.send(reply(.notOwner(nil), token), to: node)
-        case .hub(let hub, let token): context.relays[keys: partition]?.read(read.batch, hub: hub, token: token)
-        }
-    }
-
-    override func closeReads() { reads.close() }
-
-    override func serveReads(_ answers: [ReadState]) {
-        guard !reads.isEmpty || !slow.reads.isEmpty || !readClock.waiting.isEmpty else { return }
-        reads.note(answers)
-        guard !slow.isBusy else { return }
-        serveQuickReads()
-        beginSlowRead()
-    }
-
-    /// Answers the reads that are confirmed, and queues those that are slow.
-    func serveQuickReads() {
-        for read in readClock.takeReady(logTime: newestTime) { run(read) }
-        // Only the owner answers, and only what it has applied. So reads need not wait for entries that are committed
-        // after a slow one, which may be slow as well.
-        let ready = reads.takeReady(applied: .max)
-        var probedTo = 0
-        for position in ready.indices {
-            if position == probedTo { probedTo = prefetch(ready[position...]) }
-            answer(ready[position].read, confirmedAt: ready[position].index)
-        }
-    }
-
-    /// Prefetches the keys of the first reads. Returns the index of the first read that was not prefetched.
-    private func prefetch(_ rows: ArraySlice<(read: Read, index: LogIndex)>) -> Int {
-        withKeys { keys in
-            guard keys.isWorthProbing else { return rows.endIndex }
-            var position = rows.startIndex
-            while position < rows.endIndex, !probes.isFull {
-                rows[position].read.batch.withUnsafeBytes { keys.note($0, in: &probes) }
-                position += 1
-            }
-            keys.prefetch(&probes)
-            return position
-        }
-    }
-
-    private func answer(_ read: Read, confirmedAt index: LogIndex) {
-        guard let outcome = ReplicationQuery.answer(read.batch, confirmedAt: index, by: self) else { return run(read) }
-        reply(outcome, to: read.requester)
-    }
-
-    /// Returns the time at which the read runs, or nil if it has to wait for the log.
-    func admit(_ read: Read) -> Timestamp? {
-        let (time, deadline) = (time, now + context.settings.requestTimeout)
-        // A standby cannot advance its log. Like a Redis replica, it hides expired keys by its own clock.
-        if !acceptsWrites || context.settings.planted == .readAheadOfLog { return time }
-        if let time = withKeys({ readClock.admit(read, at: time, until: deadline, &$0) }) { return time }
-        advanceLogTime()
-        return nil
-    }
-
-    /// Makes sure that an entry with the current time follows. Any entry that has not been proposed yet serves this
-    /// purpose.
-    private func advanceLogTime() { if !hasOpenEntry, !hasQueued { gather { $0.expire() } } }
-
-    private func run(_ read: Read) {
-        guard !isSlow(batch: read.batch) else { return slow.add(read, until: now + context.settings.requestTimeout) }
-        guard let time = admit(read) else { return }
-        // This node can decode what its own RESP server has encoded. A peer of another version may send a batch that it
-        // cannot decode, and gets the outcome `.unknown`.
-        let outcome = read.batch.withUnsafeBytes { batch in
-            withKeys { try? $0.read(batch, from: read.relay, now: time) }
-        }
-        reply(outcome ?? .unknown, to: read)
-    }
-
-    private func reply(_ outcome: KeyOutcome, to read: Read) {
-        var outcome = outcome
-        if case .relay(let node, let token) = read.requester, node != context.settings.node, goesInParts(outcome, read)
-        {
-            if keep(outcome, as: LongReplies.Name(relay: read.relay, isRead: true, number: token)) {
-                outcome = .unknown
-            } else if !outcome.fitsFrame {
-                let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
-                let text = "\(outcome.byteCount) bytes of replies are too many to pass between nodes at once"
-                outcome = .replied(KeyOwner.errors(batch?.items.count ?? 0, text))
-            }
-        }
-        reply(outcome, to: read.requester)
-    }
-
-    private func goesInParts(_ outcome: KeyOutcome, _ read: Read) -> Bool {
-        guard outcome.byteCount > LongReplies.wholeReadBytes else { return false }
-        return !outcome.fitsFrame
-            || context.control.featureLevel >= FeatureLevel.sizedReplyParts
-                && read.batch.first == KeyBatch.Kind.commands.rawValue
-    }
-
-    private func reply(_ outcome: KeyOutcome, to requester: Read.Requester) {
-        switch requester {
-        case .relay(let node, let token): context.send(reply(.ok(outcome), token), to: node)
-        case .hub(let hub, let token): context.answer(token, .success(outcome), to: hub)
-        }
-    }
-
-    /// Keeps replies that are too long for a frame, so that the relay can fetch them. Returns false if that is not
-    /// possible.
-    private func keep(_ outcome: KeyOutcome, as name: LongReplies.Name) -> Bool {
-        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else {
-            return false
-        }
-        return longReplies.keep(bytes, as: name, at: now)
-    }
-
-    private func part(for read: Read) -> KeyOutcome {
-        let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
-        guard let tickets = batch?.tickets, tickets.count >= 2 else { return .unknown }
-        let name = LongReplies.Name(relay: read.relay, isRead: tickets[0] == 1, number: tickets[1])
-        guard tickets.count >= 3 else {
-            longReplies.remove(name)
-            return .replied([])
-        }
-        let part = longReplies.part(of: name, from: Int(clamping: tickets[2]), isSized: tickets.count > 3, at: now)
-        return part.map { .replied($0) } ?? .unknown
+    /// Lets another thread free the large values that the last entry has removed.
+    private func freeGarbage(of keys: inout KeyPartition) {
+        if let values = keys.takeGarbage() { context.outbox.storage.append(.free(Garbage(values))) }
     }
 }

@@ -32,33 +32,77 @@ struct LongReplies {
     private var rows: [Name: Row] = [:]
     private var byteCount = 0
 
-    /// Returns false if the memory limit is reached. A relay that repeats its read gets the first replies, because it
-    /// may have some parts of them already. Replies that could also be sent whole leave half of the capacity to those
-    /// that cannot.
-    mutating func keep(_ bytes: [UInt8], as name: Name, at now: Instant) -> Bool {
+    /// Returns `count` error replies.
+    static func errors(_ count: Int, _ text: String) -> [UInt8] {
+        Array(repeatElement(Array("-ERR \(text)\r\n".utf8), count: count).joined())
+    }
+
+    /// Takes the replies that have to be fetched out of the results for another node.
+    mutating func fit(_ message: inout KeyResults, for node: NodeID, _ context: ShardContext) {
+        let sheds = context.control.featureLevel >= FeatureLevel.linkShedding
+        let waiting = sheds ? context.links.bytesWaiting(for: node) : 0
+        for (row, result) in message.results.enumerated() {
+            let isDeferred = context.settings.link.defersReply(bytes: result.outcome.byteCount, behind: waiting)
+            guard isDeferred || !result.outcome.fitsFrame else { continue }
+            let name = Name(relay: message.relay, isRead: false, number: result.sequence)
+            let isKept = keep(result.outcome, as: name, context)
+            if isKept || !result.outcome.fitsFrame { message.results[row].outcome = .unknown }
+        }
+    }
+
+    /// Returns the outcome to send for the read of another node: `.unknown` if its replies have to be fetched.
+    mutating func fit(_ outcome: KeyOutcome, of read: PendingKeyRead, token: UInt64, _ context: ShardContext)
+        -> KeyOutcome
+    {
+        guard outcome.byteCount > LongReplies.wholeReadBytes else { return outcome }
+        let hasSizedParts = context.control.featureLevel >= FeatureLevel.sizedReplyParts
+        if outcome.fitsFrame, !hasSizedParts || read.batch.first != KeyBatch.Kind.commands.rawValue { return outcome }
+        if keep(outcome, as: Name(relay: read.relay, isRead: true, number: token), context) { return .unknown }
+        if outcome.fitsFrame { return outcome }
+        let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
+        let text = "\(outcome.byteCount) bytes of replies are too many to pass between nodes at once"
+        return .replied(LongReplies.errors(batch?.items.count ?? 0, text))
+    }
+
+    /// Returns false if relays cannot fetch parts yet, or the memory limit is reached. A relay that repeats its read
+    /// gets the first replies, because it may have some parts of them already. Replies that could also be sent whole
+    /// leave half of the capacity to those that cannot.
+    private mutating func keep(_ outcome: KeyOutcome, as name: Name, _ context: ShardContext) -> Bool {
+        guard context.control.featureLevel >= FeatureLevel.largeCommands, case .replied(let bytes) = outcome else {
+            return false
+        }
         if rows[name] != nil {
-            rows[name]!.usedAt = now
+            rows[name]!.usedAt = context.now
             return true
         }
         let limit = bytes.count <= PeerFrame.repliesLimit ? LongReplies.byteLimit / 2 : LongReplies.byteLimit
         guard byteCount + bytes.count <= limit else { return false }
         byteCount += bytes.count
-        rows[name] = Row(bytes: bytes, usedAt: now)
+        rows[name] = Row(bytes: bytes, usedAt: context.now)
         return true
     }
 
-    /// Returns the part that begins at `offset`, or nil if the replies are not here.
-    mutating func part(of name: Name, from offset: Int, isSized: Bool, at now: Instant) -> [UInt8]? {
-        guard let bytes = rows[name]?.bytes, offset <= bytes.count else { return nil }
+    /// Answers a relay's request for a part, or its release of the replies. See `LongReplyParts`.
+    mutating func part(for read: PendingKeyRead, at now: Instant) -> KeyOutcome {
+        let batch = read.batch.withUnsafeBytes { try? KeyBatch(decoding: $0) }
+        guard let tickets = batch?.tickets, tickets.count >= 2 else { return .unknown }
+        let name = Name(relay: read.relay, isRead: tickets[0] == 1, number: tickets[1])
+        guard tickets.count >= 3 else {
+            remove(name)
+            return .replied([])
+        }
+        let offset = Int(clamping: tickets[2])
+        guard let bytes = rows[name]?.bytes, offset <= bytes.count else { return .unknown }
         rows[name]?.usedAt = now
-        guard isSized else { return Array(bytes[offset...].prefix(LongReplies.partBytes)) }
+        let isSized = tickets.count > 3
+        guard isSized else { return .replied(Array(bytes[offset...].prefix(LongReplies.partBytes))) }
         var part = ByteWriter(capacity: LongReplies.sizedPartBytes + 8)
         part.writeRaw(bytes[offset...].prefix(LongReplies.sizedPartBytes))
         part.write(UInt64(bytes.count))
-        return part.bytes
+        return .replied(part.bytes)
     }
 
-    mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
+    private mutating func remove(_ name: Name) { byteCount -= rows.removeValue(forKey: name)?.bytes.count ?? 0 }
 
     mutating func expire(at now: Instant) {
         assert(!rows.isEmpty || byteCount == 0, "only stored replies count against the limit")

@@ -21,6 +21,7 @@ package final class SlowCommand: @unchecked Sendable {
 
     let group: GroupID
     let work: Work
+    let began: Instant
     private var state: KeyPartition?
     private(set) var effects: [KeyPartition.Effect] = []
     /// The answer to a read.
@@ -28,10 +29,8 @@ package final class SlowCommand: @unchecked Sendable {
     /// The entry cannot be applied.
     private(set) var failure: DecodeError?
 
-    init(_ work: Work, of group: GroupID, on state: KeyPartition) {
-        self.group = group
-        self.work = work
-        self.state = state
+    init(_ work: Work, of group: GroupID, on state: KeyPartition, at now: Instant) {
+        (self.work, self.group, self.state, began) = (work, group, state, now)
     }
 
     package func run() {

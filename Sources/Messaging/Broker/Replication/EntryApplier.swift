@@ -71,7 +71,7 @@ final class EntryApplier {
     /// Resumes a partition after a slow command. Quick reads go next, and slow reads alternate with entries, so that a
     /// client that repeats a slow command cannot monopolize the partition.
     func resume(after command: SlowCommand) {
-        guard let replica = context.replicas[command.group], let keys = replica.keyOwner, keys.slow.running === command
+        guard let replica = context.replicas[command.group], let keys = replica.keyOwner, keys.slow.isRunning(command)
         else { return context.outbox.storage.append(.free(Garbage(command.takeState()))) }
         if keys.adopt(command) {
             if let failure = command.failure {
@@ -83,12 +83,12 @@ final class EntryApplier {
                 applied(upTo: entry, replica)
             }
         }
-        keys.serveQuickReads()
+        keys.reads.serveQuick()
         var entries: [Entry] = []
         swap(&entries, &keys.slow.entries)
         if !replica.isFaulty { apply(entries, to: replica) }
         keys.runAhead()
-        keys.beginSlowRead()
+        keys.reads.beginSlow()
         replica.mark()
     }
 

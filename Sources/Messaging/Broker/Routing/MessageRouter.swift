@@ -119,7 +119,7 @@ final class MessageRouter {
         case .keyRead(let read):
             if let owner = context.replicas.keyOwner(serving: read.partition) {
                 let requester = KeyOwner.Read.Requester.relay(node, token: read.token)
-                owner.take(KeyOwner.Read(requester: requester, relay: read.relay, batch: read.batch))
+                owner.reads.take(KeyOwner.Read(requester: requester, relay: read.relay, batch: read.batch))
             } else {
                 let status = KeyReadReply.Status.notOwner(otherOwner(read.partition))
                 let reply = KeyReadReply(partition: read.partition, token: read.token, status: status)
