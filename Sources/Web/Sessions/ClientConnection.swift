@@ -291,7 +291,7 @@ package final class ClientConnection: ByteStreamHandler {
             end(waitsForPeer: false)
             return isAnswering
         case .session(let session):
-            session.close(session.dialect.farewell, waitsForPeer: false)
+            session.close(session.farewell, waitsForPeer: false)
             return true
         case .closing where stream.queuedBytes > 0:
             stream.close()
@@ -303,7 +303,7 @@ package final class ClientConnection: ByteStreamHandler {
     func stop() {
         switch state {
         case .http: end(waitsForPeer: false)
-        case .session(let session): session.close(session.dialect.farewell)
+        case .session(let session): session.close(session.farewell)
         case .closing, .closed: break
         }
     }

@@ -253,7 +253,7 @@ package final class ClientEdge {
         dispatcher.announceShedMessages()
         deferred.runResumes()
         if !drainNotices.isEmpty, !broker.isBackedUp {
-            for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.dialect.announceCapacity() }
+            for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.announceCapacity() }
         }
         presence.sendBacklog()
         rosterMaps.tick()
@@ -302,17 +302,17 @@ package final class ClientEdge {
             if case .failure(let error) = result { diagnostics.publishFailed(error, of: sessions[token.session]) }
             if let session = sessions[token.session] {
                 if case .failure(.busy) = result { drainNotices.noteRefusal(of: session.id) }
-                session.dialect.published(token.command, result)
+                session.published(token.command, result)
                 session.answered()
             } else {
                 sessions.apiCaller(of: token.session)?.take(.published(result), to: token.command)
             }
         case .subscribed(let token, let room, let result):
             guard let session = sessions[token.session], session.settle(token.command, room) else { return }
-            session.dialect.joined(token.command, room, result)
+            session.dialect?.joined(token.command, room, result)
         case .history(let token, _, let result):
             if let session = sessions[token.session] {
-                session.dialect.historyAnswered(token.command, result)
+                session.historyAnswered(token.command, result)
                 session.answered()
             } else {
                 sessions.apiCaller(of: token.session)?.take(.history(result), to: token.command)
@@ -322,7 +322,7 @@ package final class ClientEdge {
         case .presenceChanged(let room, let events, let watchers): presence.announce(events, in: room, to: watchers)
         case .presenceAnswered(let token, let result):
             if let session = sessions[token.session] {
-                session.dialect.presenceAnswered(token.command, result)
+                session.presenceAnswered(token.command, result)
                 session.answered()
             } else {
                 sessions.apiCaller(of: token.session)?.take(.presence(result), to: token.command)
@@ -333,7 +333,7 @@ package final class ClientEdge {
             pusherCounts.apply(events, toRoster: serial)
         case .channels(let token, let result):
             if let session = sessions[token.session] {
-                session.dialect.tableWasRead(token.command, result)
+                session.tableWasRead(token.command, result)
                 session.answered()
             } else {
                 sessions.apiCaller(of: token.session)?.take(.channels(result), to: token.command)

@@ -58,7 +58,7 @@ extension ClientSession {
             report(membership, isEnd: true, more: ClientSession.member("reason", reason.description.utf8))
         }
         guard membership.stay == .keyed else { return }
-        let key = dialect.connectionID
+        let key = connectionID
         edge.rooms.change(
             .nobody,
             RoomPass(exempt: .departure, membership.name),
@@ -69,7 +69,7 @@ extension ClientSession {
 
     private final func report(_ membership: Membership?, isEnd: Bool, more: [UInt8] = []) {
         guard let room = edge.configuration.lifecycleRoom else { return }
-        let client = dialect.connectionID
+        let client = connectionID
         var details = membership.map { ClientSession.member("channel", $0.name.bytes) } ?? []
         details += ClientSession.member("client", client) + ClientSession.member("user", identity.user)
         details += ClientSession.member("node", edge.configuration.nodeName.utf8)

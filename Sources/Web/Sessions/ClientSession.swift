@@ -9,7 +9,7 @@ import WebSocket
 
 /// What all sessions share, whatever their protocol and transport: rooms, the outbound queue, backpressure, the
 /// heartbeat and closing. A protocol is a subclass that conforms to `SessionProtocol`.
-class ClientSession {
+class ClientSession: SessionDefaults {
     /// Refers back to the session until the connection ends.
     final let connection: ClientConnection
     final let id: SessionID
@@ -35,7 +35,7 @@ class ClientSession {
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
     /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
     private(set) final var outstanding: Int32 = 0
-    /// The namespace with the tightest heartbeat, or -1 if that of the node is.
+    /// The index of the namespace whose heartbeat the session uses. -1 means that it uses the node's heartbeat.
     private final var heartbeatRow: Int32 = -1
     private final let handshake: Stopwatch
     /// The connection has been reported to the lifecycle room.
@@ -51,13 +51,16 @@ class ClientSession {
         identity = client.identity
         form = connection.edge.dispatcher.forms.form(encoding, link.framing)
         handshake = Stopwatch(startedAt: link.request.receivedAt)
+        super.init()
         extras.assign(id: client.id)
         if edge.backends.needHeaders { extras.gate = .init(headers: edge.gate.headers(of: link.request.head)) }
         if let claims = client.claims { authenticate(claims) }
     }
 
-    /// The session as its protocol. Each subclass returns itself.
-    var dialect: any SessionProtocol { preconditionFailure("a session needs a protocol") }
+    /// The session as its protocol. Each subclass returns itself, which `SessionLink.start` checks.
+    var dialect: (any SessionProtocol)? { nil }
+    /// The id by which other clients and backends know the connection.
+    var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.derived(from: id) }
 
     final var edge: ClientEdge { connection.edge }
     private final var stream: any ByteStreamOutput { connection.stream }
@@ -112,7 +115,7 @@ class ClientSession {
             let error = WebSocketError.messageTooBig(length: UInt64(message.count), limit: limit)
             return close(Disconnect(code: error.closeCode.rawValue, reason: error.reason))
         }
-        dialect.receive(message, isBinary: isBinary)
+        receive(message, isBinary: isBinary)
     }
 
     /// The client has answered a ping.
@@ -125,7 +128,7 @@ class ClientSession {
     final func extendPongDeadline() { pongDeadline = max(pongDeadline, edge.now + heartbeat.pingTimeout) }
 
     /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
-    final var isBlocked: Bool { !mayRequest || dialect.hasPausedInput }
+    final var isBlocked: Bool { !mayRequest || hasPausedInput }
     final var mayRequest: Bool {
         guard case .open(let priority) = pace, hasSpace(forReplyOf: 0) else { return false }
         return outstanding == 0 || outstanding < edge.configuration.maxQueue && !edge.broker.isBackedUp(for: priority)
@@ -144,14 +147,13 @@ class ClientSession {
     /// A reply was sent. Paused input may continue after the current directive.
     final func answered() {
         outstanding -= 1
-        if connection.isReadingPaused || dialect.hasPausedInput { edge.deferred.resume(self) }
+        if connection.isReadingPaused || hasPausedInput { edge.deferred.resume(self) }
     }
 
     /// Handles the input that waited for replies. Must not be called from `take`.
     final func resume() {
         guard !hasEnded else { return }
-        dialect.resumeReplies()
-        if dialect.hasPausedInput { dialect.resumeInput() }
+        resumePausedWork()
         connection.resumeInput()
     }
 
@@ -174,7 +176,8 @@ class ClientSession {
         } catch {
             // Any other refusal means that the client's credentials have changed since it was screened.
             guard let limit = error.limit else { return close(error.disconnect ?? .insufficientState) }
-            return dialect.joined(membership.pending ?? 0, membership.name, .failure(limit))
+            dialect?.joined(membership.pending ?? 0, membership.name, .failure(limit))
+            return
         }
         edge.rooms.subscribe(
             RequestToken(session: id, command: membership.pending ?? 0),
@@ -200,7 +203,7 @@ class ClientSession {
             }
         }
         joinedNamespace(memberships[row].namespace)
-        dialect.entered(memberships[row], success)
+        entered(memberships[row], success)
         arrive(in: row)
         return memberships[row]
     }
@@ -221,7 +224,7 @@ class ClientSession {
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
         // The broker no longer answers the request.
-        if let number = former.pending { dialect.gaveUp(number) }
+        if let number = former.pending { gaveUp(number) }
     }
 
     /// Replaces a server-side subscription with the client's own. The reply overtakes the room's queued messages, and
@@ -244,14 +247,14 @@ class ClientSession {
         departed(from: membership)
         if membership.room >= 0 { forget(membership.room) }
         leftNamespace(membership.namespace)
-        dialect.lost(membership)
+        dialect?.lost(membership)
         connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)
     }
 
     /// Removes the queued messages of a room. Returns the offset of the first one, if there was any.
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
-        dialect.left(room)
+        left(room)
         if extras.isCongested { extras.congestion.pausedRooms.removeAll { $0 == room } }
         if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
             edge.presence.discardBacklog(in: RoomName(name), of: id)
@@ -549,7 +552,7 @@ class ClientSession {
     final var heartbeat: Heartbeat {
         (heartbeatRow < 0 ? nil : edge.namespaces[heartbeatRow].heartbeat) ?? edge.heartbeat
     }
-    private final var idleDeadline: Instant { dialect.answersPings ? connection.idleDeadline : .distantFuture }
+    private final var idleDeadline: Instant { idleCode == nil ? .distantFuture : connection.idleDeadline }
 
     /// The session is established. Schedules the first ping.
     final func beginHeartbeat() {
@@ -582,8 +585,8 @@ class ClientSession {
     /// Does the work that is due, and returns when to call it again.
     final func onTimer() -> Instant {
         let now = edge.now
-        if dialect.deadline <= now {
-            dialect.deadlineIsOver()
+        if deadline <= now {
+            deadlineIsOver()
             if hasEnded { return .distantFuture }
         }
         expiry.handleDue()
@@ -597,17 +600,17 @@ class ClientSession {
             close(.noPong, waitsForPeer: false)
             return .distantFuture
         }
-        if idleDeadline <= now {
-            close(Disconnect(code: dialect.idleCode, reason: "idle"), waitsForPeer: false)
+        if let idleCode, connection.idleDeadline <= now {
+            close(Disconnect(code: idleCode, reason: "idle"), waitsForPeer: false)
             return .distantFuture
         }
         if nextPing <= now {
             nextPing = now + heartbeat.pingInterval
-            if dialect.answersPings { pongDeadline = min(pongDeadline, now + heartbeat.pingTimeout) }
+            if idleCode != nil { pongDeadline = min(pongDeadline, now + heartbeat.pingTimeout) }
             pingTimer.sent(at: now)
-            dialect.sendPing()
+            dialect?.sendPing()
         }
-        let next = min(nextPing, pongDeadline, idleDeadline, dialect.deadline, expiry.nextDeadline)
+        let next = min(nextPing, pongDeadline, idleDeadline, deadline, expiry.nextDeadline)
         return extras.congestion.stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
     }
 
@@ -625,13 +628,13 @@ class ClientSession {
             )
         }
         depart(code: disconnect.code, reason: disconnect.reason, phase.isLeaving ? .deploy : ReconnectCause(disconnect))
-        let reason = dialect.willClose(disconnect)
+        let reason = willClose(disconnect)
         finish(with: form.framing.trailer(for: reason), code: reason.code, waitsForPeer: waitsForPeer)
     }
 
     /// The client has said goodbye, and the transport confirms it with `answer`.
     final func closedByClient(code: UInt16, answer: [UInt8]) {
-        if code == CloseCode.goingAway.rawValue { dialect.pageWasLeft() }
+        if code == CloseCode.goingAway.rawValue { pageWasLeft() }
         depart(code: code, reason: "closed by the client", nil)
         finish(with: answer, code: code, waitsForPeer: true)
     }
@@ -664,7 +667,7 @@ class ClientSession {
         backlog = nil
         memberships = ShortList()
         if extras.hasGateState { extras.gate = .blank }
-        dialect.ended()
+        ended()
         edge.remove(self)
     }
 
@@ -681,11 +684,9 @@ class ClientSession {
     /// session has ended.
     final func leaveWhenDone() -> Bool {
         if hasEnded { return true }
-        guard outstanding == 0, !dialect.isBusy, !dialect.hasPausedInput, backlog == nil, stream.queuedBytes == 0 else {
-            return false
-        }
+        guard outstanding == 0, !isBusy, !hasPausedInput, backlog == nil, stream.queuedBytes == 0 else { return false }
         edge.metrics.moved += 1
-        close(dialect.farewell)
+        close(farewell)
         return true
     }
 }

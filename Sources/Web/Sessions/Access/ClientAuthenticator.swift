@@ -131,7 +131,7 @@ final class ClientAuthenticator {
         let revoked = sessions.all { session in
             let arrived = session.connection.acceptedAt
             return isHit(session.identity, arrived: arrived)
-                || session.dialect.aliases.contains { isHit($0, issued: context.wall, arrived: arrived) }
+                || session.aliases.contains { isHit($0, issued: context.wall, arrived: arrived) }
         }
         for session in revoked { session.close(.forceDisconnect) }
         for request in requests {

@@ -56,17 +56,19 @@ struct SessionExpiry {
     }
 
     private func refresh(_ expired: ClientSession.Membership) {
-        guard let hook = hook(for: expired) else { return session.dialect.expel(from: expired.name, .expired) }
+        guard let hook = hook(for: expired) else { return expel(from: expired.name) }
         ask(hook, about: expired.guardedRoom) { result in
             // The client may have subscribed again in the meantime.
             let row = session.memberships.firstIndex { $0.name == expired.name && $0.tokenEnd == expired.tokenEnd }
             guard let row else { return }
-            guard let result else { return session.dialect.expel(from: expired.name, .expired) }
+            guard let result else { return expel(from: expired.name) }
             let deadline = schedule(result.end, of: expired)
             (session.memberships[row].tokenEnd, session.memberships[row].tokenDeadline) = (result.end, deadline)
             if !result.details.info.isEmpty { session.memberships[row].details.info = result.details.info }
         }
     }
+
+    private func expel(from room: RoomName) { session.dialect?.expel(from: room, .expired) }
 
     /// The result is nil if the backend refuses an extension.
     private func ask(_ hook: HookEndpoint, about room: RoomName?, _ done: @escaping (HookResult?) -> Void) {

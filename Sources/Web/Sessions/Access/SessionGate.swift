@@ -38,7 +38,7 @@ struct SessionGate {
     func caller(as identity: Identity? = nil, withHeaders: Bool = true) -> HookCaller {
         HookCaller(
             identity: identity ?? session.identity,
-            client: session.dialect.connectionID,
+            client: session.connectionID,
             transport: session.form.framing.transportName,
             format: session.format,
             headers: withHeaders ? session.extras.gate.headers : []
@@ -161,7 +161,7 @@ struct SessionGate {
 
     /// The sender of a message from this client.
     func sender(of message: PublishRequest) -> MessageBody.Sender? {
-        attribution.sender(of: message, client: session.dialect.connectionID, roomInfo: info(in: message.channel))
+        attribution.sender(of: message, client: session.connectionID, roomInfo: info(in: message.channel))
     }
 
     private func info(in room: ArraySlice<UInt8>) -> [UInt8] {
@@ -208,7 +208,7 @@ struct SessionGate {
     /// again, which succeeds if it is back in the room by then.
     func grantEnded(for room: RoomName) {
         for list in session.memberships where list.followsRoster && list.guardedRoom == room && !stillAllows(list) {
-            session.dialect.expel(from: list.name, .insufficientState)
+            session.dialect?.expel(from: list.name, .insufficientState)
         }
     }
 

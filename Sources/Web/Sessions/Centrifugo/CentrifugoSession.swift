@@ -101,8 +101,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
-    /// The connection's id, which others see in its publications.
-    var clientID: [UInt8] { extras.assignedID ?? ClientIDs.uuid(randomID.high, randomID.low) }
+    override var connectionID: [UInt8] { extras.assignedID ?? ClientIDs.uuid(randomID.high, randomID.low) }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
     var emulationKey: [UInt8]? { occasional?.emulationKey }
     /// Nil while it is blank.
@@ -134,25 +133,22 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return change(opened)
     }
 
-    func pageWasLeft() { occasional?.consumers?.endAll(isNavigating: true) }
+    override func pageWasLeft() { occasional?.consumers?.endAll(isNavigating: true) }
 
-    func ended() {
+    override func ended() {
         guard let occasional else { return }
         occasional.pausedFrame = nil
         occasional.consumers?.endAll()
         state = .connected
     }
 
-    var connectionID: [UInt8] { clientID }
-    var idleCode: UInt16 { 3000 }
-    override var dialect: any SessionProtocol { self }
-    var farewell: Disconnect { .shutdown }
-    var watchesMembers: Bool { true }
+    override var idleCode: UInt16? { 3000 }
+    override var dialect: (any SessionProtocol)? { self }
 
     func sendPing() { send(expecting: 2) { PushEncoder.appendPing(as: format, to: &$0) } }
-    func announceCapacity() { send { PushEncoder.appendDrain(as: format, to: &$0) } }
+    override func announceCapacity() { send { PushEncoder.appendDrain(as: format, to: &$0) } }
 
-    func willClose(_ disconnect: Disconnect) -> Disconnect {
+    override func willClose(_ disconnect: Disconnect) -> Disconnect {
         if !form.framing.isWebSocket { send { PushEncoder.appendDisconnect(disconnect, as: format, to: &$0) } }
         return disconnect
     }
@@ -172,8 +168,6 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         return handler
     }
 
-    func resumeReplies() { occasional?.queries?.resume() }
-
     private var isConnecting: Bool {
         switch state {
         case .asking, .connecting: true
@@ -181,19 +175,22 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         }
     }
 
-    var isBusy: Bool {
+    override var isBusy: Bool {
         // Server-side subscriptions do not count, because their owners may be unavailable for a long time.
         isConnecting || memberships.contains { $0.pending != nil && !$0.isServerSide }
     }
 
-    var hasPausedInput: Bool { occasional?.pausedFrame != nil }
+    override var hasPausedInput: Bool { occasional?.pausedFrame != nil }
 
-    func resumeInput() {
-        guard !isConnecting, mayRequest, let frame = changeOccasional({ $0.pausedFrame.take() }) else { return }
+    override func resumePausedWork() {
+        occasional?.queries?.resume()
+        guard hasPausedInput, !isConnecting, mayRequest, let frame = changeOccasional({ $0.pausedFrame.take() }) else {
+            return
+        }
         handle(frame.decoder)
     }
 
-    func receive(_ payload: [UInt8], isBinary: Bool) {
+    override func receive(_ payload: [UInt8], isBinary: Bool) {
         guard isBinary == (format == .protobuf) else { return close(.inappropriateProtocol) }
         handle(ClientFrameDecoder(payload[...], format: format, limits: edge.protocolLimits))
     }
@@ -261,7 +258,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     // MARK: Connect
 
-    var deadline: Instant {
+    override var deadline: Instant {
         switch state {
         case .new(let deadline), .refused(let deadline), .asking(let deadline): deadline
         case .connecting(let connecting): connecting.deadline
@@ -269,7 +266,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         }
     }
 
-    func deadlineIsOver() {
+    override func deadlineIsOver() {
         switch state {
         case .new, .refused, .asking: close(.stale)
         // After the connect command, the server is responsible for any delay.
@@ -290,7 +287,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         if request.token.isEmpty, let authorizer = edge.authorizer, let head = occasional?.upgrade.request {
             state = .asking(deadline: deadline)
             let client = UnknownClient(
-                id: clientID,
+                id: connectionID,
                 head: head,
                 transport: form.framing.transportName,
                 format: format,
@@ -410,7 +407,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         guard case .connecting(let connecting) = state else { return }
         state = .connected
         var result = ConnectResult()
-        result.client = clientID[...]
+        result.client = connectionID[...]
         result.data = encoded(connecting.data)
         result.session = (emulationKey ?? edge.clientIDs.nextUUID())[...]
         result.version = edge.version[...]
@@ -529,24 +526,24 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         guard edge.namespaces.haveMembers, let membership = memberships.first(where: { $0.name == name }),
             membership.room >= 0
         else { return }
-        edge.presence.enter(self, membership, as: clientID)
+        edge.presence.enter(self, membership, canWatch: true)
     }
 
     func attempt(at offset: UInt64, in room: HubRoomID) -> UInt64 {
         occasional?.consumers?.attempt(at: offset, in: room) ?? 0
     }
 
-    func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
+    override func entered(_ membership: Membership, _ success: Hubs.SubscribeResult) {
         if membership.ackWindow != nil { consumers.beginRedelivery(membership, success) }
     }
 
-    func left(_ room: HubRoomID) { occasional?.consumers?.endRedelivery(in: room) }
+    override func left(_ room: HubRoomID) { occasional?.consumers?.endRedelivery(in: room) }
 
-    func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
+    override func willDeliver(_ offset: UInt64, in room: HubRoomID, isStale: Bool) -> UInt64 {
         occasional?.consumers?.watch(offset, in: room, isStale: isStale) ?? 0
     }
 
-    func gaveUp(_ number: UInt64) {
+    override func gaveUp(_ number: UInt64) {
         // Only the client's own commands are answered. The error is temporary, as it may have subscribed again by now.
         if let id = UInt32(exactly: number) { reply(id, .unsubscribedTooSoon) }
     }
@@ -610,7 +607,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         if case .connected = state { return !hasEnded } else { return false }
     }
 
-    func receive(_ subscription: ServerSubscription) -> Bool {
+    override func receive(_ subscription: ServerSubscription) -> Bool {
         guard completeConnect() else { return false }
         return join(by: subscription, for: CentrifugoSession.givenNumber)
     }
@@ -635,21 +632,21 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     // MARK: Broker replies
 
-    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
+    override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard number & ConsumerCommands.requestTag == 0 else { return consumers.deadLetterWasPublished(number, result) }
         publishes.published(number, result)
     }
 
-    func historyAnswered(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
+    override func historyAnswered(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
         guard number & ConsumerCommands.requestTag == 0 else { return consumers.overdueMessageWasRead(number, result) }
         queries.historyAnswered(number, result)
     }
 
-    func presenceAnswered(_ number: UInt64, _ result: Result<PresencePage, PresenceError>) {
+    override func presenceAnswered(_ number: UInt64, _ result: Result<PresencePage, PresenceError>) {
         queries.presenceAnswered(number, result)
     }
 
-    func tableWasRead(_ number: UInt64, _ result: Result<ChannelReply, RequestError>) {
+    override func tableWasRead(_ number: UInt64, _ result: Result<ChannelReply, RequestError>) {
         queries.tableWasRead(number, result)
     }
 }

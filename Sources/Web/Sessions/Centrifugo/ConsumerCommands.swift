@@ -184,7 +184,8 @@ final class ConsumerCommands: CommandHandler {
         let owner = membership.sharesCursor ? [] : user
         // The idempotency key is the same on every node, so a retry after a timeout or a reconnect does not write a
         // second dead letter.
-        let consumer = membership.cursor.isEmpty ? session.clientID : ConsumerName.make(membership.cursor, of: owner)
+        let consumer =
+            membership.cursor.isEmpty ? session.connectionID : ConsumerName.make(membership.cursor, of: owner)
         let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
             SplitMix64.mix($0 &+ UInt64($1))
         }

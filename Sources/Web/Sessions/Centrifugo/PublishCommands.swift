@@ -75,7 +75,7 @@ struct PublishCommands: CommandHandler {
         guard request.unsupported.isEmpty else {
             throw PublishRequest.refusal(of: request.unsupported.map(\.description))
         }
-        session.gate.attribution.correct(&request, client: session.clientID)
+        session.gate.attribution.correct(&request, client: session.connectionID)
         if request.key != nil, let rules = tableRules(of: request) { request.key = try rowKey(of: request, rules) }
     }
 
@@ -130,7 +130,7 @@ struct PublishCommands: CommandHandler {
             guard joinedRow(RoomName(request.channel)) != nil else {
                 throw ClientError(code: 103, message: "subscribe to the room before you set your key")
             }
-            return session.clientID
+            return session.connectionID
         case .user:
             guard identity.isGuest else { return identity.user }
             edge.policy.deny(.publish, RoomName(request.channel), to: identity, because: .anonymousPublish)

@@ -57,7 +57,8 @@ struct TokenCommands: CommandHandler {
 
     func grant(of token: ArraySlice<UInt8>, for room: RoomName) throws(TokenRefusal) -> RoomGrant {
         do throws(TokenRefusal) {
-            let claims = try edge.authenticator.claims(of: token, for: room, of: identity.user, on: session.clientID)
+            let client = session.connectionID
+            let claims = try edge.authenticator.claims(of: token, for: room, of: identity.user, on: client)
             return RoomGrant(details: claims.details[room] ?? RoomDetails(), end: claims.end, source: .token)
         } catch {
             if error.remedy != .newToken {

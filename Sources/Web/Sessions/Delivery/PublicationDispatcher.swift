@@ -221,7 +221,7 @@ final class PublicationDispatcher {
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
         let record = record(of: room)
         let isStale = publication.isStale(at: context.wall)
-        let attempt = session.dialect.willDeliver(publication.offset, in: room, isStale: isStale)
+        let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)
         if isStale {
             tracer?.dropped(publication, in: record, for: [session], .expired)
             return context.metrics.drop(record.deliveryClass, .stale)

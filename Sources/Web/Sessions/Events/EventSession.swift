@@ -14,9 +14,8 @@ final class EventSession: ClientSession, SessionProtocol {
     /// How long the response waits for the owners of its rooms. That is enough for a failover.
     private static let joinTimeout = Interval.seconds(5)
 
-    let connectionID: [UInt8]
     private let stamp: EventStamp
-    private(set) var deadline = Instant.distantFuture
+    private var joinDeadline = Instant.distantFuture
 
     init(
         _ link: SessionLink,
@@ -26,9 +25,9 @@ final class EventSession: ClientSession, SessionProtocol {
         _ cache: EventStamp.Cache
     ) {
         let dispatcher = link.connection.edge.dispatcher
-        connectionID = id
         stamp = EventStamp(positions, dispatcher, dispatcher.forms.form(EventEncoding(), link.framing), cache)
         super.init(link, client, EventEncoding())
+        extras.assign(id: id)
         extras.outputStamp = stamp
         // Without pongs, only TCP can notice that the client has vanished.
         connection.stream.setSendTimeout(edge.configuration.slowTimeout)
@@ -43,7 +42,7 @@ final class EventSession: ClientSession, SessionProtocol {
     func begin(_ rooms: [RoomName], grants: [RoomName: RoomGrant], areServerSide: Bool) {
         arrive()
         hold()
-        deadline = edge.now + EventSession.joinTimeout
+        joinDeadline = edge.now + EventSession.joinTimeout
         edge.timers.arm(connection, at: deadline)
         send { EventEncoder.appendRetry(milliseconds: EventSession.reconnectDelay(edge), to: &$0) }
         for (index, name) in rooms.enumerated() {
@@ -53,10 +52,11 @@ final class EventSession: ClientSession, SessionProtocol {
         }
     }
 
-    func deadlineIsOver() { open() }
+    override var deadline: Instant { joinDeadline }
+    override func deadlineIsOver() { open() }
 
     private func open() {
-        deadline = .distantFuture
+        joinDeadline = .distantFuture
         beginHeartbeat()
         release()
     }
@@ -80,7 +80,7 @@ final class EventSession: ClientSession, SessionProtocol {
                 )
             }
             deliver(success.publications[...], room: success.room)
-            edge.presence.enter(self, membership, as: connectionID)
+            edge.presence.enter(self, membership)
             if phase.isHeld, memberships.allSatisfy({ $0.pending == nil }) { open() }
         case .failure(let error):
             failed(toJoin: name)
@@ -111,7 +111,7 @@ final class EventSession: ClientSession, SessionProtocol {
         return isBehind ? nil : index
     }
 
-    func receive(_ subscription: ServerSubscription) -> Bool {
+    override func receive(_ subscription: ServerSubscription) -> Bool {
         join(by: subscription, for: EventSession.givenNumber)
     }
 
@@ -131,13 +131,12 @@ final class EventSession: ClientSession, SessionProtocol {
 
     // MARK: The connection
 
-    override var dialect: any SessionProtocol { self }
-    var farewell: Disconnect { .shutdown }
-    var answersPings: Bool { false }
+    override var dialect: (any SessionProtocol)? { self }
+    override var idleCode: UInt16? { nil }
 
     func sendPing() { send(expecting: 8, EventEncoder.appendPing) }
 
-    func willClose(_ disconnect: Disconnect) -> Disconnect {
+    override func willClose(_ disconnect: Disconnect) -> Disconnect {
         send {
             // No event can keep an `EventSource` from reconnecting, but this makes it wait for a day.
             if !disconnect.reconnects { EventEncoder.appendRetry(milliseconds: 86_400_000, to: &$0) }
@@ -145,10 +144,4 @@ final class EventSession: ClientSession, SessionProtocol {
         }
         return disconnect
     }
-
-    // The client makes no requests.
-    var isBusy: Bool { false }
-    func receive(_ message: [UInt8], isBinary: Bool) {}
-    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {}
-    func gaveUp(_ number: UInt64) {}
 }

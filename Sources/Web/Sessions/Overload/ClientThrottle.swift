@@ -59,7 +59,7 @@ final class ClientThrottle {
             deferred.shuffleResumes(using: &context.random)
         }
         guard !notices.isEmpty, !context.shedder.isLimited(.low) else { return }
-        for id in notices.takeNext() { sessions[id]?.dialect.announceCapacity() }
+        for id in notices.takeNext() { sessions[id]?.announceCapacity() }
     }
 }
 

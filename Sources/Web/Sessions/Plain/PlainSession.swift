@@ -32,21 +32,21 @@ final class PlainSession: ClientSession, SessionProtocol {
         if !room.isEmpty { join(named, Number.named, isServerSide: false) }
     }
 
-    func ended() { ids = [:] }
+    override func ended() { ids = [:] }
 
-    override var dialect: any SessionProtocol { self }
-    var farewell: Disconnect { Disconnect(code: CloseCode.serviceRestart.rawValue, reason: "service restart") }
+    override var dialect: (any SessionProtocol)? { self }
+    override var farewell: Disconnect { Disconnect(code: CloseCode.serviceRestart.rawValue, reason: "service restart") }
 
-    var isBusy: Bool {
+    override var isBusy: Bool {
         memberships.contains { ($0.pending ?? 0) > Number.named && !$0.isServerSide }
     }
 
     func sendPing() { send(reply: WebSocketTransport.ping) }
-    func announceCapacity() { send { PlainEncoder.appendDrain(to: &$0) } }
+    override func announceCapacity() { send { PlainEncoder.appendDrain(to: &$0) } }
 
     // MARK: Messages
 
-    func receive(_ payload: [UInt8], isBinary: Bool) {
+    override func receive(_ payload: [UInt8], isBinary: Bool) {
         guard !isBinary else {
             return close(Disconnect(code: CloseCode.unsupportedData.rawValue, reason: "text frames only"))
         }
@@ -140,7 +140,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         asked()
     }
 
-    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
+    override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         let id = takeID(number)
         switch result {
         case .success(let outcome):
@@ -200,7 +200,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         let id = takeID(number)
         switch result {
         case .success(let success):
-            if let membership = enter(name, success) { edge.presence.enter(self, membership, as: connectionID) }
+            if let membership = enter(name, success) { edge.presence.enter(self, membership) }
             if number != Number.given { send { PlainEncoder.appendJoined(room: name.bytes, to: &$0) } }
             if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             deliver(success.publications[...], room: success.room)
@@ -213,7 +213,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         }
     }
 
-    func gaveUp(_ number: UInt64) {
+    override func gaveUp(_ number: UInt64) {
         let id = takeID(number)
         if !id.isEmpty { refuse(.unsubscribedTooSoon, id) }
     }
@@ -228,9 +228,11 @@ final class PlainSession: ClientSession, SessionProtocol {
         join(renewed, SubscribeOptions(timeout: .endless))
     }
 
-    func receive(_ subscription: ServerSubscription) -> Bool {
+    override func receive(_ subscription: ServerSubscription) -> Bool {
         join(by: subscription, for: Number.named)
     }
+
+    func expel(from room: RoomName, _ reason: UnsubscribeCode) { _ = dismiss(from: room) }
 
     func dismiss(from room: RoomName) -> Bool {
         guard memberships.contains(where: { $0.name == room }) else { return false }

@@ -19,14 +19,13 @@ final class PresenceAnnouncer {
 
     /// Makes the session a member of a room that it has joined, if the room's namespace has members.
     ///
-    /// - Parameter client: the id of the connection.
-    func enter(_ session: ClientSession, _ membership: ClientSession.Membership, as client: @autoclosure () -> [UInt8])
-    {
+    /// - Parameter canWatch: the client understands join and leave pushes.
+    func enter(_ session: ClientSession, _ membership: ClientSession.Membership, canWatch: Bool = false) {
         let rules = context.namespaces[membership.namespace].presence
         guard rules.hasMembers, !membership.details.isHidden, !session.hasEnded else { return }
-        let member = PresenceMember(client(), session.identity, membership.details, since: context.wall)
+        let member = PresenceMember(session.connectionID, session.identity, membership.details, since: context.wall)
         let watches =
-            rules.announces && session.dialect.watchesMembers
+            rules.announces && canWatch
             && (membership.details.forcesJoinLeave ?? rules.announcesToAll || membership.wantsJoinLeave)
         context.broker.enter(session.id, room: membership.name, as: member, watches: watches)
         context.calledBroker()

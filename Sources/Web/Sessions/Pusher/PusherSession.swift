@@ -6,7 +6,7 @@ import JSON
 import Primitives
 import Rooms
 
-/// A session of Pusher's protocol 7.
+/// A session of Pusher's protocol 7. Backends cannot subscribe it, as clients ignore channels they have not asked for.
 final class PusherSession: ClientSession, SessionProtocol {
     private struct Subscription {
         /// Between the first and the last stage, a stored room is paused, so that no event overtakes the confirmation.
@@ -30,8 +30,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     private static let confirmationTimeout = Interval.seconds(20)
     private static let cacheSearch = (pages: 10, pageSize: 100)
 
-    /// The socket id.
-    let connectionID: [UInt8]
+    let socketID: [UInt8]
     private let app: PusherApp
     /// Backends sign the socket id, so no signature is older than this.
     private let openedAt: Timestamp
@@ -47,22 +46,22 @@ final class PusherSession: ClientSession, SessionProtocol {
         self.app = app
         self.login = login
         openedAt = link.connection.edge.wall
-        connectionID = socketID
+        self.socketID = socketID
         super.init(link, client, PusherEncoding())
     }
 
     func begin() {
-        edge.dispatcher.pusherSockets.add(connectionID, at: id.slot)
+        edge.dispatcher.pusherSockets.add(socketID, at: id.slot)
         arrive()
         beginHeartbeat()
-        send(message: PusherMessage.established(socketID: connectionID))
+        send(message: PusherMessage.established(socketID: socketID))
     }
 
-    private var webhook: PusherWebhookFeed? { PusherWebhookFeed(app, socketID: connectionID, edge.context) }
+    private var webhook: PusherWebhookFeed? { PusherWebhookFeed(app, socketID: socketID, edge.context) }
 
     // MARK: Messages
 
-    func receive(_ message: [UInt8], isBinary: Bool) {
+    override func receive(_ message: [UInt8], isBinary: Bool) {
         noteAlive()
         do throws(PusherError) {
             switch try PusherCommand(decoding: message) {
@@ -84,7 +83,7 @@ final class PusherSession: ClientSession, SessionProtocol {
 
     private func verify(_ auth: [UInt8], of parts: [[UInt8]]) throws(PusherError) {
         do throws(PusherError) {
-            try app.verify(auth, of: [connectionID] + parts)
+            try app.verify(auth, of: [socketID] + parts)
         } catch {
             edge.context.recordRefusal(.credentials, "Pusher app \(app.settings.id): invalid signature", client: name)
             throw error
@@ -144,7 +143,8 @@ final class PusherSession: ClientSession, SessionProtocol {
         return true
     }
 
-    var aliases: [[UInt8]] {
+    override var connectionID: [UInt8] { socketID }
+    override var aliases: [[UInt8]] {
         let members = user == nil ? subscriptions.values.compactMap(\.member) : []
         return members.map { app.qualified(user: $0.id) } + (formerName.isEmpty ? [] : [formerName])
     }
@@ -162,7 +162,7 @@ final class PusherSession: ClientSession, SessionProtocol {
             edge.policy.deny(.publish, room, to: identity, because: .publishRate)
             throw .rejected("the app's client_event_rate is exceeded")
         }
-        let event = PusherEvent(name: name, excluding: connectionID, isFromClient: true, user: subscription.member?.id)
+        let event = PusherEvent(name: name, excluding: socketID, isFromClient: true, user: subscription.member?.id)
         var request = event.request(toPublish: data, in: room.bytes)
         if app.settings.sharesRooms { gate.attribution.correctPayload(of: &request) }
         gate.publish(request) { [self] result in
@@ -191,7 +191,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         webhook?.write(PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel))
     }
 
-    func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
+    override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         switch result {
         case .success(let outcome) where outcome.accepted != nil: break
         case .success(let outcome): send(message: PusherMessage.error(.rejected(outcome.clientError.message)))
@@ -305,7 +305,7 @@ final class PusherSession: ClientSession, SessionProtocol {
 
     /// Makes the session known to the owner of a channel other than a presence channel, if anybody needs that.
     private func register(_ membership: Membership, in channel: PusherChannel) {
-        edge.presence.enter(self, membership, as: connectionID)
+        edge.presence.enter(self, membership)
         guard app.settings.announcesCounts, channel.kind != .user, !hasEnded else { return }
         edge.pusherCounts.enter(self, channel, membership)
     }
@@ -331,7 +331,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         asked()
     }
 
-    func historyAnswered(_ number: UInt64, _ result: Result<HistoryResult, RequestError>) {
+    override func historyAnswered(_ number: UInt64, _ result: Result<HistoryResult, RequestError>) {
         for (room, subscription) in subscriptions {
             guard case .searchingCache(number, let pagesLeft) = subscription.stage else { continue }
             let page = (try? result.get().publications) ?? []
@@ -377,9 +377,9 @@ final class PusherSession: ClientSession, SessionProtocol {
         edge.calledBroker()
     }
 
-    var deadline: Instant { subscriptions.values.lazy.map(\.deadline).min() ?? .distantFuture }
+    override var deadline: Instant { subscriptions.values.lazy.map(\.deadline).min() ?? .distantFuture }
 
-    func deadlineIsOver() {
+    override func deadlineIsOver() {
         close(Disconnect(code: Disconnect.serverError.code, reason: "the owner of a channel has not answered"))
     }
 
@@ -418,29 +418,23 @@ final class PusherSession: ClientSession, SessionProtocol {
         join(renewed, SubscribeOptions(timeout: .endless))
     }
 
-    /// Clients ignore the events of channels that they have not asked for.
-    func receive(_ subscription: ServerSubscription) -> Bool { false }
-    func gaveUp(_ number: UInt64) {}
-
     // MARK: Closing
 
-    var isBusy: Bool { false }
-    override var dialect: any SessionProtocol { self }
-    var farewell: Disconnect { .shutdown }
-    var idleCode: UInt16 { PusherError.Code.inactive.rawValue }
+    override var dialect: (any SessionProtocol)? { self }
+    override var idleCode: UInt16? { PusherError.Code.inactive.rawValue }
 
     func sendPing() { send(reply: WebSocketTransport.ping) }
 
     /// Clients of protocol 6 and earlier ignore the close code, and only act on this message.
-    func willClose(_ disconnect: Disconnect) -> Disconnect {
+    override func willClose(_ disconnect: Disconnect) -> Disconnect {
         let translated = disconnect.forPusher
         let code = PusherError.Code(rawValue: translated.code)
         send(message: PusherMessage.error(PusherError(translated.reason, code: code)))
         return translated
     }
 
-    func ended() {
-        edge.dispatcher.pusherSockets.remove(connectionID)
+    override func ended() {
+        edge.dispatcher.pusherSockets.remove(socketID)
         for room in subscriptions.keys {
             edge.pusherPresence.leave(self, room)
             edge.pusherCounts.leave(id, room)

@@ -33,11 +33,11 @@ extension ListedClient {
 }
 
 extension ClientSession: ListedClient {
-    var listedID: [UInt8] { dialect.connectionID }
+    var listedID: [UInt8] { connectionID }
     var roomCount: Int { memberships.count }
 
     func belongs(to user: ArraySlice<UInt8>) -> Bool {
-        identity.user[...] == user || dialect.aliases.contains { $0[...] == user }
+        identity.user[...] == user || aliases.contains { $0[...] == user }
     }
     func isIn(_ room: RoomName) -> Bool { memberships.contains { $0.name == room } }
 

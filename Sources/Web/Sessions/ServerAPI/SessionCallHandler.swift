@@ -54,12 +54,13 @@ struct SessionCallHandler {
         answer.report.matched = chosen.count + readers.count
         switch call.action {
         case .subscribe(let subscription):
-            answer.joining = chosen.filter { $0.dialect.receive(subscription) }.map(\.id)
+            answer.joining = chosen.filter { $0.receive(subscription) }.map(\.id)
             answer.report.matched = answer.joining.count
         case .unsubscribe(let channel):
             let expelled = readers.filter { $0.room == RoomName(channel) }
             for reader in expelled { reader.expel() }
-            answer.report.matched = expelled.count + chosen.count { $0.dialect.dismiss(from: RoomName(channel)) }
+            let dismissed = chosen.count { $0.dialect?.dismiss(from: RoomName(channel)) == true }
+            answer.report.matched = expelled.count + dismissed
         case .disconnect(let disconnect):
             for session in chosen { session.close(disconnect) }
             for reader in readers { if disconnect.reconnects { reader.windUp() } else { reader.expel() } }

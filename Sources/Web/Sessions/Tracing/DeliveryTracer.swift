@@ -113,7 +113,7 @@ extension TracedClient {
     init(_ session: ClientSession) {
         self.init(
             user: session.identity.user,
-            id: session.dialect.connectionID,
+            id: session.connectionID,
             address: session.identity.address,
             via: "\(session.form.encoding.name)/\(session.form.framing.transportName)"
         )

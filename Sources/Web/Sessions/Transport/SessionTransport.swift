@@ -20,9 +20,9 @@ struct SessionLink {
     var connection: ClientConnection { request.connection }
 
     /// Connects the session to the transport and the edge. It cannot be used before this.
-    func start(_ session: ClientSession) {
+    func start(_ session: some SessionProtocol) {
         assert(session.id == id, "the session was created for this link")
-        assert(session.dialect === session, "a session is its own protocol")
+        precondition(session.dialect === session, "a session is its own protocol")
         connection.upgrade(to: session, over: transport)
     }
 }
