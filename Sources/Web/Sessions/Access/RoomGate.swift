@@ -206,7 +206,7 @@ final class RoomGate {
     }
 
     private func chargeSubscription(for request: AccessRequest, _ namespace: Int32) throws(RoomRefusal) {
-        if let held = request.heldRooms, held >= roomsPerConnection {
+        if let held = request.heldRooms, !allows(rooms: held + 1) {
             policy.deny(.read, request.room, to: request.identity, because: .roomLimit)
             throw RoomRefusal(limit: .tooManySubscriptions)
         }
@@ -216,7 +216,7 @@ final class RoomGate {
         }
     }
 
-    var roomsPerConnection: Int { context.configuration.roomsPerConnection }
+    func allows(rooms count: Int) -> Bool { count <= context.configuration.roomsPerConnection }
 
     /// Refuses messages that are admitted one by one, if they are more than a rate limit lets through at once.
     func checkBurst(of count: Int, in room: RoomName, by identity: Identity) throws(RoomRefusal) {

@@ -46,7 +46,7 @@ final class MapSubscriptions: CommandHandler {
 
     private func keep(_ grant: RoomGrant, for channel: RoomName, _ kind: MapRequest.Kind) {
         grants = grants.filter { edge.now < $0.value.deadline }
-        guard grants.count < edge.gate.roomsPerConnection else { return }
+        guard edge.gate.allows(rooms: grants.count + 1) else { return }
         grants[channel.compacted()] = (grant, kind, edge.now + MapSubscriptions.grantLifetime)
     }
 

@@ -57,11 +57,11 @@ struct EventEndpoint {
     private var edge: ClientEdge { request.edge }
 
     private func open() {
-        let (bytes, count) = (edge.configuration.roomNameBytes, edge.gate.roomsPerConnection)
+        let (bytes, count) = (edge.configuration.roomNameBytes, edge.configuration.roomsPerConnection)
         guard named.allSatisfy({ $0.count > 0 && ClientAdmission.isName($0.bytes, limit: bytes) }) else {
             return request.refuse(.badRequest, "room must be a name of 1 to \(bytes) bytes without control characters")
         }
-        guard named.count <= count else {
+        guard edge.gate.allows(rooms: named.count) else {
             return request.refuse(.badRequest, "a stream has at most \(count) rooms (limits.rooms_per_connection)")
         }
         ClientAdmission(request, transport: EventEndpoint.transport).admit { client in
