@@ -240,7 +240,7 @@ targets["Tests/Project"] = [
 ]
 
 targets[""] = [
-    program("bench", ["ArgumentParser", "Histogram", "HistoryChecker", "Locks", "WebSocket"], path: "bench")
+    program("bench", ["ArgumentParser", "Histogram", "HistoryChecker", "Locks", "RESP", "WebSocket"], path: "bench")
 ]
 
 // MARK: - Assembly

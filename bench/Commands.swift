@@ -82,9 +82,7 @@ extension LoadLoop {
     }
 
     func redisSubscribe(_ connection: Connection, room: String) {
-        connection.output.append(
-            contentsOf: "*2\r\n$9\r\nSUBSCRIBE\r\n$\(room.utf8.count)\r\n\(room)\r\n".utf8
-        )
+        connection.output += RedisBatch(["SUBSCRIBE", room]).bytes
         markDirty(connection)
     }
 

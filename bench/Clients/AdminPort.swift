@@ -1,5 +1,5 @@
 import Foundation
-import Glibc
+import HTTP
 import Primitives
 
 /// Requests to a node's admin port. Only this type knows the format of the responses.
@@ -23,24 +23,22 @@ enum AdminPort {
     /// Reads the owner from a status report with `partitions: [{id, owner}]` (or `leader`). The owner is a node's name,
     /// or an identity that `nodes: [{id, name}]` translates.
     static func owner(of partition: Int, status: Data, nodes: [String]) -> Int? {
-        guard let root = try? JSONSerialization.jsonObject(with: status) as? [String: Any],
-            let list = root["partitions"] as? [[String: Any]]
+        guard let root = try? JSONDecoder().decode(Owners.self, from: status),
+            let entry = root.partitions.first(where: { $0.id == partition }), let owner = entry.owner ?? entry.leader
         else { return nil }
-        // The list has the partitions of rooms first, and then those of keys.
-        func text(_ value: Any?) -> String? { value.map { "\($0)" } }
-        var names: [String: String] = [:]
-        for node in root["nodes"] as? [[String: Any]] ?? [] {
-            guard let name = text(node["name"]) ?? text(node["id"]) else { continue }
-            for key in ["id", "identity", "node_id", "uuid", "name"] {
-                if let identity = text(node[key]) { names[identity] = name }
-            }
+        return nodes.firstIndex(of: root.nodes?.first { $0.id == owner }?.name ?? owner)
+    }
+
+    private struct Owners: Decodable {
+        struct Node: Decodable { var id, name: String? }
+
+        struct Partition: Decodable {
+            var id: Int
+            var owner, leader: String?
         }
-        for entry in list {
-            guard let id = text(entry["id"]), id == "\(partition)" || id == "p\(partition)" else { continue }
-            guard let leader = text(entry["owner"]) ?? text(entry["leader"]) else { return nil }
-            return nodes.firstIndex(of: names[leader] ?? leader) ?? nodes.firstIndex(of: leader)
-        }
-        return nil
+
+        var nodes: [Node]?
+        var partitions: [Partition]
     }
 
     static func partition(of room: String, of partitions: Int) -> Int {
@@ -70,54 +68,25 @@ enum AdminPort {
         body: String = "",
         milliseconds: Int
     ) -> (status: Int, body: Data)? {
-        let socket = try? connectBlocking(
-            host: node.host,
-            port: port ?? node.adminPort,
-            timeoutMilliseconds: milliseconds
-        )
-        guard let descriptor = socket else { return nil }
-        defer { close(descriptor) }
-        let length = method == "POST" ? "Content-Length: \(body.utf8.count)\r\n" : ""
-        let request = Array(
-            "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(length)Connection: close\r\n\r\n\(body)".utf8
-        )
-        guard send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count else { return nil }
-        var answer: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 65536)
-        while answer.count < 16 << 20 {
-            let count = recv(descriptor, &buffer, buffer.count, 0)
-            guard count > 0 else { break }
-            answer.append(contentsOf: buffer[..<count])
+        let port = port ?? node.adminPort
+        guard let socket = try? BlockingSocket(host: node.host, port: port, timeoutMilliseconds: milliseconds) else {
+            return nil
         }
-        return parse(answer)
+        let length = method == "POST" ? "Content-Length: \(body.utf8.count)\r\n" : ""
+        let request = "\(method) \(path) HTTP/1.1\r\nHost: localhost\r\n\(length)Connection: close\r\n\r\n\(body)"
+        guard socket.send(Array(request.utf8)) else { return nil }
+        while socket.input.count < 16 << 20, socket.receive() > 0 {}
+        return parse(socket.input)
     }
 
     /// Returns the status and body of a complete HTTP/1.1 response, chunked or not.
     static func parse(_ answer: [UInt8]) -> (status: Int, body: Data)? {
-        guard let head = find("\r\n\r\n", in: answer, from: 0) else { return nil }
-        let lines = String(decoding: answer[..<head], as: UTF8.self).components(separatedBy: "\r\n")
-        let words = lines[0].split(separator: " ")
-        guard words.count >= 2, let status = Int(words[1]) else { return nil }
-        let isChunked = lines.contains {
-            $0.lowercased().hasPrefix("transfer-encoding:") && $0.lowercased().hasSuffix("chunked")
-        }
-        guard isChunked else { return (status, Data(answer[(head + 4)...])) }
-        var body: [UInt8] = []
-        var at = head + 4
-        while let end = find("\r\n", in: answer, from: at) {
-            let size = String(decoding: answer[at..<end], as: UTF8.self).split(separator: ";").first ?? ""
-            guard let count = Int(size, radix: 16), count > 0, end + 2 + count <= answer.count else { break }
-            body.append(contentsOf: answer[(end + 2)..<(end + 2 + count)])
-            at = end + 2 + count + 2
-        }
-        return (status, Data(body))
-    }
-
-    private static func find(_ text: StaticString, in bytes: [UInt8], from start: Int) -> Int? {
-        let length = text.utf8CodeUnitCount
-        guard bytes.count - start >= length else { return nil }
-        for at in start...(bytes.count - length)
-        where (0..<length).allSatisfy({ bytes[at + $0] == text.utf8Start[$0] }) { return at }
-        return nil
+        var parser = HTTPResponseParser()
+        guard let head = try? answer.withUnsafeBytes({ try parser.parse($0) }) else { return nil }
+        let (status, rest) = (Int(head.status.rawValue), answer[head.byteCount...])
+        guard head.fields.hasToken("chunked", in: "transfer-encoding") else { return (status, Data(rest)) }
+        var (reader, consumed) = (HTTPBodyReader(chunksUpTo: rest.count), 0)
+        let body = try? rest.withUnsafeBytes { try reader.read($0, consumed: &consumed) }
+        return body.map { (status, Data($0)) }
     }
 }

@@ -29,6 +29,12 @@ private func withSocketAddress<R>(_ address: sockaddr_in, _ body: (UnsafePointer
     }
 }
 
+private func openSocket(_ kind: __socket_type = SOCK_STREAM, flags: UInt32 = 0) throws -> Int32 {
+    let descriptor = socket(AF_INET, Int32(kind.rawValue | SOCK_CLOEXEC.rawValue | flags), 0)
+    guard descriptor >= 0 else { throw BenchError("no socket: \(lastError())") }
+    return descriptor
+}
+
 /// Below Linux's default ephemeral range, so that no outgoing connection takes a port before its server starts or while
 /// it restarts.
 private let serverPorts = 10_000..<15_000
@@ -42,8 +48,7 @@ func freePorts(count: Int) throws -> [UInt16] {
         let turn = portCursor.wrappingAdd(1, ordering: .relaxed).newValue
         let port = UInt16(serverPorts.lowerBound + turn % serverPorts.count)
         let isFree = try [SOCK_STREAM, SOCK_DGRAM].allSatisfy { kind in
-            let probe = socket(AF_INET, Int32(kind.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-            guard probe >= 0 else { throw BenchError("no socket: \(lastError())") }
+            let probe = try openSocket(kind)
             defer { close(probe) }
             return withSocketAddress(loopback(port: port)) { bind(probe, $0, $1) } == 0
         }
@@ -56,8 +61,7 @@ func freePorts(count: Int) throws -> [UInt16] {
 /// Returns a connected blocking socket. Its reads and writes time out after `timeoutMilliseconds`.
 func connectBlocking(host: String = loopbackHost, port: UInt16, timeoutMilliseconds: Int) throws -> Int32 {
     let address = try socketAddress(host: host, port: port)
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-    guard descriptor >= 0 else { throw BenchError("no socket: \(lastError())") }
+    let descriptor = try openSocket()
     var time = timeval(tv_sec: timeoutMilliseconds / 1000, tv_usec: (timeoutMilliseconds % 1000) * 1000)
     setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &time, socklen_t(MemoryLayout<timeval>.size))
     setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &time, socklen_t(MemoryLayout<timeval>.size))
@@ -72,12 +76,7 @@ func connectBlocking(host: String = loopbackHost, port: UInt16, timeoutMilliseco
 /// Returns a non-blocking socket that is connected or connecting. `source` (1 to 254) selects its own loopback address.
 func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8 = 1) throws -> Int32 {
     let address = try socketAddress(host: host, port: port)
-    let descriptor = socket(
-        AF_INET,
-        Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue),
-        0
-    )
-    guard descriptor >= 0 else { throw BenchError("no socket: \(lastError())") }
+    let descriptor = try openSocket(flags: SOCK_NONBLOCK.rawValue)
     sendWithoutDelay(descriptor)
     if source != 1 {
         var on: Int32 = 1
@@ -99,8 +98,7 @@ func connectNonBlocking(host: String = loopbackHost, port: UInt16, source: UInt8
 func connectedPairs(count: Int) throws -> [(near: Int32, far: Int32)] {
     // One listener serves all of them, because a closed connection keeps its port in use for a minute.
     let port = try freePorts(count: 1)[0]
-    let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-    guard listener >= 0 else { throw BenchError("no socket: \(lastError())") }
+    let listener = try openSocket()
     defer { close(listener) }
     guard withSocketAddress(loopback(port: port), { bind(listener, $0, $1) }) == 0, listen(listener, 1) == 0 else {
         throw BenchError("cannot listen on loopback: \(lastError())")

@@ -1,5 +1,3 @@
-import Glibc
-
 /// A typical highly available Redis: a master and its replicas, with append-only files, and three Sentinels.
 final class RedisReplication: RedisDeployment {
     static let masterName = "mymaster"
@@ -80,7 +78,7 @@ final class RedisReplication: RedisDeployment {
 
     /// Returns the master's port according to one Sentinel, or nil if it does not answer.
     static func masterPort(sentinel port: UInt16) -> UInt16? {
-        guard let link = try? RedisLink(port: port, timeoutMilliseconds: 1000),
+        guard let link = try? RedisPipe(port: port, timeoutMilliseconds: 1000),
             let reply = try? link.call(["SENTINEL", "get-master-addr-by-name", masterName])
         else { return nil }
         return reply.last.flatMap { UInt16($0) }
@@ -88,7 +86,7 @@ final class RedisReplication: RedisDeployment {
 
     /// All other servers must be synchronized replicas of the master, and all Sentinels must know this.
     func illness() -> String {
-        guard let master = try? master(), let link = try? RedisLink(port: master.port, timeoutMilliseconds: 1000),
+        guard let master = try? master(), let link = try? RedisPipe(port: master.port, timeoutMilliseconds: 1000),
             let info = try? link.call(["INFO", "replication"])
         else { return "no master" }
         let online = info.filter { $0.hasPrefix("slave") && $0.contains("state=online") }.count
@@ -96,7 +94,7 @@ final class RedisReplication: RedisDeployment {
             return "\(online) of \(servers.count - 1) replicas"
         }
         for sentinel in sentinels {
-            guard let link = try? RedisLink(port: sentinel.port, timeoutMilliseconds: 1000),
+            guard let link = try? RedisPipe(port: sentinel.port, timeoutMilliseconds: 1000),
                 let lines = try? link.call(["INFO", "sentinel"]),
                 let line = lines.first(where: { $0.hasPrefix("master0:") })
             else { return "a Sentinel does not answer" }
@@ -104,55 +102,5 @@ final class RedisReplication: RedisDeployment {
             guard line.hasSuffix(wanted) else { return line }
         }
         return ""
-    }
-}
-
-/// A blocking connection to a Redis server, for commands that are not part of the load.
-final class RedisLink {
-    let descriptor: Int32
-    private var buffer: [UInt8] = []
-
-    init(port: UInt16, timeoutMilliseconds: Int) throws {
-        descriptor = try connectBlocking(port: port, timeoutMilliseconds: timeoutMilliseconds)
-    }
-
-    deinit { close(descriptor) }
-
-    /// Sends a command and returns the lines of its reply, without lengths and type markers.
-    func call(_ words: [String]) throws -> [String] {
-        try send(words)
-        guard let reply = try receive() else { throw BenchError("no answer to \(words[0])") }
-        return reply
-    }
-
-    func send(_ words: [String]) throws {
-        var request = "*\(words.count)\r\n"
-        for word in words { request += "$\(word.utf8.count)\r\n\(word)\r\n" }
-        let bytes = Array(request.utf8)
-        guard Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count else {
-            throw BenchError("cannot send to Redis: \(lastError())")
-        }
-    }
-
-    /// Returns the next value, or nil after a timeout. Throws if the connection is closed.
-    func receive() throws -> [String]? {
-        var chunk = [UInt8](repeating: 0, count: 65536)
-        while true {
-            if let cut = try buffer.withUnsafeBytes({ try Cut.first(.resp, in: $0) }) {
-                let text = String(decoding: buffer[..<cut.length], as: UTF8.self)
-                buffer.removeFirst(cut.length)
-                return text.split(whereSeparator: \.isNewline).compactMap { line in
-                    switch line.first {
-                    case "$", "*": nil
-                    case ":", "+": String(line.dropFirst())
-                    default: String(line)
-                    }
-                }
-            }
-            let count = recv(descriptor, &chunk, chunk.count, 0)
-            if count < 0, errno == EAGAIN || errno == EINTR { return nil }
-            guard count > 0 else { throw BenchError("Redis closed the connection") }
-            buffer += chunk[..<count]
-        }
     }
 }

@@ -105,6 +105,6 @@ final class RedisShards: RedisDeployment {
     /// Returns no lines if the server does not answer.
     @discardableResult
     private func ask(_ server: RedisServer, _ words: String...) -> [String] {
-        (try? RedisLink(port: server.port, timeoutMilliseconds: 5000).call(words)) ?? []
+        (try? RedisPipe(port: server.port, timeoutMilliseconds: 5000).call(words)) ?? []
     }
 }

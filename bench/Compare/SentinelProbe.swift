@@ -62,12 +62,12 @@ final class SentinelProbe: Sendable {
     }
 
     /// Connects to a server that a Sentinel names as master, and that also reports itself as master.
-    private func connect() throws -> (RedisLink, RedisLink) {
+    private func connect() throws -> (RedisPipe, RedisPipe) {
         for sentinel in sentinels {
             guard let port = RedisReplication.masterPort(sentinel: sentinel) else { continue }
-            let publisher = try RedisLink(port: port, timeoutMilliseconds: 1000)
+            let publisher = try RedisPipe(port: port, timeoutMilliseconds: 1000)
             guard try publisher.call(["ROLE"]).first == "master" else { continue }
-            let subscriber = try RedisLink(port: port, timeoutMilliseconds: 1000)
+            let subscriber = try RedisPipe(port: port, timeoutMilliseconds: 1000)
             _ = try subscriber.call(["SUBSCRIBE", Self.channel])
             return (publisher, subscriber)
         }
@@ -76,8 +76,8 @@ final class SentinelProbe: Sendable {
 
     /// Publishes and receives until a connection breaks.
     private func exchange(
-        _ publisher: RedisLink,
-        _ subscriber: RedisLink,
+        _ publisher: RedisPipe,
+        _ subscriber: RedisPipe,
         _ result: inout Result,
         _ counter: inout DeliveryCounter
     ) {

@@ -64,10 +64,8 @@ final class FaultScene {
 
     /// Returns the status of the first node that answers, starting with the last node.
     func status() throws -> NodeStatus {
-        for node in nodes.reversed() {
-            if let status = NodeStatus.ask(node), !status.partitions.isEmpty { return status }
-        }
-        throw BenchError("no node answers")
+        guard let status = NodeStatus.first(of: nodes.reversed()) else { throw BenchError("no node answers") }
+        return status
     }
 
     /// Restarts nodes that have exited, and waits until all nodes are ready.

@@ -1,7 +1,6 @@
 import Foundation
-import Primitives
 
-/// The parts of `GET /status` that the fault tests need.
+/// The parts of `GET /status` that benchmarks need.
 struct NodeStatus: Decodable, Sendable {
     struct Partition: Decodable, Sendable {
         var id: Int
@@ -49,7 +48,7 @@ struct NodeStatus: Decodable, Sendable {
 
     /// Returns the partition of a room. `count` is the number of partitions of rooms, which come first in the list.
     func partition(of room: String, _ count: Int) -> Partition? {
-        let number = Int(HashSlot.slot(of: Array(room.utf8))) * count / Int(HashSlot.count)
+        let number = AdminPort.partition(of: room, of: count)
         return partitions.first { $0.id == number }
     }
 

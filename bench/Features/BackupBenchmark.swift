@@ -158,54 +158,23 @@ private struct Filling {
     let port: UInt16
 
     func write(mebibytes: Int) throws {
-        let socket = try connectBlocking(port: port, timeoutMilliseconds: 60_000)
-        defer { close(socket) }
+        let redis = try RedisPipe(port: port)
         var progress = Progress()
         var random = Xoshiro256(seed: 1)
         let total = mebibytes << 20 / Filling.size
         var sent = 0
         while sent < total {
             let count = min(Filling.together, total - sent)
-            var commands: [UInt8] = []
+            var batch = RedisBatch()
             for index in 0..<count {
-                let room = "fill-\((sent + index) % 256)"
-                let head = "*3\r\n$7\r\nPUBLISH\r\n$\(room.utf8.count)\r\n\(room)\r\n$\(Filling.size)\r\n"
-                commands += Array(head.utf8)
-                for _ in 0..<(Filling.size / 8) {
-                    withUnsafeBytes(of: random.next() as UInt64) { commands += $0 }
-                }
-                commands += Array("\r\n".utf8)
+                var message: [UInt8] = []
+                for _ in 0..<(Filling.size / 8) { withUnsafeBytes(of: random.next() as UInt64) { message += $0 } }
+                batch.append([Array("PUBLISH".utf8), Array("fill-\((sent + index) % 256)".utf8), message])
             }
-            try send(commands, to: socket)
-            try awaitReplies(count, from: socket)
+            do { try redis.exchange(batch) } catch { throw BenchError("the cluster cannot be filled: \(error)") }
             sent += count
             progress.show("filling", Double(sent) / Double(total))
         }
         progress.finish()
-    }
-
-    private func send(_ bytes: [UInt8], to socket: Int32) throws {
-        var done = 0
-        while done < bytes.count {
-            let count = bytes[done...].withUnsafeBytes {
-                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-            }
-            guard count > 0 else { throw BenchError("the cluster cannot be filled: \(lastError())") }
-            done += count
-        }
-    }
-
-    /// Every reply is a number, or an error.
-    private func awaitReplies(_ count: Int, from socket: Int32) throws {
-        var left = count
-        var buffer = [UInt8](repeating: 0, count: 4096)
-        while left > 0 {
-            let read = recv(socket, &buffer, buffer.count, 0)
-            guard read > 0 else { throw BenchError("the cluster cannot be filled: \(lastError())") }
-            if buffer[..<read].contains(UInt8(ascii: "-")) {
-                throw BenchError("the cluster cannot be filled: \(String(decoding: buffer[..<read], as: UTF8.self))")
-            }
-            left -= buffer[..<read].count { $0 == UInt8(ascii: "\n") }
-        }
     }
 }

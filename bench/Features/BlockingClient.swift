@@ -1,25 +1,21 @@
-import Glibc
 import WebSocket
 
 /// A client of the Centrifugo protocol that waits for its replies, for benchmarks whose steps follow each other.
 final class BlockingClient {
-    private let descriptor: Int32
-    private var input: [UInt8] = []
+    private let socket: BlockingSocket
     private var messages: ArraySlice<ArraySlice<UInt8>> = []
     private var lastCommand = 0
 
     init(_ node: ClusterFile.Node, user: String = "", timeoutMilliseconds: Int = 10_000) throws {
-        descriptor = try connectBlocking(port: node.gatewayPort, timeoutMilliseconds: timeoutMilliseconds)
+        socket = try BlockingSocket(port: node.gatewayPort, timeoutMilliseconds: timeoutMilliseconds)
         var request: [UInt8] = []
         let target = "/connection/websocket" + (user.isEmpty ? "" : "?user=\(user)")
         _ = ClientHandshake.appendRequest(host: "localhost", target: target, nonce: Array(0..<16), to: &request)
         try write(request)
-        while !input.reversed().starts(with: "\n\r\n\r".utf8) { try read() }
-        input = []
+        while !socket.input.reversed().starts(with: "\n\r\n\r".utf8) { try read() }
+        socket.input = []
         try ask(#""connect":{}"#)
     }
-
-    deinit { close(descriptor) }
 
     /// Sends commands in one frame. Each is the method and its fields, without the id.
     func send(_ commands: [String]) throws {
@@ -49,7 +45,7 @@ final class BlockingClient {
     func next() throws -> ArraySlice<UInt8> {
         while true {
             guard let message = messages.popFirst() else {
-                if !takeFrames() { try read() }
+                if try !takeFrames() { try read() }
                 continue
             }
             guard message.count == 2 else { return message }
@@ -57,27 +53,19 @@ final class BlockingClient {
         }
     }
 
-    private func takeFrames() -> Bool {
+    private func takeFrames() throws -> Bool {
+        let input = socket.input
         var start = 0
-        while input.count - start >= 2 {
-            let code = Int(input[start + 1])
-            let head = code < 126 ? 2 : code == 126 ? 4 : 10
-            guard input.count - start >= head else { break }
-            let length = code < 126 ? code : input[(start + 2)..<(start + head)].reduce(0) { $0 << 8 | Int($1) }
-            guard input.count - start >= head + length else { break }
-            messages += input[(start + head)..<(start + head + length)].split(separator: 10)
-            start += head + length
+        while let cut = try input[start...].withUnsafeBytes({ try Cut.first(.webSocket, in: $0) }) {
+            messages += input[(start + cut.payload.lowerBound)..<(start + cut.length)].split(separator: 10)
+            start += cut.length
         }
-        if start > 0 { input = Array(input[start...]) }
+        if start > 0 { socket.input = Array(input[start...]) }
         return start > 0
     }
 
     private func read() throws {
-        let count = withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 65536) { buffer in
-            let count = recv(descriptor, buffer.baseAddress, buffer.count, 0)
-            if count > 0 { input += buffer[..<count] }
-            return count
-        }
+        let count = socket.receive()
         guard count > 0 else { throw BenchError(count == 0 ? "the node has closed a connection" : lastError()) }
     }
 
@@ -88,9 +76,7 @@ final class BlockingClient {
     }
 
     private func write(_ bytes: [UInt8]) throws {
-        guard Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count else {
-            throw BenchError(lastError())
-        }
+        guard socket.send(bytes) else { throw BenchError(lastError()) }
     }
 }
 

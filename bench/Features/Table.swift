@@ -1,5 +1,4 @@
 import ArgumentParser
-import Glibc
 
 /// Measures a large keyed room against an ordinary room and a hash in redis-server.
 struct Table: ParsableCommand {
@@ -68,16 +67,13 @@ struct Table: ParsableCommand {
 
     private func growth(ofRedis binary: String, _ workspace: Workspace) throws -> Double {
         let redis = try RedisServer(binary: binary, workspace: workspace)
-        let descriptor = try connectBlocking(port: redis.port, timeoutMilliseconds: 5000)
-        defer { close(descriptor) }
+        let client = try RedisPipe(port: redis.port, timeoutMilliseconds: 5000)
         let before = redis.server.ownBytes()
-        var reply = [UInt8](repeating: 0, count: 64)
         for start in stride(from: 0, to: keys, by: 100) {
-            let fields = (start..<min(keys, start + 100)).map(row).map { "\($0.key) '\($0.value)'" }
-            let command = Array("HSET t \(fields.joined(separator: " "))\r\n".utf8)
-            guard send(descriptor, command, command.count, 0) == command.count, recv(descriptor, &reply, 64, 0) > 0,
-                reply[0] == UInt8(ascii: ":")
-            else { throw BenchError("redis-server rejected the hash") }
+            let fields: [String] = (start..<min(keys, start + 100)).map(row).flatMap { [$0.key, $0.value] }
+            guard (try? client.exchange(RedisBatch(["HSET", "t"] + fields))) != nil else {
+                throw BenchError("redis-server rejected the hash")
+            }
         }
         Clock.sleep(milliseconds: 1000)
         return (Double(redis.server.ownBytes()) - Double(before)) / Double(keys)

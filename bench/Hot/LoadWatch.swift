@@ -21,7 +21,7 @@ final class LoadWatch: Sendable {
     init(_ nodes: [ClusterFile.Node]) {
         Thread.detachNewThread { [self] in
             while !seen.withLock({ $0.isOver }) {
-                for node in nodes { look(AdminPort.get("/status", node)?.body) }
+                for node in nodes { note(NodeStatus.ask(node)?.events ?? []) }
                 Clock.sleep(milliseconds: 250)
             }
         }
@@ -36,13 +36,11 @@ final class LoadWatch: Sendable {
         seen.withLock { $0.events.first { $0.text.hasPrefix(beginning) }?.at }
     }
 
-    private func look(_ status: Data?) {
-        guard let status, let root = try? JSONSerialization.jsonObject(with: status) as? [String: Any] else { return }
-        for event in root["events"] as? [[String: Any]] ?? [] where event["kind"] as? String == "load" {
-            guard let text = event["text"] as? String, let time = event["time"] as? UInt64 else { continue }
+    private func note(_ events: [NodeStatus.Event]) {
+        for event in events where event.kind == "load" {
             seen.withLock { seen in
-                guard !seen.events.contains(where: { $0.text == text && $0.time == time }) else { return }
-                seen.events.append(Event(at: Clock.now(), time: time, text: text))
+                guard !seen.events.contains(where: { $0.text == event.text && $0.time == event.time }) else { return }
+                seen.events.append(Event(at: Clock.now(), time: event.time, text: event.text))
             }
         }
     }

@@ -136,7 +136,7 @@ private struct MemoryProbe {
     /// Throws unless the server has `keys` keys afterwards.
     func send(_ batches: [RedisBatch], leaving keys: Int) throws {
         try RedisPipe(port: port).exchange(batches)
-        let size = try RedisLink(port: port, timeoutMilliseconds: 60_000).call(["DBSIZE"])
+        let size = try RedisPipe(port: port).call(["DBSIZE"])
         guard size == ["\(keys)"] else { throw BenchError("\(process.name) has \(size) keys instead of \(keys)") }
     }
 
@@ -144,7 +144,7 @@ private struct MemoryProbe {
         BackgroundTask { [pid = process.pid, port] in
             Clock.sleep(milliseconds: UInt32(seconds * 1000))
             let resident = ServerProcess.ownBytes(of: pid)
-            let info = try RedisLink(port: port, timeoutMilliseconds: 60_000).call(["INFO", "memory"])
+            let info = try RedisPipe(port: port).call(["INFO", "memory"])
             let field = "used_memory:"
             guard let used = info.first(where: { $0.hasPrefix(field) }).flatMap({ Double($0.dropFirst(field.count)) })
             else { throw BenchError("INFO has no used_memory") }

@@ -7,7 +7,7 @@ final class Postgres {
     private static let nobody: uid_t = 65534
     private let server: ServerProcess
     private let workspace: Workspace
-    private var descriptor: Int32 = -1
+    private var socket = BlockingSocket(descriptor: -1)
     private var input = [UInt8](repeating: 0, count: 65536)
 
     /// Returns the directory of initdb, which Debian does not put on the PATH.
@@ -43,17 +43,15 @@ final class Postgres {
     }
 
     deinit {
-        close(descriptor)
+        shutdown(socket.descriptor, Int32(SHUT_RDWR))
         // A server that is killed leaves its shared memory behind.
         server.signal(SIGQUIT)
         for _ in 0..<500 where server.isRunning { Clock.sleep(milliseconds: 10) }
     }
 
     private func logIn(port: UInt16) throws {
-        close(descriptor)
-        descriptor = -1
-        descriptor = try connectBlocking(port: port, timeoutMilliseconds: 60_000)
-        sendWithoutDelay(descriptor)
+        socket = try BlockingSocket(port: port, timeoutMilliseconds: 60_000)
+        sendWithoutDelay(socket.descriptor)
         _ = try exchange(type: [], "\0\u{3}\0\0user\0bench\0database\0postgres\0\0")
     }
 
@@ -64,10 +62,8 @@ final class Postgres {
     /// Sends a message of protocol 3.0, and reads until the server is ready for the next one.
     private func exchange(type: [UInt8], _ body: String) throws -> String? {
         let message = type + withUnsafeBytes(of: UInt32(4 + body.utf8.count).bigEndian, Array.init) + Array(body.utf8)
-        guard send(descriptor, message, message.count, Int32(MSG_NOSIGNAL)) == message.count else {
-            throw BenchError("cannot send to PostgreSQL: \(lastError())")
-        }
-        return try input.withUnsafeMutableBytes { [descriptor] input in
+        guard socket.send(message) else { throw BenchError("cannot send to PostgreSQL: \(lastError())") }
+        return try input.withUnsafeMutableBytes { [descriptor = socket.descriptor] input in
             var (start, end) = (0, 0)
             var value: String?
             func number(at offset: Int) -> Int {

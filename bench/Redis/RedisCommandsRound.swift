@@ -132,7 +132,7 @@ enum RedisWorkload: String, CaseIterable {
             default: nil
             }
         }
-        let link = try RedisLink(port: port, timeoutMilliseconds: 10_000)
+        let link = try RedisPipe(port: port, timeoutMilliseconds: 10_000)
         for key in 0..<1000 {
             guard let command = command(key) else { return }
             let reply = try link.call(command).first ?? ""
@@ -145,13 +145,9 @@ enum RedisWorkload: String, CaseIterable {
         let value = String(repeating: "x", count: size)
         let count = (64 << 20) / (pipeline * max(size, 64))
         return (0..<min(1000, max(4, count))).map { batch in
-            var bytes: [UInt8] = []
-            for row in 0..<pipeline {
-                let list = arguments((batch * 7919 + row * 104_729) % 1000, value)
-                bytes += Array("*\(list.count)\r\n".utf8)
-                for argument in list { bytes += Array("$\(argument.utf8.count)\r\n\(argument)\r\n".utf8) }
-            }
-            return bytes
+            var commands = RedisBatch()
+            for row in 0..<pipeline { commands.append(arguments((batch * 7919 + row * 104_729) % 1000, value)) }
+            return commands.bytes
         }
     }
 }

@@ -1,8 +1,9 @@
 import Glibc
+import RESP
 
 /// Commands in RESP, with the number of lines that their replies have together.
 struct RedisBatch {
-    private var text = ""
+    private(set) var bytes: [UInt8] = []
     private(set) var replyLines = 0
 
     init() {}
@@ -10,8 +11,11 @@ struct RedisBatch {
     init(_ words: [String], replyLines: Int = 1) { append(words, replyLines: replyLines) }
 
     mutating func append(_ words: [String], replyLines: Int = 1) {
-        text += "*\(words.count)\r\n"
-        for word in words { text += "$\(word.utf8.count)\r\n\(word)\r\n" }
+        append(words.map { Array($0.utf8) }, replyLines: replyLines)
+    }
+
+    mutating func append(_ words: [[UInt8]], replyLines: Int = 1) {
+        RESPCommandEncoder.append(words, to: &bytes)
         self.replyLines += replyLines
     }
 
@@ -23,42 +27,65 @@ struct RedisBatch {
             return batch
         }
     }
-
-    fileprivate func send(to descriptor: Int32) -> Bool {
-        Glibc.send(descriptor, text, text.utf8.count, Int32(MSG_NOSIGNAL)) == text.utf8.count
-    }
 }
 
-/// A blocking connection that only counts the lines of replies, so that it costs next to nothing even in a debug build.
-/// Values must therefore have no line breaks, and must not begin with a minus, which is parsed as an error.
+/// A blocking connection to a Redis server.
 final class RedisPipe {
     private static let capacity = 65536
-    private let descriptor: Int32
-    private let buffer: UnsafeMutableRawPointer
+    private let socket: BlockingSocket
+    private let buffer = UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 16)
+    private var parser = RESPReplyParser()
 
-    convenience init(port: UInt16) throws {
-        self.init(descriptor: try connectBlocking(port: port, timeoutMilliseconds: 60_000))
+    convenience init(port: UInt16, timeoutMilliseconds: Int = 60_000) throws {
+        self.init(try BlockingSocket(port: port, timeoutMilliseconds: timeoutMilliseconds))
     }
 
-    /// Takes ownership of a connected socket.
-    init(descriptor: Int32) {
-        self.descriptor = descriptor
-        buffer = .allocate(byteCount: Self.capacity, alignment: 16)
-        sendWithoutDelay(descriptor)
+    init(_ socket: BlockingSocket) {
+        self.socket = socket
+        sendWithoutDelay(socket.descriptor)
     }
 
-    deinit {
-        close(descriptor)
-        buffer.deallocate()
+    deinit { buffer.deallocate() }
+
+    /// Sends a command and returns the lines of its reply, without lengths and type markers. Errors keep their minus.
+    func call(_ words: [String]) throws -> [String] {
+        guard socket.send(RedisBatch(words).bytes) else { throw BenchError("cannot send to Redis: \(lastError())") }
+        guard let reply = try receive() else { throw BenchError("no answer to \(words[0])") }
+        return reply
     }
 
-    /// Sends the commands and waits for all replies. Throws if one is an error, after which the pipe is unusable.
+    /// Returns the lines of the next value, or nil after a timeout. Throws if the connection is closed.
+    func receive() throws -> [String]? {
+        while true {
+            var used = 0
+            let value = try socket.input.withUnsafeBytes { try parser.next($0, from: &used) }
+            socket.input.removeFirst(used)
+            if let value { return Self.lines(of: value) }
+            let count = socket.receive()
+            if count < 0, errno == EAGAIN || errno == EINTR { return nil }
+            guard count > 0 else { throw BenchError("Redis closed the connection") }
+        }
+    }
+
+    private static func lines(of value: RESPValue) -> [String] {
+        switch value {
+        case .error(let text): ["-" + text]
+        case .integer(let number): [String(number)]
+        case .array(let elements): elements.flatMap(lines)
+        default: (value.text ?? "").split(whereSeparator: \.isNewline).map(String.init)
+        }
+    }
+
+    /// Sends the commands and waits for all replies. Throws if one is an error, after which the connection is unusable.
+    ///
+    /// This is timed, so it only counts lines, which costs next to nothing even in a debug build. Values must therefore
+    /// have no line breaks, and must not begin with a minus, which is parsed as an error.
     func exchange(_ batch: RedisBatch) throws {
-        guard batch.send(to: descriptor) else { throw BenchError("cannot send a command: \(lastError())") }
+        guard socket.send(batch.bytes) else { throw BenchError("cannot send a command: \(lastError())") }
         var missing = batch.replyLines
         var beginsLine = true
         while missing > 0 {
-            let count = recv(descriptor, buffer, Self.capacity, 0)
+            let count = recv(socket.descriptor, buffer, Self.capacity, 0)
             guard count > 0 else {
                 throw BenchError(count == 0 ? "the server closed a connection" : "no reply: \(lastError())")
             }

@@ -31,7 +31,7 @@ struct ReplicatedStore {
                 )
             )
         }
-        let link = try RedisLink(port: servers[0].port, timeoutMilliseconds: 30_000)
+        let link = try RedisPipe(port: servers[0].port, timeoutMilliseconds: 30_000)
         _ = try link.call(["SET", "started", "1"])
         guard try link.call(["WAIT", "2", "20000"]) == ["2"] else {
             throw BenchError("the replicas of \(peer.name) did not sync:\n\(servers[1].server.logTail())")

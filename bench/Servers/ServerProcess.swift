@@ -41,10 +41,7 @@ final class ServerProcess {
     func awaitAnswer(port: UInt16) throws {
         let deadline = Clock.now() + 10_000_000_000
         while true {
-            if let descriptor = try? connectBlocking(port: port, timeoutMilliseconds: 500) {
-                close(descriptor)
-                return
-            }
+            if (try? BlockingSocket(port: port, timeoutMilliseconds: 500)) != nil { return }
             guard isRunning, Clock.now() < deadline else {
                 throw BenchError("\(name) did not start:\n\(logTail())")
             }

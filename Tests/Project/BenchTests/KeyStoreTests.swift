@@ -107,7 +107,7 @@ struct KeyStoreTests {
         func exchange(replies: String, lines: Int) throws {
             let (near, far) = try connectedPairs(count: 1)[0]
             defer { close(far) }
-            let pipe = RedisPipe(descriptor: near)
+            let pipe = RedisPipe(BlockingSocket(descriptor: near))
             #expect(send(far, replies, replies.utf8.count, 0) == replies.utf8.count)
             shutdown(far, Int32(SHUT_WR))
             try pipe.exchange(RedisBatch(["GET", "a"], replyLines: lines))
