@@ -13,4 +13,21 @@ enum Clock {
     static func instant() -> Instant { Instant(nanoseconds: now()) }
 
     static func sleep(milliseconds: UInt32) { usleep(milliseconds * 1000) }
+
+    /// Calls `look`, with a pause of `every` milliseconds, until it returns a value. Returns nil after `seconds`.
+    static func poll<Value>(seconds: Double, every pause: UInt32, _ look: () throws -> Value?) rethrows -> Value? {
+        let start = now()
+        while true {
+            if let value = try look() { return value }
+            guard Double(now() - start) < seconds * 1e9 else { return nil }
+            sleep(milliseconds: pause)
+        }
+    }
+
+    /// The same for a condition. Returns false after `seconds`.
+    @discardableResult
+    static func wait(seconds: Double = .infinity, every pause: UInt32, until isDone: () throws -> Bool) rethrows -> Bool
+    {
+        try poll(seconds: seconds, every: pause) { try isDone() ? true : nil } ?? false
+    }
 }

@@ -67,7 +67,7 @@ struct Generators {
     private let mail: [Mailboxes]
 
     init(count: Int, idle plan: CrowdPlan, in directory: String) throws {
-        let program = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+        let program = try ownProgram()
         mail = (0..<count).map { Mailboxes(directory, $0) }
         for boxes in mail { try boxes.plan.put(plan) }
         processes = try (0..<count).map {
@@ -106,11 +106,12 @@ struct Generators {
     }
 
     private func awaitStatus(_ index: Int) throws -> CrowdStatus {
-        let (process, deadline) = (processes[index], Clock.now() + 60_000_000_000)
-        while process.isRunning, Clock.now() < deadline {
-            if let status = try mail[index].status.take() { return status }
-            Clock.sleep(milliseconds: 5)
-        }
-        throw BenchError("\(process.name) does not answer:\n\(process.logTail())")
+        let process = processes[index]
+        return try process.awaitResult(
+            seconds: 60,
+            every: 5,
+            or: "\(process.name) does not answer",
+            mail[index].status.take
+        )
     }
 }

@@ -136,7 +136,7 @@ struct Compare: ParsableCommand {
                 .init(name: "clients", value: "\(amount.storm.clients)"),
                 .init(name: "rounds", value: "\(amount.rounds)"), .init(name: "seconds", value: format(amount.seconds)),
                 .init(name: "sticky", value: "\(sticky)"),
-                .init(name: "redis", value: redis.map(redisVersion) ?? "none"),
+                .init(name: "redis", value: redis.map { Peer(name: "redis", binary: $0).version.value } ?? "none"),
                 .init(name: "redis fsync", value: redisFsync.rawValue),
                 .init(name: "redis topology", value: redisTopology.rawValue),
                 .init(name: "load average", value: loadAverage()),

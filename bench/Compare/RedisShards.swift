@@ -18,14 +18,8 @@ protocol RedisDeployment: AnyObject {
 
 extension RedisDeployment {
     func awaitHealth(seconds: Double) throws {
-        let deadline = Clock.now() + UInt64(seconds * 1e9)
-        var missing = ""
-        while Clock.now() < deadline {
-            missing = illness()
-            if missing.isEmpty { return }
-            Clock.sleep(milliseconds: 100)
-        }
-        throw BenchError("Redis is not ready after \(format(seconds)) s: \(missing)")
+        if Clock.wait(seconds: seconds, every: 100, until: { illness().isEmpty }) { return }
+        throw BenchError("Redis is not ready after \(format(seconds)) s: \(illness())")
     }
 }
 
@@ -66,11 +60,8 @@ final class RedisShards: RedisDeployment {
         guard isCluster else { throw BenchError("independent servers do not fail over") }
         for master in masters {
             let (replica, id) = (try addServer(), ask(master, "CLUSTER", "MYID").first ?? "")
-            let deadline = Clock.now() + 30_000_000_000
-            while ask(replica, "CLUSTER", "REPLICATE", id) != ["OK"] {
-                guard Clock.now() < deadline else { throw BenchError("\(replica.server.name) has not met its master") }
-                Clock.sleep(milliseconds: 50)
-            }
+            let hasMet = Clock.wait(seconds: 30, every: 50) { ask(replica, "CLUSTER", "REPLICATE", id) == ["OK"] }
+            guard hasMet else { throw BenchError("\(replica.server.name) has not met its master") }
         }
     }
 

@@ -83,15 +83,8 @@ final class ReadinessProbe: Sendable {
     private let state = Atomic<Bool>(false)
 
     init(_ node: ClusterFile.Node, timeout: Double) {
-        let deadline = Clock.now() + UInt64(timeout * 1e9)
         Thread.detachNewThread { [self] in
-            while Clock.now() < deadline {
-                if AdminPort.isReady(node) {
-                    state.store(true, ordering: .releasing)
-                    return
-                }
-                Clock.sleep(milliseconds: 20)
-            }
+            state.store(Clock.wait(seconds: timeout, every: 20) { AdminPort.isReady(node) }, ordering: .releasing)
         }
     }
 

@@ -27,7 +27,7 @@ final class BackgroundTask<Value: Sendable>: Sendable {
 
     /// Sleeps until the task is done, and returns its result.
     func wait() throws -> Value {
-        while !isDone { Clock.sleep(milliseconds: 2) }
+        Clock.wait(every: 2) { isDone }
         return try value()
     }
 

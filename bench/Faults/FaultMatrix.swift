@@ -183,10 +183,7 @@ final class FaultMatrix {
     /// Stops all nodes, and compares their logs entry by entry.
     func compareLogs(binary: String) -> LogComparison {
         for server in scene.cluster.servers { server.signal(SIGTERM) }
-        let deadline = Clock.now() + 30_000_000_000
-        while Clock.now() < deadline, scene.cluster.servers.contains(where: \.isRunning) {
-            Clock.sleep(milliseconds: 50)
-        }
+        Clock.wait(seconds: 30, every: 50) { !scene.cluster.servers.contains(where: \.isRunning) }
         scene.cluster.stop()
         do {
             let text = try SystemTool.run([binary, "log", "compare"] + scene.nodes.map(\.dataDirectory))

@@ -8,7 +8,7 @@ extension FaultRound {
         let node = scene.nodes[victim]
         let drained = try BackgroundTask {
             try MemberCommand.post("/drain", [node])
-            return MemberCommand.wait(FaultScene.timeout) {
+            return Clock.poll(seconds: FaultScene.timeout, every: 200) {
                 NodeStatus.ask(node)?.drain.flatMap { $0.state == "empty" ? $0 : nil }
             }
         }.wait(load, seconds: 2 * FaultScene.timeout)
@@ -149,25 +149,15 @@ enum MemberCommand {
     /// Sends a command to the first node that accepts it. Retries for up to 30 s if it is refused.
     static func post(_ path: String, _ nodes: [ClusterFile.Node]) throws {
         var reason = ""
-        let isTaken = wait(30) { () -> Bool? in
+        let isTaken = Clock.wait(seconds: 30, every: 200) {
             for node in nodes {
                 guard let answer = AdminPort.post(path, node) else { continue }
                 if answer.status == 200 { return true }
                 reason = String(decoding: answer.body, as: UTF8.self)
             }
-            return nil
+            return false
         }
-        if isTaken == nil { throw BenchError("POST \(path): \(reason.isEmpty ? "no answer" : reason)") }
-    }
-
-    /// Calls `look` until it returns a value. Returns nil after a timeout.
-    static func wait<Value>(_ seconds: Double, _ look: () throws -> Value?) rethrows -> Value? {
-        let deadline = Clock.now() + UInt64(seconds * 1e9)
-        while Clock.now() < deadline {
-            if let value = try look() { return value }
-            Clock.sleep(milliseconds: 200)
-        }
-        return nil
+        if !isTaken { throw BenchError("POST \(path): \(reason.isEmpty ? "no answer" : reason)") }
     }
 
     /// Waits until the nodes have settled with or without the node `name`.
@@ -181,16 +171,16 @@ enum MemberCommand {
             // A status costs milliseconds of CPU on both sides, which would show in the latency under test. So each
             // poll starts with the node at which the last one stopped, and usually asks no other.
             var lagging = 0
-            return wait(FaultScene.timeout) { () -> Bool? in
+            return Clock.wait(seconds: FaultScene.timeout, every: 200) {
                 let statuses = (lagging..<lagging + nodes.count).lazy.map { position in
                     lagging = position % nodes.count
                     return NodeStatus.ask(nodes[lagging])
                 }
-                return NodeStatus.isSettled(statuses, name, isMember: isMember) ? true : nil
-            } ?? false
+                return NodeStatus.isSettled(statuses, name, isMember: isMember)
+            }
         }
         if let load { return try look.wait(load, seconds: 2 * FaultScene.timeout) }
-        return try wait(2 * FaultScene.timeout) { look.isDone ? try look.value() : nil } ?? false
+        return try Clock.wait(seconds: 2 * FaultScene.timeout, every: 200) { look.isDone } && look.value()
     }
 }
 
@@ -250,7 +240,7 @@ final class Newcomer {
             load.run(seconds: FaultScene.timeout) { !server.isRunning }
         } else {
             try MemberCommand.post("/leave?node=\(id)", nodes)
-            _ = MemberCommand.wait(FaultScene.timeout) { server.isRunning ? nil : true }
+            Clock.wait(seconds: FaultScene.timeout, every: 200) { !server.isRunning }
         }
         guard !server.isRunning else { throw BenchError("\(id) did not leave: \(log(lines: 2))") }
         self.server = nil

@@ -1,4 +1,3 @@
-import Foundation
 import Glibc
 
 /// Runs this program again in separate namespaces, and cleans up after it, however it exits.
@@ -14,19 +13,16 @@ struct NamespaceSupervisor {
         guard SystemTool.find("ip") != nil, SystemTool.find("nsenter") != nil, let unshare = SystemTool.find("unshare")
         else { throw BenchError("needs ip (iproute2), unshare and nsenter (util-linux)") }
         // Resolve the link first. In another process, it would lead to that process's program.
-        let own = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+        let own = try ownProgram()
         let workspace = try Workspace(keep: keep)
         if keep { FaultProgress.say("servers' files: \(workspace.path)") }
-        var arguments = [unshare, "--net", "--mount", "--propagation", "private", own]
-        if let setpriv = findExecutable("setpriv") { arguments = [setpriv, "--pdeathsig", "KILL"] + arguments }
+        var arguments = ChildProcesses.launcher + [unshare, "--net", "--mount", "--propagation", "private", own]
         arguments += CommandLine.arguments.dropFirst() + ["--inside", workspace.path]
         Self.child = try Spawner(inheritsOtherDescriptors: true).start(arguments)
         for number in [SIGINT, SIGTERM, SIGHUP] {
             signal(number) { _ = Glibc.kill(NamespaceSupervisor.child, $0) }
         }
-        var status: Int32 = 0
-        while waitpid(Self.child, &status, 0) < 0, errno == EINTR {}
-        FaultDisks.removeGroup(of: Self.child)
-        return ExitStatus(waitStatus: status).shellCode
+        defer { FaultDisks.removeGroup(of: Self.child) }
+        return ExitStatus.wait(for: Self.child).shellCode
     }
 }

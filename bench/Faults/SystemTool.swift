@@ -21,9 +21,7 @@ enum SystemTool {
             child = try spawner.start([program] + arguments.dropFirst())
         }
         let text = output(ends[0])
-        var status: Int32 = 0
-        while waitpid(child, &status, 0) < 0, errno == EINTR {}
-        guard status == 0 else {
+        guard ExitStatus.wait(for: child).shellCode == 0 else {
             throw BenchError(
                 "\(arguments.joined(separator: " ")): \(text.trimmingCharacters(in: .whitespacesAndNewlines))"
             )

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Foundation
 
 /// Measures the cost of clients with forged tokens, compared with clients that are admitted.
 struct Admission: ParsableCommand {
@@ -96,20 +95,12 @@ struct Admission: ParsableCommand {
 
     /// Creates a token with the program under test, signed with the secret of its configuration or another one.
     private static func makeToken(_ binary: String, _ file: String, secret: String? = nil) throws -> String {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: binary)
-        process.arguments = ["token", "--user", "ann", "--ttl", "86400", "--config", file]
-        if let secret {
-            process.environment = ProcessInfo.processInfo.environment.merging(["VENCEJO_AUTH_TOKEN_SECRET": secret]) {
-                $1
-            }
-        }
-        let pipe = Pipe()
-        process.standardOutput = pipe
-        try process.run()
-        let text = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-        process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw BenchError("vencejo token failed") }
-        return text.trimmingCharacters(in: .whitespacesAndNewlines)
+        let environment = secret.map { ["VENCEJO_AUTH_TOKEN_SECRET=\($0)"] } ?? []
+        let command = [binary, "token", "--user", "ann", "--ttl", "86400", "--config", file]
+        // Warnings come before the token.
+        guard let output = try? SystemTool.run(["env"] + environment + command),
+            let token = output.split(separator: "\n").last
+        else { throw BenchError("vencejo token failed") }
+        return String(token)
     }
 }

@@ -132,7 +132,7 @@ struct BackupBenchmark: ParsableCommand {
             arguments: [binary, "restore", file, "--node", "n1", "--data", data, "--config", configuration],
             logPath: "\(workspace.path)/restore.log"
         )
-        while process.isRunning, Clock.now() - began < UInt64(patience * 1e9) { Clock.sleep(milliseconds: 5) }
+        Clock.wait(seconds: patience, every: 5) { !process.isRunning }
         let seconds = Self.seconds(from: began, to: Clock.now())
         try check(process, made: "\(data)/n1/meta/members")
         return seconds

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Foundation
 
 /// Measures what a flood of low priority does to critical messages.
 struct Overload: ParsableCommand {
@@ -64,13 +63,13 @@ struct Overload: ParsableCommand {
             let capacity = flood.saturate(seconds: short)
             guard capacity > 0 else { throw BenchError("the cluster has accepted nothing: raise --seconds") }
             _ = flood.settle(within: patience, meanwhile: probe.poll)
-            return (capacity, phase("flood without priorities", capacity * factor, short, flood, probe))
+            return (capacity, try phase("flood without priorities", capacity * factor, short, flood, probe))
         }
         let report = try withCluster(hasPriorities: true, workspace) { flood, probe in
-            let before = phase("before the flood", capacity / 20, short, flood, probe)
-            let during = phase("flood at low priority", capacity * factor, seconds, flood, probe)
+            let before = try phase("before the flood", capacity / 20, short, flood, probe)
+            let during = try phase("flood at low priority", capacity * factor, seconds, flood, probe)
             let recovery = flood.settle(within: patience, meanwhile: probe.poll)
-            let after = phase("after the flood", capacity / 20, short, flood, probe)
+            let after = try phase("after the flood", capacity / 20, short, flood, probe)
             let isSettled = flood.settle(within: patience, meanwhile: probe.poll) != nil
             var report = makeReport([unprotected, before, during, after], capacity: capacity)
             let verdict = OverloadVerdict(
@@ -89,8 +88,7 @@ struct Overload: ParsableCommand {
             (report.goals, report.breaches) = (verdict.goals, verdict.breaches)
             return report
         }
-        try output.write(report)
-        if !report.breaches.isEmpty { throw ExitCode(1) }
+        try output.finish(report, Thresholds())
     }
 
     private func withCluster<Value>(
@@ -124,20 +122,15 @@ struct Overload: ParsableCommand {
         return value
     }
 
-    private func phase(_ name: String, _ rate: Double, _ seconds: Double, _ flood: Flood, _ probe: AlertProbe) -> Phase
+    private func phase(_ name: String, _ rate: Double, _ seconds: Double, _ flood: Flood, _ probe: AlertProbe) throws
+        -> Phase
     {
-        // The probe belongs to the other thread until it signals.
+        // The probe belongs to the other thread until the task is done.
         nonisolated(unsafe) let probe = probe
-        // Read only after the signal.
-        nonisolated(unsafe) var alerts: AlertProbe.Outcome!
-        let done = DispatchSemaphore(value: 0)
-        Thread.detachNewThread { [patience] in
-            alerts = probe.run(seconds: seconds, patience: patience)
-            done.signal()
-        }
+        let alerts = BackgroundTask { [patience] in probe.run(seconds: seconds, patience: patience) }
         let tally = flood.offer(rate: rate, seconds: seconds)
-        while done.wait(timeout: .now()) == .timedOut { flood.poll() }
-        return Phase(name: name, seconds: seconds, rate: rate, flood: tally, alerts: alerts)
+        while !alerts.isDone { flood.poll() }
+        return Phase(name: name, seconds: seconds, rate: rate, flood: tally, alerts: try alerts.value())
     }
 
     private func makeReport(_ phases: [Phase], capacity: Double) -> BenchmarkReport {

@@ -121,7 +121,7 @@ struct Neighbours: ParsableCommand {
         let before = OwnershipCount(nodes)
         let watches = nodes.map { _ in RoomWatch() }
         let tasks = zip(watches, nodes).map { watch, node in BackgroundTask { try watch.run(at: node) } }
-        while zip(watches, tasks).contains(where: { $0.isStarting && !$1.isDone }) { Clock.sleep(milliseconds: 2) }
+        Clock.wait(every: 2) { !zip(watches, tasks).contains { $0.isStarting && !$1.isDone } }
         var failure: String?
         let time = Clock.milliseconds {
             do { try pipe.exchange(command.batch(members: members)) } catch { failure = "\(error)" }

@@ -35,18 +35,14 @@ final class Postgres {
             logPath: "\(workspace.path)/postgres.log"
         )
         // The server accepts connections a moment before it accepts logins.
-        for _ in 0..<100 where server.isRunning {
-            if (try? logIn(port: port)) != nil { return }
-            Clock.sleep(milliseconds: 100)
-        }
-        throw BenchError("PostgreSQL did not start:\n\(server.logTail())")
+        try server.awaitResult(seconds: 10, every: 100, or: "PostgreSQL did not start") { try? logIn(port: port) }
     }
 
     deinit {
         shutdown(socket.descriptor, Int32(SHUT_RDWR))
         // A server that is killed leaves its shared memory behind.
         server.signal(SIGQUIT)
-        for _ in 0..<500 where server.isRunning { Clock.sleep(milliseconds: 10) }
+        Clock.wait(seconds: 5, every: 10) { !server.isRunning }
     }
 
     private func logIn(port: UInt16) throws {

@@ -13,11 +13,8 @@ struct RegionScene {
 
         /// Waits until this standby has every partition, and is in contact with its primary.
         func awaitCopy() throws {
-            let deadline = Clock.now() + 60_000_000_000
-            while case .failure(let error) = Result(catching: { try SystemTool.run(command("region", "status")) }) {
-                guard Clock.now() < deadline else { throw error }
-                Clock.sleep(milliseconds: 250)
-            }
+            func check() throws { try SystemTool.run(command("region", "status")) }
+            if !Clock.wait(seconds: 60, every: 250, until: { (try? check()) != nil }) { try check() }
         }
     }
 

@@ -65,16 +65,14 @@ struct SDKClient {
 
     /// Returns when the client first got back a message that it had published after `time`.
     func awaitEcho(sentAfter time: UInt64) throws -> UInt64 {
-        let deadline = Clock.now() + 120_000_000_000
-        while process.isRunning, Clock.now() < deadline {
+        try process.awaitResult(seconds: 120, every: 100, or: "centrifuge-python cannot publish and receive") {
             let lines = try String(contentsOfFile: process.logPath, encoding: .utf8).split(separator: "\n")
             // The last line may be incomplete.
             for line in lines.dropLast() where line.hasPrefix("echo ") {
                 let times = line.split(separator: " ").compactMap { UInt64($0) }
                 if times.count == 2, times[0] > time { return times[1] }
             }
-            Clock.sleep(milliseconds: 100)
+            return nil
         }
-        throw BenchError("centrifuge-python cannot publish and receive:\n\(process.logTail())")
     }
 }

@@ -13,7 +13,7 @@ enum ControlGroup {
 
     /// Removes a group, which is possible only after its last process has gone.
     static func remove(_ group: String) {
-        for _ in 0..<100 where access(group, F_OK) == 0 && rmdir(group) != 0 { Clock.sleep(milliseconds: 20) }
+        Clock.wait(seconds: 2, every: 20) { access(group, F_OK) != 0 || rmdir(group) == 0 }
     }
 }
 

@@ -13,7 +13,7 @@ final class DirectoryRemover {
     init(_ path: String) throws {
         var ends: [Int32] = [-1, -1]
         guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
-            throw BenchError("cannot create a socket: \(String(cString: strerror(errno)))")
+            throw BenchError("cannot create a socket: \(lastError())")
         }
         defer { close(ends[0]) }
         // Without an environment, the shell finds `rm` on its default path.
@@ -30,6 +30,6 @@ final class DirectoryRemover {
     deinit {
         shutdown(input, Int32(SHUT_WR))
         close(input)
-        while waitpid(child, nil, 0) < 0, errno == EINTR {}
+        ExitStatus.wait(for: child)
     }
 }

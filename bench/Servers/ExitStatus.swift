@@ -1,3 +1,5 @@
+import Glibc
+
 /// How a process has ended.
 enum ExitStatus: CustomStringConvertible {
     case code(Int32)
@@ -7,6 +9,14 @@ enum ExitStatus: CustomStringConvertible {
     init(waitStatus: Int32) {
         let signal = waitStatus & 0x7f
         self = signal == 0 ? .code(waitStatus >> 8 & 0xff) : .signal(signal)
+    }
+
+    /// Waits until a child process has ended, and reaps it.
+    @discardableResult
+    static func wait(for child: pid_t) -> ExitStatus {
+        var status: Int32 = 0
+        while waitpid(child, &status, 0) < 0, errno == EINTR {}
+        return ExitStatus(waitStatus: status)
     }
 
     /// The exit code that a shell would report.

@@ -14,12 +14,7 @@ final class ServerProcess {
     init(name: String, arguments: [String], logPath: String) throws {
         self.name = name
         self.logPath = logPath
-        // With setpriv (util-linux), the kernel kills the server even if this process is killed with SIGKILL.
-        if let setpriv = findExecutable("setpriv") {
-            self.arguments = [setpriv, "--pdeathsig", "KILL"] + arguments
-        } else {
-            self.arguments = arguments
-        }
+        self.arguments = ChildProcesses.launcher + arguments
         pid = 0
         try start()
     }
@@ -39,31 +34,36 @@ final class ServerProcess {
 
     /// Returns when the server accepts connections.
     func awaitAnswer(port: UInt16) throws {
-        let deadline = Clock.now() + 10_000_000_000
-        while true {
-            if (try? BlockingSocket(port: port, timeoutMilliseconds: 500)) != nil { return }
-            guard isRunning, Clock.now() < deadline else {
-                throw BenchError("\(name) did not start:\n\(logTail())")
-            }
-            Clock.sleep(milliseconds: 20)
+        try awaitResult(seconds: 10, every: 20, or: "\(name) did not start") {
+            (try? BlockingSocket(port: port, timeoutMilliseconds: 500)).map { _ in }
         }
+    }
+
+    /// Polls for something that the process has to do. Throws `failure` with the log if it exits or takes too long.
+    func awaitResult<Value>(seconds: Double, every pause: UInt32, or failure: String, _ look: () throws -> Value?)
+        throws
+        -> Value
+    {
+        var result: Value?
+        try Clock.wait(seconds: seconds, every: pause) {
+            result = try look()
+            return result != nil || !isRunning
+        }
+        guard let result else { throw BenchError("\(failure):\n\(logTail())") }
+        return result
     }
 
     /// Kills the server with SIGKILL, and returns when it has exited.
     func kill() {
         guard pid > 0 else { return }
         _ = Glibc.kill(pid, SIGKILL)
-        var status: Int32 = 0
-        waitpid(pid, &status, 0)
+        ExitStatus.wait(for: pid)
         ChildProcesses.remove(pid)
         pid = 0
     }
 
     /// Kills the server with SIGKILL and does not wait, so that the load can continue.
-    func strike() {
-        guard pid > 0 else { return }
-        _ = Glibc.kill(pid, SIGKILL)
-    }
+    func strike() { signal(SIGKILL) }
 
     /// Sends a signal, such as SIGTERM, SIGSTOP or SIGCONT.
     func signal(_ number: Int32) {
@@ -123,9 +123,7 @@ final class ServerProcess {
     }
 
     /// Returns the resident memory (VmRSS) in bytes.
-    func residentBytes() -> UInt64 { Self.residentBytes(of: pid) }
-
-    static func residentBytes(of pid: pid_t) -> UInt64 { kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
+    func residentBytes() -> UInt64 { Self.kibibytes("VmRSS:", in: "/proc/\(pid)/status") * 1024 }
 
     /// Returns the proportional memory (Pss) in bytes, in which shared pages count partially.
     func proportionalBytes() -> UInt64 { Self.kibibytes("Pss:", in: "/proc/\(pid)/smaps_rollup") * 1024 }
@@ -161,6 +159,8 @@ func isExecutableFile(_ path: String) -> Bool {
     return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG && access(path, X_OK) == 0
 }
 
+func ownProgram() throws -> String { try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe") }
+
 /// Returns the path of a program on the PATH.
 func findExecutable(_ name: String) -> String? {
     if name.contains("/") { return isExecutableFile(name) ? name : nil }
@@ -183,6 +183,9 @@ enum ChildProcesses {
     }()
     // Safe: only the main thread accesses it.
     nonisolated(unsafe) private static var isInstalled = false
+
+    /// With setpriv (util-linux), the kernel kills a child even if this process is killed with SIGKILL.
+    static var launcher: [String] { findExecutable("setpriv").map { [$0, "--pdeathsig", "KILL"] } ?? [] }
 
     static func add(_ pid: pid_t) {
         for slot in 0..<capacity where table[slot] == 0 {

@@ -32,7 +32,7 @@ enum SlowDisk {
             arguments: [compiler, "-O2", "-shared", "-fPIC", "-o", library, file, "-ldl"],
             logPath: "\(workspace.path)/slow-disk.log"
         )
-        while build.isRunning { Clock.sleep(milliseconds: 5) }
+        Clock.wait(every: 5) { !build.isRunning }
         guard access(library, R_OK) == 0 else { throw BenchError("\(compiler) failed:\n\(build.logTail())") }
         setenv("LD_PRELOAD", library, 1)
     }

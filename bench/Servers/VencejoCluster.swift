@@ -1,6 +1,3 @@
-import Foundation
-import Glibc
-
 /// A running cluster of Vencejo nodes.
 final class VencejoCluster {
     let file: ClusterFile
@@ -11,13 +8,9 @@ final class VencejoCluster {
     /// Returns the named program, or by default the one in the directory of this program. Returns nil if there is none.
     static func findBinary(_ named: String?) -> String? {
         if let named { return isExecutableFile(named) ? named : nil }
-        var buffer = [CChar](repeating: 0, count: 4096)
-        let length = readlink("/proc/self/exe", &buffer, buffer.count - 1)
-        guard length > 0 else { return nil }
-        let own = String(decoding: buffer.prefix(length).map { UInt8(bitPattern: $0) }, as: UTF8.self)
-        guard let slash = own.lastIndex(of: "/") else { return nil }
-        let candidate = own[..<slash] + "/vencejo"
-        return isExecutableFile(String(candidate)) ? String(candidate) : nil
+        guard let own = try? ownProgram(), let slash = own.lastIndex(of: "/") else { return nil }
+        let candidate = "\(own[..<slash])/vencejo"
+        return isExecutableFile(candidate) ? candidate : nil
     }
 
     /// Where a node runs.
@@ -79,19 +72,16 @@ final class VencejoCluster {
     }
 
     func waitUntilReady(_ index: Int, seconds: Double) throws {
-        let deadline = Clock.now() + UInt64(seconds * 1e9)
-        while !AdminPort.isReady(file.nodes[index]) {
-            guard servers[index].isRunning else {
-                throw BenchError("node \(servers[index].name) exited during startup:\n\(servers[index].logTail())")
-            }
-            guard Clock.now() < deadline else {
-                throw BenchError("node \(servers[index].name) is not ready:\n\(servers[index].logTail())")
-            }
-            Clock.sleep(milliseconds: 50)
+        let server = servers[index]
+        let isReady = try Clock.wait(seconds: seconds, every: 50) {
+            if AdminPort.isReady(file.nodes[index]) { return true }
+            if server.isRunning { return false }
+            throw BenchError("node \(server.name) exited during startup:\n\(server.logTail())")
         }
+        guard isReady else { throw BenchError("node \(server.name) is not ready:\n\(server.logTail())") }
         // A node has several threads. Measuring a shell that waits for it would show no CPU time and no memory.
-        guard servers[index].threads().count != 1 else {
-            throw BenchError("node \(servers[index].name) is not the process that was started: a wrapper must use exec")
+        guard server.threads().count != 1 else {
+            throw BenchError("node \(server.name) is not the process that was started: a wrapper must use exec")
         }
     }
 
@@ -103,15 +93,12 @@ final class VencejoCluster {
 
     /// Returns the index of the node that owns the keys.
     func ownerOfKeys() throws -> Int {
-        let deadline = Clock.now() + 10_000_000_000
-        while Clock.now() < deadline {
+        let owner = Clock.poll(seconds: 10, every: 50) {
             // The partitions of keys are numbered after those of rooms.
-            if let owner = AdminPort.owner(of: file.partitions, asking: file.nodes[0], nodes: file.nodes.map(\.id)) {
-                return owner
-            }
-            Clock.sleep(milliseconds: 50)
+            AdminPort.owner(of: file.partitions, asking: file.nodes[0], nodes: file.nodes.map(\.id))
         }
-        throw BenchError("the keys have no owner")
+        guard let owner else { throw BenchError("the keys have no owner") }
+        return owner
     }
 
     func stop() { for server in servers { server.kill() } }
