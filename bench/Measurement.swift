@@ -26,6 +26,10 @@ struct LatencySummary: Codable, Equatable, Sendable {
         max = Double(histogram.max) / 1e6
     }
 
+    init(merging histograms: [Histogram<UInt64>]) {
+        self.init(histograms.reduce(into: Self.makeHistogram()) { $0.add($1) })
+    }
+
     /// Summarizes latencies in nanoseconds.
     init(nanoseconds: some Sequence<UInt64>) {
         var histogram = Self.makeHistogram()
@@ -104,6 +108,13 @@ func median(_ values: [Double]) -> Double? {
     let sorted = values.sorted()
     let middle = sorted.count / 2
     return sorted.count % 2 == 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2
+}
+
+/// Returns the value that `percent` of the values do not exceed. Nil if there are no values.
+func percentile(_ percent: Double, of values: [Double]) -> Double? {
+    guard !values.isEmpty else { return nil }
+    let rank = Int((percent / 100 * Double(values.count)).rounded(.up))
+    return values.sorted()[max(0, min(values.count, rank) - 1)]
 }
 
 /// Sets the ratios to Redis in each scenario in which Redis was measured.

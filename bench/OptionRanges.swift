@@ -13,3 +13,11 @@ func requireOption<Value: Comparable>(_ name: String, _ value: Value, above boun
 func requireOption<Value: Comparable>(_ name: String, _ value: Value, atLeast bound: Value) throws {
     guard value >= bound else { throw ValidationError("--\(name) must be at least \(bound)") }
 }
+
+/// Parses names that are separated by commas. `kind` is for the error message.
+func parseNames<Value>(_ text: String, of kind: String, _ find: (String) -> Value?) throws -> [Value] {
+    try text.split(separator: ",").map {
+        guard let value = find(String($0)) else { throw ValidationError("no \(kind) named \($0)") }
+        return value
+    }
+}

@@ -1,6 +1,7 @@
 /// The exact times of an operation that was repeated. A histogram's steps of 1 µs would be too coarse for loopback.
 struct Timings {
-    private let sorted: [UInt64]
+    /// In microseconds.
+    private let sorted: [Double]
 
     /// Repeats `operation`, which gets the number of the repetition, for `seconds` and at least once.
     init(seconds: Double, _ operation: (Int) throws -> Void) rethrows {
@@ -13,11 +14,11 @@ struct Timings {
             now = Clock.now()
             times.append(now - start)
         } while now < end
-        sorted = times.sorted()
+        sorted = times.sorted().map { Double($0) / 1000 }
     }
 
     var count: Int { sorted.count }
 
     /// The time in microseconds that this share (0 to 1) of the repetitions did not exceed.
-    func microseconds(_ share: Double) -> Double { Double(sorted[Int(Double(count - 1) * share)]) / 1000 }
+    func microseconds(_ share: Double) -> Double { percentile(100 * share, of: sorted) ?? 0 }
 }

@@ -158,17 +158,16 @@ final class CapacityRun {
             line.remarks = missed.isEmpty ? SizingModel.met : "\(missed); bottleneck: \(phase.bottleneck)"
             return line
         }
-        let shape: KeyValuePairs<String, Int> = [
-            "nodes": load.nodeCount, "generators": generators.processes.count, "room size": load.roomSize,
-            "size": load.size, "publishes/s": Int(load.publishRate), "connects/s": Int(load.connectRate),
-        ]
         var report = BenchmarkReport(
-            benchmark: "capacity \(name)",
-            machine: describeMachine(),
-            parameters: shape.map { .init(name: $0.key, value: "\($0.value)") } + objectives.parameters,
+            "capacity \(name)",
+            [
+                "nodes": load.nodeCount, "generators": generators.processes.count, "room size": load.roomSize,
+                "size": load.size, "publishes/s": Int(load.publishRate), "connects/s": Int(load.connectRate),
+            ],
             measurements: lines,
             details: [CapacityPhase.resources(of: phases)]
         )
+        report.parameters += objectives.parameters
         report.breaches = missed.map { "target missed: \($0)" }
         if let count = phases.last?.undelivered, count > 0 { report.breaches.append("\(count) deliveries never came") }
         // A node that was killed on purpose has no pid.

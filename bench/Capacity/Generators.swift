@@ -106,12 +106,7 @@ struct Generators {
     }
 
     private func awaitStatus(_ index: Int) throws -> CrowdStatus {
-        let process = processes[index]
-        return try process.awaitResult(
-            seconds: 60,
-            every: 5,
-            or: "\(process.name) does not answer",
-            mail[index].status.take
-        )
+        let (process, mailbox) = (processes[index], mail[index].status)
+        return try process.awaitResult(seconds: 60, every: 5, or: "\(process.name) does not answer", mailbox.take)
     }
 }

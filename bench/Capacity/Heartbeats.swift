@@ -41,13 +41,8 @@ struct Heartbeats: ParsableCommand {
         guard inside != nil else { throw ExitCode(try NamespaceSupervisor(keep: false).run()) }
         try SystemTool.run("ip", "link", "set", "lo", "up")
         var report = BenchmarkReport(
-            benchmark: "capacity heartbeats",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "interval", value: "\(interval)s"), .init(name: "jitter", value: "\(jitter)ms"),
-                .init(name: "pings", value: "\(pings)"),
-            ],
-            measurements: []
+            "capacity heartbeats",
+            ["interval": "\(interval)s", "jitter": "\(jitter)ms", "pings": pings]
         )
         for timeout in timeouts { try measure(timeout, &report) }
         try output.finish(report, Thresholds())

@@ -72,10 +72,8 @@ final class LoadLoop {
     }
 
     /// Follows a room at `/sse`. `onReady` is called when it is joined.
-    func openEventStream(port: UInt16, tag: Int, source: UInt8 = 1, room: String, user: String? = nil) throws
-        -> Connection
-    {
-        let connection = try add(try connectNonBlocking(port: port, source: source), tag: tag, framing: .httpHead)
+    func openEventStream(port: UInt16, tag: Int, room: String, user: String? = nil) throws -> Connection {
+        let connection = try add(try connectNonBlocking(port: port), tag: tag, framing: .httpHead)
         opening += 1
         let header = user.map { "\(ClusterFile.userHeader): \($0)\r\n" } ?? ""
         connection.output += "GET /sse?room=\(room) HTTP/1.1\r\nHost: \(loopbackHost):\(port)\r\n\(header)\r\n".utf8
@@ -84,8 +82,8 @@ final class LoadLoop {
     }
 
     /// Opens a Redis connection, which is usable immediately.
-    func openRedis(port: UInt16, tag: Int, source: UInt8 = 1) throws -> Connection {
-        let connection = try add(try connectNonBlocking(port: port, source: source), tag: tag, framing: .resp)
+    func openRedis(port: UInt16, tag: Int) throws -> Connection {
+        let connection = try add(try connectNonBlocking(port: port), tag: tag, framing: .resp)
         connection.state = .ready
         return connection
     }

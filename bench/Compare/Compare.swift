@@ -77,12 +77,7 @@ struct Compare: ParsableCommand {
     }
 
     private func chosenWorkloads() throws -> [CompareWorkload] {
-        try workloads.split(separator: ",").map {
-            guard let workload = CompareWorkload(rawValue: String($0)) else {
-                throw ValidationError("no workload named \($0)")
-            }
-            return workload
-        }
+        try parseNames(workloads, of: "workload", CompareWorkload.init)
     }
 
     func run() throws {
@@ -128,19 +123,13 @@ struct Compare: ParsableCommand {
             missing: missing
         )
         var report = BenchmarkReport(
-            benchmark: "compare",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "size", value: "\(size)"), .init(name: "subscribers", value: "\(amount.subscribers)"),
-                .init(name: "publishers", value: "\(amount.publishers)"),
-                .init(name: "clients", value: "\(amount.storm.clients)"),
-                .init(name: "rounds", value: "\(amount.rounds)"), .init(name: "seconds", value: format(amount.seconds)),
-                .init(name: "sticky", value: "\(sticky)"),
-                .init(name: "redis", value: redis.map { Peer(name: "redis", binary: $0).version.value } ?? "none"),
-                .init(name: "redis fsync", value: redisFsync.rawValue),
-                .init(name: "redis topology", value: redisTopology.rawValue),
-                .init(name: "load average", value: loadAverage()),
-                .init(name: "took", value: "\(Int(Double(Clock.now() - begin) / 1e9))s"),
+            "compare",
+            [
+                "size": size, "subscribers": amount.subscribers, "publishers": amount.publishers,
+                "clients": amount.storm.clients, "rounds": amount.rounds, "seconds": format(amount.seconds),
+                "sticky": sticky, "redis": redis.map { Peer(name: "redis", binary: $0).version.value } ?? "none",
+                "redis fsync": redisFsync.rawValue, "redis topology": redisTopology.rawValue,
+                "load average": loadAverage(), "took": "\(Int(Double(Clock.now() - begin) / 1e9))s",
             ],
             measurements: summary.measurements,
             goals: Goal.comparing(summary.measurements),

@@ -68,7 +68,6 @@ final class CompareScene {
                 subscribers: size.subscribers,
                 size: messageSize,
                 inFlight: step.inFlight,
-                messages: nil,
                 seconds: size.seconds
             )
             results.fanOut[step.target, default: [:]][step.inFlight, default: []].append(try round.run())

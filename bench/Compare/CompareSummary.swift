@@ -1,5 +1,3 @@
-import Histogram
-
 /// The results of all runs of a comparison.
 struct CompareResults {
     var fanOut: [CompareTarget: [Int: [FanoutRound.Result]]] = [:]
@@ -108,9 +106,7 @@ struct CompareSummary {
         line.rounds = rounds.count
         line.rate = median(rounds.map(\.acknowledgedRate))
         line.cpuMicroseconds = median(rounds.map(\.cpuPerPublish))
-        var latency = LatencySummary.makeHistogram()
-        for round in rounds { latency.add(round.acknowledgement) }
-        line.latency = LatencySummary(latency)
+        line.latency = LatencySummary(merging: rounds.map(\.acknowledgement))
         line.attempted = rounds.map { $0.acknowledged + $0.refused }.reduce(0, +)
         line.failed = rounds.map(\.refused).reduce(0, +)
         line.remarks =
@@ -128,10 +124,8 @@ struct CompareSummary {
         line.rounds = rounds.count
         line.rate = median(rounds.map(\.deliveredRate))
         line.cpuMicroseconds = median(rounds.map(\.cpuPerDelivery))
-        var latency = LatencySummary.makeHistogram()
-        for round in rounds { latency.add(round.arrival) }
-        line.latency = LatencySummary(latency)
-        let delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.arrival))
+        let delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         line.delivery = delivery
         line.attempted = delivery.delivered + delivery.lost
         line.failed = delivery.lost
@@ -147,10 +141,8 @@ struct CompareSummary {
         line.rate = median(rounds.map { Double($0.recovered) / max($0.seconds, 1e-9) })
         let delivered = rounds.map { $0.cpuMicroseconds / Double(max(1, $0.delivery.delivered)) }
         line.cpuMicroseconds = median(rounds.map { $0.cpuMicroseconds / Double(max(1, $0.recovered)) })
-        var latency = LatencySummary.makeHistogram()
-        for round in rounds { latency.add(round.latency) }
-        line.latency = LatencySummary(latency)
-        let delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.latency))
+        let delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         line.delivery = delivery
         line.attempted = UInt64(amount.storm.clients * rounds.count)
         line.failed = line.attempted! - UInt64(rounds.map(\.recovered).reduce(0, +))
@@ -176,7 +168,7 @@ struct CompareSummary {
             line.connections = 2
             line.rounds = raws.count
             line.silenceMilliseconds = median(raws.map(\.longest))
-            line.delivery = sum(raws.map(\.delivery))
+            line.delivery = DeliveryCounts.sum(raws.map(\.delivery))
             line.remarks =
                 "Pub/Sub through Sentinels beside redis mode, "
                 + "kills \(raws.map { format($0.longest) }.joined(separator: ", ")) ms"
@@ -188,10 +180,8 @@ struct CompareSummary {
         line.attempted = rounds.map(\.attempted).reduce(0, +)
         line.failed = line.attempted! - min(line.attempted!, rounds.map(\.acknowledged).reduce(0, +))
         line.silenceMilliseconds = median(rounds.map(\.longest))
-        var latency = LatencySummary.makeHistogram()
-        for round in rounds { latency.add(round.latency) }
-        line.latency = LatencySummary(latency)
-        line.delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.latency))
+        line.delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         line.remarks = "latency from the due time; longest silence of each kill "
         line.remarks += rounds.map { format($0.longest) }.joined(separator: ", ") + " ms"
         return line
@@ -238,12 +228,6 @@ struct CompareSummary {
                 rows: violations.map { [$0] }
             )
         )
-    }
-
-    private func sum(_ counts: [DeliveryCounts]) -> DeliveryCounts {
-        var total = DeliveryCounts()
-        for count in counts { total += count }
-        return total
     }
 
     private func spread(_ rates: [Double]) -> String {

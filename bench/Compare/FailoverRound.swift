@@ -85,14 +85,8 @@ struct FailoverRound {
 
     private func summarize(_ heard: SentinelProbe.Result, _ fault: FailoverSchedule.Fault, end: UInt64) throws -> Raw {
         guard !heard.heard.isEmpty else { throw BenchError("nothing was received from Redis itself") }
-        var longest: UInt64 = 0
-        var last = heard.heard.last { $0 <= fault.killed.nanoseconds } ?? fault.killed.nanoseconds
-        for time in heard.heard + [end] where time > last {
-            longest = max(longest, time - last)
-            last = time
-        }
         return Raw(
-            longest: Double(longest) / 1e6,
+            longest: FaultSilence.longest(heard.heard, fault.killed.nanoseconds, end),
             delivery: heard.delivery,
             timeline: Timeline.rates(of: heard.heard, around: fault.killed.nanoseconds, until: end)
         )
@@ -129,10 +123,7 @@ struct FailoverRound {
         var logs = try ReadBack(cluster: cluster).read(load.roomNumbers, epochs: &history.epochs)
         // Cluster mode never takes a message back, so there all epochs are checked as they are.
         let withdrawn = cluster.file.redis == nil ? 0 : RedisFailoverHistory.join(&history, &logs)
-        var options = CheckOptions()
-        options.sessionsReadToEnd = true
-        options.gapPolicy = .belowFloor
-        let checked = HistoryChecker.check(history, finalLogs: logs, options: options)
+        let checked = FailoverLoad.check(history, logs)
         return Result(
             victim: victim,
             longest: lengths.max() ?? 0,

@@ -74,11 +74,7 @@ struct Failover: ParsableCommand {
         }
         if let path = self.history { try writeHistory(history, to: path) }
         let logs = try ReadBack(cluster: cluster).read(load.roomNumbers, epochs: &history.epochs)
-        var options = CheckOptions()
-        options.sessionsReadToEnd = true
-        // The generated configuration has no retention limits, so any gap is an error.
-        options.gapPolicy = .belowFloor
-        let checked = HistoryChecker.check(history, finalLogs: logs, options: options)
+        let checked = FailoverLoad.check(history, logs)
         try output.finish(report(load, faults, history, checked), limits.thresholds)
     }
 
@@ -120,12 +116,8 @@ struct Failover: ParsableCommand {
             + "\(checked.statistics.received) received, \(checked.statistics.declaredGaps) gaps declared"
         let summary = LatencySummary(everySilence)
         var report = BenchmarkReport(
-            benchmark: "failover",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "rooms", value: "\(rooms)"),
-                .init(name: "interval", value: "\(format(interval))ms"), .init(name: "kills", value: "\(kills)"),
-            ],
+            "failover",
+            ["nodes": nodes, "rooms": rooms, "interval": "\(format(interval))ms", "kills": kills],
             measurements: [line],
             details: [
                 BenchmarkReport.Detail(

@@ -195,6 +195,14 @@ final class FailoverLoad {
         return history
     }
 
+    /// Subscribers read to the end, and the configuration has no retention limits, so any gap is an error.
+    static func check(_ history: History, _ logs: FinalLogs) -> CheckReport {
+        var options = CheckOptions()
+        options.sessionsReadToEnd = true
+        options.gapPolicy = .belowFloor
+        return HistoryChecker.check(history, finalLogs: logs, options: options)
+    }
+
     /// Returns the latencies of the acknowledged publishes that were due in these windows, measured from the due time.
     func latencies(dueIn windows: [Range<UInt64>]) -> LatencySummary {
         let rows = publishes.indices.lazy.filter { row in

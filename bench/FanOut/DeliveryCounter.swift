@@ -12,6 +12,8 @@ struct DeliveryCounts: Codable, Equatable, Sendable {
         a.reordered += b.reordered
     }
 
+    static func sum(_ counts: [Self]) -> Self { counts.reduce(into: Self(), +=) }
+
     var isClean: Bool { lost == 0 && duplicated == 0 && reordered == 0 }
 }
 

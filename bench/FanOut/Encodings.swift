@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 
 /// Measures one room whose subscribers use different encodings.
 struct Encodings: ParsableCommand {
@@ -37,14 +36,7 @@ struct Encodings: ParsableCommand {
         _ = try chosen()
     }
 
-    private func chosen() throws -> [Encoding] {
-        try encodings.split(separator: ",").map {
-            guard let encoding = Encoding(rawValue: String($0)) else {
-                throw ValidationError("no encoding named \($0)")
-            }
-            return encoding
-        }
-    }
+    private func chosen() throws -> [Encoding] { try parseNames(encodings, of: "encoding", Encoding.init) }
 
     func run() throws {
         let encodings = try chosen()
@@ -71,7 +63,6 @@ struct Encodings: ParsableCommand {
                         subscribers: subscribers,
                         size: size,
                         inFlight: inFlight,
-                        messages: nil,
                         seconds: seconds,
                         encoding: encoding,
                         filler: .words
@@ -107,9 +98,8 @@ struct Encodings: ParsableCommand {
             lines.append(line)
         }
         let report = BenchmarkReport(
-            benchmark: "encodings",
-            machine: describeMachine(),
-            parameters: [.init(name: "rounds", value: "\(rounds)"), .init(name: "seconds", value: format(seconds))],
+            "encodings",
+            ["rounds": rounds, "seconds": format(seconds)],
             measurements: lines,
             details: table.details
         )

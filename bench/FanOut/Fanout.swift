@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 
 /// Measures one room with many subscribers on one node.
 struct Fanout: ParsableCommand {
@@ -66,12 +65,7 @@ struct Fanout: ParsableCommand {
         }
     }
 
-    private func chosenTargets() throws -> [Target] {
-        try targets.split(separator: ",").map {
-            guard let target = Target(rawValue: String($0)) else { throw ValidationError("no target named \($0)") }
-            return target
-        }
-    }
+    private func chosenTargets() throws -> [Target] { try parseNames(targets, of: "target", Target.init(rawValue:)) }
 
     /// A target whose servers run.
     private struct Running {
@@ -189,12 +183,8 @@ struct Fanout: ParsableCommand {
         progress.finish()
         compareToRedis(&measurements)
         var report = BenchmarkReport(
-            benchmark: "fanout",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "subscribers", value: "\(subscribers)"), .init(name: "size", value: "\(size)"),
-                .init(name: "rounds", value: "\(rounds)"),
-            ],
+            "fanout",
+            ["subscribers": subscribers, "size": size, "rounds": rounds],
             measurements: measurements,
             details: table.details
         )
@@ -219,13 +209,8 @@ struct Fanout: ParsableCommand {
         line.cpuMicroseconds = median(results.map(\.cpuMicroseconds))
         line.residentBytes = results.map(\.residentBytes).max()
         line.descriptors = results.map(\.descriptors).max()
-        var latency = LatencySummary.makeHistogram()
-        var delivery = DeliveryCounts()
-        for result in results {
-            latency.add(result.latency)
-            delivery += result.delivery
-        }
-        line.latency = LatencySummary(latency)
+        line.latency = LatencySummary(merging: results.map(\.latency))
+        let delivery = DeliveryCounts.sum(results.map(\.delivery))
         line.delivery = delivery
         line.attempted = delivery.delivered + delivery.lost
         line.failed = delivery.lost

@@ -60,7 +60,7 @@ final class FanoutRound {
         subscribers: Int,
         size: Int,
         inFlight: Int,
-        messages: Int?,
+        messages: Int? = nil,
         seconds: Double,
         publisherPort: Int = 0,
         encoding: Encoding = .json,

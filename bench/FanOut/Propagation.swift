@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 
 /// Measures how long the messages of a room take to reach the subscribers on each node.
 struct Propagation: ParsableCommand {
@@ -59,7 +58,6 @@ struct Propagation: ParsableCommand {
                         subscribers: subscribers,
                         size: size,
                         inFlight: inFlight,
-                        messages: nil,
                         seconds: seconds,
                         publisherPort: round % nodes
                     )
@@ -80,12 +78,10 @@ struct Propagation: ParsableCommand {
             if results.count > 1 { table.add(label, own: results[0][row], beside: results[1][row]) }
         }
         let report = BenchmarkReport(
-            benchmark: "propagation",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "subscribers", value: "\(subscribers)"),
-                .init(name: "size", value: "\(size)"), .init(name: "rounds", value: "\(rounds * nodes)"),
-                .init(name: "load average", value: loadAverage()),
+            "propagation",
+            [
+                "nodes": nodes, "subscribers": subscribers, "size": size, "rounds": rounds * nodes,
+                "load average": loadAverage(),
             ],
             measurements: measurements,
             details: [
@@ -110,13 +106,11 @@ struct Propagation: ParsableCommand {
         var lines = [all]
         lines[0].inFlight = nil
         for (index, node) in nodes.enumerated() {
-            var latency = LatencySummary.makeHistogram()
-            for round in rounds { latency.add(round.latencies[index]) }
             var line = Measurement(scenario: scenario, target: node)
             line.connections = subscribers / nodes.count
             line.rounds = rounds.count
             line.rate = all.rate.map { $0 / Double(nodes.count) }
-            line.latency = LatencySummary(latency)
+            line.latency = LatencySummary(merging: rounds.map { $0.latencies[index] })
             lines.append(line)
         }
         return lines

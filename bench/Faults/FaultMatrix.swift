@@ -142,10 +142,7 @@ final class FaultMatrix {
         var history = load.history()
         let readBack = ReadBack(cluster: scene.cluster, others: scene.newcomer?.joined ?? [])
         let logs = try readBack.read(load.roomNumbers, epochs: &history.epochs)
-        var options = CheckOptions()
-        options.sessionsReadToEnd = true
-        options.gapPolicy = .belowFloor
-        let checked = HistoryChecker.check(history, finalLogs: logs, options: options)
+        let checked = FailoverLoad.check(history, logs)
         let name = "\(outcome.cell.rawValue), \(outcome.role.rawValue)"
         outcome.attempted = load.publishCount
         outcome.statistics = checked.statistics

@@ -67,10 +67,3 @@ struct FaultSilence: Equatable {
         }
     }
 }
-
-/// Returns the value that `percent` of the values do not exceed. Nil if there are no values.
-func percentile(_ percent: Double, of values: [Double]) -> Double? {
-    guard !values.isEmpty else { return nil }
-    let rank = Int((percent / 100 * Double(values.count)).rounded(.up))
-    return values.sorted()[max(0, min(values.count, rank) - 1)]
-}

@@ -61,15 +61,9 @@ struct Faults: ParsableCommand {
     }
 
     private func chosen() throws -> (cells: [FaultCell], victims: [FaultVictim]) {
-        let cells = try self.cells.split(separator: ",").map {
-            guard let cell = FaultCell(rawValue: String($0)) else { throw ValidationError("no cell named \($0)") }
-            return cell
-        }
-        let victims = try self.victims.split(separator: ",").map {
-            guard let victim = FaultVictim(rawValue: String($0)), victim != .newcomer else {
-                throw ValidationError("no victim named \($0)")
-            }
-            return victim
+        let cells = try parseNames(self.cells, of: "cell", FaultCell.init)
+        let victims = try parseNames(self.victims, of: "victim") { name in
+            FaultVictim.choices.first { $0.rawValue == name }
         }
         return (cells, victims)
     }
@@ -93,16 +87,11 @@ struct Faults: ParsableCommand {
         let outcomes = matrix.run(cells, victims)
         let summary = FaultSummary(outcomes: outcomes, logs: matrix.compareLogs(binary: binary))
         var report = BenchmarkReport(
-            benchmark: "faults",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "threads", value: "\(shards)"),
-                .init(name: "rounds", value: "\(amount.rounds)"),
-                .init(name: "interval", value: "\(format(amount.interval))ms"),
-                .init(name: "burst", value: "\(burst)"), .init(name: "size", value: "\(size)"),
-                .init(name: "length of faults", value: format(amount.pace)),
-                .init(name: "load average", value: loadAverage()),
-                .init(name: "took", value: "\(Int(Double(Clock.now() - begin) / 1e9))s"),
+            "faults",
+            [
+                "nodes": nodes, "threads": shards, "rounds": amount.rounds, "interval": "\(format(amount.interval))ms",
+                "burst": burst, "size": size, "length of faults": format(amount.pace), "load average": loadAverage(),
+                "took": "\(Int(Double(Clock.now() - begin) / 1e9))s",
             ],
             measurements: summary.measurements,
             goals: summary.goals

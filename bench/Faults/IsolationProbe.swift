@@ -44,13 +44,6 @@ struct IsolationProbe: Sendable {
     private static let rooms = 8
     private static let answerSeconds = 2.0
 
-    init(node: ClusterFile.Node, name: String, began: UInt64, deadline: UInt64) {
-        self.node = node
-        self.name = name
-        self.began = began
-        self.deadline = deadline
-    }
-
     private final class Seen {
         var open = 0
         var subscribed: Set<UInt64> = []

@@ -50,12 +50,8 @@ struct Admission: ParsableCommand {
         }
         let ratios = zip(costs[0], costs[1]).map { $1 / $0 }
         var report = BenchmarkReport(
-            benchmark: "admission",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "clients", value: "\(clients)"), .init(name: "in flight", value: "\(inFlight)"),
-                .init(name: "rounds", value: "\(rounds)"),
-            ],
+            "admission",
+            ["clients": clients, "in flight": inFlight, "rounds": rounds],
             measurements: measurements
         )
         report.details = [
@@ -95,10 +91,10 @@ struct Admission: ParsableCommand {
 
     /// Creates a token with the program under test, signed with the secret of its configuration or another one.
     private static func makeToken(_ binary: String, _ file: String, secret: String? = nil) throws -> String {
-        let environment = secret.map { ["VENCEJO_AUTH_TOKEN_SECRET=\($0)"] } ?? []
+        let launcher = secret.map { ["/bin/sh", "-c", "export VENCEJO_AUTH_TOKEN_SECRET=\($0); exec \"$@\"", "sh"] }
         let command = [binary, "token", "--user", "ann", "--ttl", "86400", "--config", file]
         // Warnings come before the token.
-        guard let output = try? SystemTool.run(["env"] + environment + command),
+        guard let output = try? SystemTool.run((launcher ?? []) + command),
             let token = output.split(separator: "\n").last
         else { throw BenchError("vencejo token failed") }
         return String(token)

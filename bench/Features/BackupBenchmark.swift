@@ -75,12 +75,8 @@ struct BackupBenchmark: ParsableCommand {
             ", p99 \((median.ratio * 100).rounded() / 100) times that without; this backup took \(median.seconds) s, "
             + "a restore \(restore) s"
         let report = BenchmarkReport(
-            benchmark: "backup",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "fill", value: "\(fill) MiB"), .init(name: "rounds", value: "\(rounds)"),
-                .init(name: "window", value: "\(window)"), .init(name: "size", value: "\(size)"),
-            ],
+            "backup",
+            ["fill": "\(fill) MiB", "rounds": rounds, "window": window, "size": size],
             measurements: [median.without, median.during]
         )
         try output.finish(report, limits.thresholds)

@@ -99,16 +99,11 @@ struct Figures {
         rows.append([name, "\((value * 100).rounded() / 100)", unit])
     }
 
-    func report(_ benchmark: String, _ parameters: KeyValuePairs<String, Int>) -> BenchmarkReport {
-        var report = BenchmarkReport(
-            benchmark: benchmark,
-            machine: describeMachine(),
-            parameters: parameters.map { .init(name: $0.key, value: "\($0.value)") },
-            measurements: [],
-            details: [BenchmarkReport.Detail(title: "Figures", columns: ["figure", "value", "unit"], rows: rows)]
-        )
-        report.breaches = breaches
-        return report
+    func report(_ benchmark: String, _ parameters: KeyValuePairs<String, any CustomStringConvertible>)
+        -> BenchmarkReport
+    {
+        let table = BenchmarkReport.Detail(title: "Figures", columns: ["figure", "value", "unit"], rows: rows)
+        return BenchmarkReport(benchmark, parameters, details: [table], breaches: breaches)
     }
 }
 

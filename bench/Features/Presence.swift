@@ -48,9 +48,9 @@ struct Presence: ParsableCommand {
             ("a count", #""presence_stats":{"channel":"hall"}"#),
             ("a page of 100", #""presence":{"channel":"hall","limit":100}"#),
         ] {
-            let times = try (0..<200).map { _ in try Clock.milliseconds { try asker.ask(command) } }.sorted()
-            figures.add("\(name), p50", times[100], "ms")
-            figures.add("\(name), p99", times[198], "ms")
+            let times = try (0..<200).map { _ in try Clock.milliseconds { try asker.ask(command) } }
+            figures.add("\(name), p50", percentile(50, of: times) ?? 0, "ms")
+            figures.add("\(name), p99", percentile(99, of: times) ?? 0, "ms")
         }
         let others = clients.enumerated().filter { $0.offset % 3 != owner }.map(\.element)
         let before = cluster.servers[owner].ownBytes()

@@ -30,11 +30,8 @@ struct Resubscribe: ParsableCommand {
         let cluster = try VencejoCluster(name: "resubscribe", nodeCount: 3, binary: binary, workspace: workspace)
         defer { cluster.stop() }
         let report = BenchmarkReport(
-            benchmark: "resubscribe",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "publishes/s", value: format(publishRate)), .init(name: "pause", value: "\(pause)ms"),
-            ],
+            "resubscribe",
+            ["publishes/s": format(publishRate), "pause": "\(pause)ms"],
             measurements: [try ResubscribeLoad(self).run(ports: cluster.file.nodes.map(\.gatewayPort))]
         )
         try output.finish(report, limits.thresholds)

@@ -74,20 +74,17 @@ struct Rooms: ParsableCommand {
             guard !isClosed else {
                 throw BenchError("the server closed the connection:\n\(cluster.servers[0].logTail())")
             }
-            let due = min(rooms, Int(Double(Clock.now() - begin) / 1e9 * Double(rate)))
+            let seconds: Double = Double(Clock.now() - begin) / 1e9
+            let due: Int = min(rooms, Int(seconds * Double(rate)))
             while sent < due, sent - acknowledged - failed < 1000 {
                 sent += 1
                 _ = loop.publish(connection, room: Array("order:\(sent)".utf8), message: UInt64(sent), size: size)
             }
             loop.turn(milliseconds: 5)
             if acknowledged + failed >= rooms / 10 * (samples.count + 1) {
-                samples.append(
-                    Sample(
-                        rooms: acknowledged + failed,
-                        resident: cluster.servers.map { $0.residentBytes() }.reduce(0, +),
-                        disk: cluster.file.nodes.map { Self.diskUsage(of: $0.dataDirectory) }.reduce(0, +)
-                    )
-                )
+                let resident: UInt64 = cluster.servers.reduce(0) { $0 + $1.residentBytes() }
+                let disk: UInt64 = cluster.file.nodes.reduce(0) { $0 + Self.diskUsage(of: $1.dataDirectory) }
+                samples.append(Sample(rooms: acknowledged + failed, resident: resident, disk: disk))
             }
             progress.show("rooms", Double(acknowledged + failed) / Double(rooms))
         }
@@ -101,12 +98,10 @@ struct Rooms: ParsableCommand {
         line.cpuMicroseconds = Double(cluster.processorMicroseconds().reduce(0, +) - cpuBefore) / Double(rooms)
         line.residentBytes = samples.last?.resident
         var report = BenchmarkReport(
-            benchmark: "rooms",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "rooms", value: "\(rooms)"), .init(name: "rate", value: "\(rate)"),
-                .init(name: "retention", value: "\(retention) s"), .init(name: "size", value: "\(size)"),
-                .init(name: "partitions", value: "\(cluster.file.partitions)"),
+            "rooms",
+            [
+                "rooms": rooms, "rate": rate, "retention": "\(retention) s", "size": size,
+                "partitions": cluster.file.partitions,
             ],
             measurements: [line],
             goals: [

@@ -61,14 +61,14 @@ struct Schedule: ParsableCommand {
                 killed += 1
             }
         }
-        let sorted = lateness.compactMap { $0 }.sorted()
-        for (name, share) in [("p50", 0.5), ("p99", 0.99), ("at most", 1)] where !sorted.isEmpty {
-            figures.add("late at a subscriber, \(name)", sorted[Int(Double(sorted.count - 1) * share)], "ms")
+        for (name, percent) in [("p50", 50.0), ("p99", 99.0), ("at most", 100.0)] {
+            guard let value = percentile(percent, of: lateness.compactMap { $0 }) else { break }
+            figures.add("late at a subscriber, \(name)", value, "ms")
         }
         figures.add("lost", Double(messages - arrived))
         figures.add("doubled", Double(doubled))
         if arrived < messages || doubled > 0 { figures.breaches.append("messages were lost or duplicated") }
-        let parameters: KeyValuePairs = ["messages": messages, "seconds": seconds, "kills": killed]
-        try output.finish(figures.report("schedule", parameters), Thresholds())
+        let report = figures.report("schedule", ["messages": messages, "seconds": seconds, "kills": killed])
+        try output.finish(report, Thresholds())
     }
 }

@@ -66,14 +66,10 @@ struct Floor: ParsableCommand {
             }
             comparison.add(stores[own].label, "CPU of all nodes", own: times[0], beside: times[1])
         }
-        let parameters = [
-            ("threads", threads.map(String.init) ?? "default"), ("rounds", "\(rounds)"), ("seconds", "\(seconds)"),
-        ]
         let report = BenchmarkReport(
-            benchmark: "floor",
-            machine: describeMachine(),
-            parameters: peers.map(\.version) + parameters.map { .init(name: $0, value: $1) },
-            measurements: [],
+            "floor",
+            versions: peers.map(\.version),
+            ["threads": threads.map(String.init) ?? "default", "rounds": rounds, "seconds": seconds],
             details: [latencies(stores, results, bare), costs(stores, results)] + comparison.details
         )
         try output.finish(report, Thresholds())

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 import HistoryChecker
 import Primitives
 
@@ -83,25 +82,18 @@ struct Hot: ParsableCommand {
 
         var history = load.history()
         let logs = try ReadBack(cluster: cluster).read(load.roomNumbers, epochs: &history.epochs)
-        var options = CheckOptions()
-        options.sessionsReadToEnd = true
-        options.gapPolicy = .belowFloor
-        let checked = HistoryChecker.check(history, finalLogs: logs, options: options)
+        let checked = FailoverLoad.check(history, logs)
 
         let before = measurement("all load at one owner", load, start..<uneven)
         var after = measurement("after leaderships moved", load, even..<end)
         after.delivery = DeliveryCounts(checked)
         var report = BenchmarkReport(
-            benchmark: "hot",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(Self.nodes)"), .init(name: "rooms", value: "\(rooms)"),
-                .init(name: "interval", value: "\(format(interval))ms"), .init(name: "size", value: "\(size)"),
-                .init(
-                    name: "processor of a node",
-                    value: isLimited ? "\(format(processor)) of a core" : ProcessorShares.isMissing ?? "not limited"
-                ),
-                .init(name: "load average", value: loadAverage()),
+            "hot",
+            [
+                "nodes": Self.nodes, "rooms": rooms, "interval": "\(format(interval))ms", "size": size,
+                "processor of a node": isLimited
+                    ? "\(format(processor)) of a core" : ProcessorShares.isMissing ?? "not limited",
+                "load average": loadAverage(),
             ],
             measurements: [before, after]
         )

@@ -78,11 +78,8 @@ struct Idle: ParsableCommand {
             measurements += try load.run()
         }
         var report = BenchmarkReport(
-            benchmark: "idle",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "connections", value: "\(connections)"), .init(name: "burst", value: "\(burst)"),
-            ],
+            "idle",
+            ["connections": connections, "burst": burst],
             measurements: measurements,
             details: table.details
         )

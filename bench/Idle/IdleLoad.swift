@@ -13,7 +13,6 @@ final class IdleLoad {
     private let room = "be:idle"
     private var subscribed = 0
     private var received = 0
-    private var pongs = 0
     private var closed = 0
     private var errors = 0
 
@@ -96,13 +95,11 @@ final class IdleLoad {
     }
 
     private func open(_ loop: LoadLoop, _ tag: Int) throws -> Connection {
-        // With 20,000 connections from each loopback address, the range of ephemeral ports is sufficient.
-        let source = UInt8(1 + tag / 20_000)
         if usesEvents, tag < connectionCount {
-            return try loop.openEventStream(port: port, tag: tag, source: source, room: room)
+            return try loop.openEventStream(port: port, tag: tag, room: room)
         }
-        guard isRedis else { return try loop.openWebSocket(port: port, tag: tag, source: source) }
-        let connection = try loop.openRedis(port: port, tag: tag, source: source)
+        guard isRedis else { return try loop.openWebSocket(port: port, tag: tag) }
+        let connection = try loop.openRedis(port: port, tag: tag)
         if tag < connectionCount { loop.redisSubscribe(connection, room: room) }
         return connection
     }

@@ -149,13 +149,10 @@ struct Overload: ParsableCommand {
             }
         )
         return BenchmarkReport(
-            benchmark: "overload",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "threads", value: "\(threads)"),
-                .init(name: "publishers", value: "\(publishers)"), .init(name: "fan-out", value: "\(fanOut)"),
-                .init(name: "size", value: "\(size)"), .init(name: "capacity", value: "\(format(capacity))/s"),
-                .init(name: "load average", value: loadAverage()),
+            "overload",
+            [
+                "nodes": nodes, "threads": threads, "publishers": publishers, "fan-out": fanOut, "size": size,
+                "capacity": "\(format(capacity))/s", "load average": loadAverage(),
             ],
             measurements: measurements,
             details: [rates]

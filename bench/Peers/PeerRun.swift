@@ -37,7 +37,6 @@ struct PeerRun {
             subscribers: subscribers,
             size: 128,
             inFlight: inFlight,
-            messages: nil,
             seconds: scale / 2
         )
     }

@@ -57,12 +57,10 @@ struct Peers: ParsableCommand {
         }
         progress.finish()
         let (table, missed) = run.table.judge()
-        let shape = [("rounds", "\(rounds)"), ("scale", "\(scale)")]
         let report = BenchmarkReport(
-            benchmark: "peers",
-            machine: describeMachine(),
-            parameters: scene.versions + shape.map { .init(name: $0, value: $1) },
-            measurements: [],
+            "peers",
+            versions: scene.versions,
+            ["rounds": rounds, "scale": scale],
             details: [table] + run.details,
             breaches: failures + missed
         )

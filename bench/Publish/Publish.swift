@@ -57,12 +57,8 @@ struct Publish: ParsableCommand {
         line.remarks += ", \(checked.statistics.acknowledged) acknowledged read back from \(nodes) nodes"
         if let path = history { try writeHistory(load.history, to: path) }
         var report = BenchmarkReport(
-            benchmark: "publish",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "rooms", value: "\(rooms)"),
-                .init(name: "window", value: "\(window)"), .init(name: "size", value: "\(size)"),
-            ],
+            "publish",
+            ["nodes": nodes, "rooms": rooms, "window": window, "size": size],
             measurements: [line]
         )
         report.breaches = breaches(of: checked)

@@ -82,12 +82,10 @@ struct Cache: ParsableCommand {
         }
         progress.finish()
         let columns = ["query", "path", "server", "p50", "p99", "p50 / direct"]
-        let parameters = [("rounds", "\(rounds)"), ("seconds", "\(seconds)")]
         let report = BenchmarkReport(
-            benchmark: "redis cache",
-            machine: describeMachine(),
-            parameters: peers.map(\.version) + parameters.map { .init(name: $0, value: $1) },
-            measurements: [],
+            "redis cache",
+            versions: peers.map(\.version),
+            ["rounds": rounds, "seconds": seconds],
             details: [.init(title: "Latency at the application in microseconds", columns: columns, rows: rows)]
         )
         try withExtendedLifetime((workspace, stores)) { try output.finish(report, Thresholds()) }

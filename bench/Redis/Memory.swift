@@ -64,12 +64,10 @@ struct Memory: ParsableCommand {
         }
         progress.finish()
         let (detail, breaches) = table.judge(scale: scale)
-        let parameters = [("scale", "\(scale)"), ("wait", "\(wait)"), ("rounds", "\(rounds)")]
         let report = BenchmarkReport(
-            benchmark: "redis memory",
-            machine: describeMachine(),
-            parameters: peers.map(\.version) + parameters.map { .init(name: $0, value: $1) },
-            measurements: [],
+            "redis memory",
+            versions: peers.map(\.version),
+            ["scale": scale, "wait": wait, "rounds": rounds],
             details: [detail],
             breaches: breaches
         )

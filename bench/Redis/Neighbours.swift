@@ -85,13 +85,10 @@ struct Neighbours: ParsableCommand {
             comparison.add(name, "silence", own: results[0].map(\.silence), beside: results[1].map(\.silence))
         }
         progress.finish()
-        let parameters = [("threads", threads.map(String.init) ?? "default"), ("rounds", "\(rounds)")]
         let title = "Milliseconds, as medians of the rounds; the worst silence and the counts are of all rounds"
         let report = BenchmarkReport(
-            benchmark: "redis neighbours",
-            machine: describeMachine(),
-            parameters: parameters.map { .init(name: $0, value: $1) },
-            measurements: [],
+            "redis neighbours",
+            ["threads": threads.map(String.init) ?? "default", "rounds": rounds],
             details: [.init(title: title, columns: Self.columns, rows: rows)] + comparison.details,
             breaches: verdicts.breaches + breaches
         )

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 
 /// Compares one node's RESP server with redis-server.
 struct RedisCommands: ParsableCommand {
@@ -77,12 +76,7 @@ struct RedisCommands: ParsableCommand {
     }
 
     private func workloads() throws -> [RedisWorkload] {
-        try commands.split(separator: ",").map {
-            guard let workload = RedisWorkload(rawValue: $0.uppercased()) else {
-                throw ValidationError("no command named \($0)")
-            }
-            return workload
-        }
+        try parseNames(commands, of: "command") { RedisWorkload(rawValue: $0.uppercased()) }
     }
 
     func run() throws {
@@ -157,13 +151,8 @@ struct RedisCommands: ParsableCommand {
         compareToRedis(&measurements)
         let ours = measurements.filter { !$0.isPeer }
         var report = BenchmarkReport(
-            benchmark: "redis",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "connections", value: connections), .init(name: "size", value: size),
-                .init(name: "nodes", value: "\(nodes)"), .init(name: "threads", value: "\(threads)"),
-                .init(name: "rounds", value: "\(rounds)"),
-            ],
+            "redis",
+            ["connections": connections, "size": size, "nodes": nodes, "threads": threads, "rounds": rounds],
             measurements: measurements,
             goals: Goal.ofShim(ours, depths: try depths(), subscribers: subscribers, inFlight: inFlight)
         )
@@ -209,7 +198,6 @@ struct RedisCommands: ParsableCommand {
                     subscribers: subscribers,
                     size: 128,
                     inFlight: inFlight,
-                    messages: nil,
                     seconds: seconds
                 )
                 results[index].append(try load.run())
@@ -235,9 +223,7 @@ struct RedisCommands: ParsableCommand {
         line.rounds = results.count
         line.rate = median(results.map(\.rate))
         line.cpuMicroseconds = median(results.map(\.cpuMicroseconds))
-        var latency = LatencySummary.makeHistogram()
-        for result in results { latency.add(result.latency) }
-        line.latency = LatencySummary(latency)
+        line.latency = LatencySummary(merging: results.map(\.latency))
         line.attempted = results.map(\.commands).reduce(0, +)
         line.failed = results.map(\.errors).reduce(0, +)
         let rates = results.map(\.rate)

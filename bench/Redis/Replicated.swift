@@ -77,21 +77,18 @@ struct Replicated: ParsableCommand {
             }
         }
         progress.finish()
-        let parameters: [BenchmarkReport.Parameter] = [
-            .init(name: "appendonly", value: noAppendOnly ? "no" : "everysec"),
-            .init(name: "threads", value: threads.map(String.init) ?? "default"),
-            .init(name: "rounds", value: "\(rounds)"), .init(name: "seconds", value: "\(seconds)"),
-        ]
         let uses = BenchmarkReport.Detail(
             title: "Processor time per command in microseconds",
             columns: ["command", "load", "store"] + ProcessorUse.columns,
             rows: useRows
         )
         let report = BenchmarkReport(
-            benchmark: "redis replicated",
-            machine: describeMachine(),
-            parameters: peers.map(\.version) + parameters,
-            measurements: [],
+            "redis replicated",
+            versions: peers.map(\.version),
+            [
+                "appendonly": noAppendOnly ? "no" : "everysec", "threads": threads.map(String.init) ?? "default",
+                "rounds": rounds, "seconds": seconds,
+            ],
             details: table.details + (useRows.isEmpty ? [] : [uses]),
             breaches: table.breaches
         )

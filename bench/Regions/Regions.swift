@@ -66,15 +66,13 @@ struct Regions: ParsableCommand {
         try run.switchOver(client)
         try run.loseRegion(client)
 
-        let parameters = [
-            ("nodes", "\(nodes)"), ("partitions", "\(partitions)"), ("rate", "\(rate)"), ("size", "\(size)"),
-            ("round trip", "\(roundTrip)ms"), ("loss", "\(format(loss))%"), ("rounds", "\(rounds)"),
-            ("move_clients_after", "\(RegionScene.moveClientsAfterSeconds)s"), ("load average", loadAverage()),
-        ]
         var report = BenchmarkReport(
-            benchmark: "regions",
-            machine: describeMachine(),
-            parameters: parameters.map { .init(name: $0, value: $1) },
+            "regions",
+            [
+                "nodes": nodes, "partitions": partitions, "rate": rate, "size": size, "round trip": "\(roundTrip)ms",
+                "loss": "\(format(loss))%", "rounds": rounds,
+                "move_clients_after": "\(RegionScene.moveClientsAfterSeconds)s", "load average": loadAverage(),
+            ],
             measurements: run.measurements,
             goals: run.goals
         )

@@ -60,6 +60,24 @@ struct BenchmarkReport: Codable, Equatable, Sendable {
     }
 }
 
+extension BenchmarkReport {
+    /// A report of a run on this machine. `versions` are those of other servers, and precede the parameters.
+    init(
+        _ benchmark: String,
+        versions: [Parameter] = [],
+        _ parameters: KeyValuePairs<String, any CustomStringConvertible>,
+        measurements: [Measurement] = [],
+        goals: [Goal] = [],
+        timelines: [Timeline] = [],
+        details: [Detail] = [],
+        breaches: [String] = []
+    ) {
+        (self.benchmark, machine, self.measurements) = (benchmark, describeMachine(), measurements)
+        self.parameters = versions + parameters.map { Parameter(name: $0.key, value: $0.value.description) }
+        (self.goals, self.timelines, self.details, self.breaches) = (goals, timelines, details, breaches)
+    }
+}
+
 extension BenchmarkReport.Detail {
     /// Creates a table with the usual columns of load-test reports (scenario, success and error rate, mean, p95, p99,
     /// remarks, connections, messages per second) and additional ones. Empty columns are left out.
@@ -112,18 +130,23 @@ extension BenchmarkReport.Detail {
         }
     }
 
+    /// For each column, whether it has only numbers.
+    var numericColumns: [Bool] {
+        columns.indices.map { column in
+            rows.allSatisfy { $0[column].isEmpty || $0[column] == "not run" || Double($0[column]) != nil }
+        }
+    }
+
     /// The table with columns padded with spaces. Numbers are aligned to the right.
     func aligned() -> String {
         let lines = [columns] + rows
         let widths = columns.indices.map { column in lines.map { $0[column].count }.max() ?? 0 }
+        let numeric = numericColumns
         var out = ""
         for (index, line) in lines.enumerated() {
             let cells = line.enumerated().map { column, text in
                 let padding = String(repeating: " ", count: widths[column] - text.count)
-                let isNumber = rows.allSatisfy {
-                    $0[column].isEmpty || $0[column] == "not run" || Double($0[column]) != nil
-                }
-                return isNumber ? padding + text : text + padding
+                return numeric[column] ? padding + text : text + padding
             }
             var text = cells.joined(separator: "  ")
             while text.last == " " { text.removeLast() }

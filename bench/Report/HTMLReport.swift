@@ -116,12 +116,7 @@ enum HTMLReport {
 
     private static func table(_ detail: BenchmarkReport.Detail) -> String {
         let title = detail.title.isEmpty ? "All figures" : detail.title
-        let numeric = detail.columns.indices.map { column in
-            detail.rows.allSatisfy { row in
-                let text = row[column]
-                return text.isEmpty || text == "not run" || Double(text) != nil
-            }
-        }
+        let numeric = detail.numericColumns
         var out = "<section><h2>\(escape(title))</h2><div class=\"scroll\"><table><thead><tr>"
         for (column, name) in detail.columns.enumerated() {
             out += "<th\(numeric[column] ? " class=\"n\"" : "")>\(escape(name))</th>"

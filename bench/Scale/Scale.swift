@@ -1,5 +1,4 @@
 import ArgumentParser
-import Histogram
 
 /// Measures the cases of the scalability table in the project's test plan.
 struct Scale: ParsableCommand {
@@ -98,14 +97,10 @@ struct Scale: ParsableCommand {
         }
         let summary = ScaleSummary(results: results, scale: self)
         var report = BenchmarkReport(
-            benchmark: "scale",
-            machine: describeMachine(),
-            parameters: [
-                .init(name: "clients", value: "\(clients)"), .init(name: "rooms", value: "\(rooms)"),
-                .init(name: "missed", value: "\(missed)"), .init(name: "publishers", value: "\(publishers)"),
-                .init(name: "size", value: "\(size)"), .init(name: "rounds", value: "\(rounds)"),
-                .init(name: "load average before", value: loadBefore),
-                .init(name: "after", value: loadAverage()),
+            "scale",
+            [
+                "clients": clients, "rooms": rooms, "missed": missed, "publishers": publishers, "size": size,
+                "rounds": rounds, "load average before": loadBefore, "after": loadAverage(),
             ],
             measurements: summary.measurements,
             details: [.scalability(summary.measurements), summary.affinity]
@@ -185,8 +180,8 @@ struct ScaleSummary {
         line.rounds = rounds.count
         line.rate = median(rounds.map { Double($0.recovered * scale.missed) / $0.seconds })
         line.cpuMicroseconds = median(rounds.map { $0.cpuMicroseconds / Double(max(1, $0.recovered)) })
-        line.latency = latency(rounds.map(\.latency))
-        line.delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.latency))
+        line.delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         line.attempted = UInt64(rounds.count * scale.clients)
         line.failed = UInt64(rounds.reduce(0) { $0 + scale.clients - $1.recovered })
         line.remarks = "until all \(scale.missed) missed messages are there"
@@ -201,8 +196,8 @@ struct ScaleSummary {
         line.rounds = rounds.count
         line.rate = median(rounds.map(\.rate))
         line.cpuMicroseconds = median(rounds.map(\.cpuPerDelivery))
-        line.latency = latency(rounds.map(\.latency))
-        line.delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.latency))
+        line.delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         let spread = rounds.last?.clients.map(String.init).joined(separator: "/") ?? ""
         line.remarks =
             "clients by node \(spread), all subscribed after \(format(median(rounds.map(\.seconds)) ?? 0)) s, "
@@ -221,21 +216,11 @@ struct ScaleSummary {
         line.rounds = rounds.count
         line.rate = median(rounds.map(\.acknowledgedRate))
         line.cpuMicroseconds = median(rounds.map(\.cpuPerPublish))
-        line.latency = latency(rounds.map(\.arrival))
-        line.delivery = sum(rounds.map(\.delivery))
+        line.latency = LatencySummary(merging: rounds.map(\.arrival))
+        line.delivery = DeliveryCounts.sum(rounds.map(\.delivery))
         line.attempted = rounds.reduce(0) { $0 + $1.acknowledged + $1.refused }
         line.failed = rounds.reduce(0) { $0 + $1.refused }
         line.remarks = "acknowledged publishes; latency from the write to each subscriber's read"
         return line
-    }
-
-    private static func latency(_ rounds: [Histogram<UInt64>]) -> LatencySummary {
-        var all = LatencySummary.makeHistogram()
-        for round in rounds { all.add(round) }
-        return LatencySummary(all)
-    }
-
-    private static func sum(_ rounds: [DeliveryCounts]) -> DeliveryCounts {
-        rounds.reduce(into: DeliveryCounts()) { $0 += $1 }
     }
 }

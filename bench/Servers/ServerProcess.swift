@@ -41,8 +41,7 @@ final class ServerProcess {
 
     /// Polls for something that the process has to do. Throws `failure` with the log if it exits or takes too long.
     func awaitResult<Value>(seconds: Double, every pause: UInt32, or failure: String, _ look: () throws -> Value?)
-        throws
-        -> Value
+        throws -> Value
     {
         var result: Value?
         try Clock.wait(seconds: seconds, every: pause) {
