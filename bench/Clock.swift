@@ -12,6 +12,8 @@ enum Clock {
 
     static func instant() -> Instant { Instant(nanoseconds: now()) }
 
+    static func seconds(since start: UInt64) -> Double { Double(now() - start) / 1e9 }
+
     static func sleep(milliseconds: UInt32) { usleep(milliseconds * 1000) }
 
     /// Calls `look`, with a pause of `every` milliseconds, until it returns a value. Returns nil after `seconds`.
@@ -19,7 +21,7 @@ enum Clock {
         let start = now()
         while true {
             if let value = try look() { return value }
-            guard Double(now() - start) < seconds * 1e9 else { return nil }
+            guard Self.seconds(since: start) < seconds else { return nil }
             sleep(milliseconds: pause)
         }
     }

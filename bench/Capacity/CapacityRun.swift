@@ -113,7 +113,7 @@ final class CapacityRun {
 
     private func wait(_ activity: String, seconds: Double, until isDone: () -> Bool) throws {
         let start = Clock.now()
-        while case let share = Double(Clock.now() - start) / 1e9 / seconds, share < 1 {
+        while case let share = Clock.seconds(since: start) / seconds, share < 1 {
             try exchange()
             if isDone() { return }
             progress.show(activity, share)

@@ -79,7 +79,7 @@ struct UtilizationMeter {
         threadTimes = nodes.map { $0.threads() }
     }
 
-    var seconds: Double { Double(Clock.now() - start) / 1e9 }
+    var seconds: Double { Clock.seconds(since: start) }
 
     func read() -> Utilization {
         let end = UtilizationMeter(nodes: nodes, generators: generators)

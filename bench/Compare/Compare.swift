@@ -129,7 +129,7 @@ struct Compare: ParsableCommand {
                 "clients": amount.storm.clients, "rounds": amount.rounds, "seconds": format(amount.seconds),
                 "sticky": sticky, "redis": redis.map { Peer(name: "redis", binary: $0).version.value } ?? "none",
                 "redis fsync": redisFsync.rawValue, "redis topology": redisTopology.rawValue,
-                "load average": loadAverage(), "took": "\(Int(Double(Clock.now() - begin) / 1e9))s",
+                "load average": loadAverage(), "took": "\(Int(Clock.seconds(since: begin)))s",
             ],
             measurements: summary.measurements,
             goals: Goal.comparing(summary.measurements),

@@ -91,7 +91,7 @@ final class GuaranteedRound {
         isMeasuring = true
         publish(loop, publishers, seconds: load.seconds)
         isMeasuring = false
-        let elapsed = Double(Clock.now() - before.time) / 1e9
+        let elapsed = Clock.seconds(since: before.time)
         let cpu = Double(deployment.processorMicroseconds() - before.cpu)
         let own = Double(ownProcessorMicroseconds() - before.own)
         let publishes = Double(acknowledged - before.acknowledged)

@@ -84,7 +84,7 @@ final class ResumeStorm {
         let cpuBefore = deployment.processorMicroseconds()
         let begin = Clock.now()
         try connectAll(loop, shift: load.isSticky ? 0 : 1)
-        let seconds = Double(Clock.now() - begin) / 1e9
+        let seconds = Clock.seconds(since: begin)
         let cpu = Double(deployment.processorMicroseconds() - cpuBefore)
         // Wait a moment for possible duplicates.
         _ = loop.turn(seconds: 0.2) { false }

@@ -52,10 +52,8 @@ struct Encodings: ParsableCommand {
         var progress = Progress()
         for round in 0..<rounds {
             for (index, encoding) in encodings.enumerated() {
-                progress.show(
-                    "\(encoding.rawValue), round \(round + 1)",
-                    Double(round * encodings.count + index) / Double(rounds * encodings.count)
-                )
+                let (done, total): (Int, Int) = (round * encodings.count + index, rounds * encodings.count)
+                progress.show("\(encoding.rawValue), round \(round + 1)", Double(done) / Double(total))
                 for program in clusters.turns(in: round) {
                     let load = FanoutRound(
                         backend: Deployment(clusters[program]),

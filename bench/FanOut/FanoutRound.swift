@@ -102,7 +102,7 @@ final class FanoutRound {
         } else {
             try drive(loop, publisher, roomBytes, until: { Clock.now() >= deadline })
         }
-        let elapsed = Double(Clock.now() - begin) / 1e9
+        let elapsed = Clock.seconds(since: begin)
         let (cpu, kernelShare) = (meter.microseconds, meter.kernelShare)
         let own = ownProcessorMicroseconds() - ownBefore
         var delivery = DeliveryCounts()

@@ -50,7 +50,8 @@ struct Propagation: ParsableCommand {
         var results = clusters.map { _ in [[FanoutRound.Result]](repeating: [], count: labels.count) }
         for round in 0..<(rounds * nodes) {
             for (row, label) in labels.enumerated() {
-                progress.show("\(label), round \(round + 1)", Double(2 * round + row) / Double(2 * rounds * nodes))
+                let (done, total): (Int, Int) = (2 * round + row, 2 * rounds * nodes)
+                progress.show("\(label), round \(round + 1)", Double(done) / Double(total))
                 for program in clusters.turns(in: round) {
                     let load = FanoutRound(
                         backend: Deployment(clusters[program]),

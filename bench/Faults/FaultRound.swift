@@ -206,7 +206,7 @@ struct FaultRound {
             let probe = ReadinessProbe(scene.nodes[index], timeout: FaultScene.timeout)
             load.run(seconds: FaultScene.timeout) { probe.isReady }
             guard probe.isReady else { return nil }
-            longest = max(longest, Double(Clock.now() - started) / 1e9)
+            longest = max(longest, Clock.seconds(since: started))
             load.run(seconds: 1) { false }
         }
         return longest

@@ -91,7 +91,7 @@ struct Faults: ParsableCommand {
             [
                 "nodes": nodes, "threads": shards, "rounds": amount.rounds, "interval": "\(format(amount.interval))ms",
                 "burst": burst, "size": size, "length of faults": format(amount.pace), "load average": loadAverage(),
-                "took": "\(Int(Double(Clock.now() - begin) / 1e9))s",
+                "took": "\(Int(Clock.seconds(since: begin)))s",
             ],
             measurements: summary.measurements,
             goals: summary.goals

@@ -55,7 +55,7 @@ struct IsolationProbe: Sendable {
         var finding = Finding()
         while Clock.now() < deadline {
             if let status = NodeStatus.ask(node), status.degraded {
-                if finding.degradedAfter == nil { finding.degradedAfter = Double(Clock.now() - began) / 1e9 }
+                if finding.degradedAfter == nil { finding.degradedAfter = Clock.seconds(since: began) }
                 // The node gives up its own leaderships a little later than it notices the loss of other owners.
                 if status.partitions.allSatisfy(\.degraded) { break }
             }

@@ -90,7 +90,7 @@ private final class ResubscribeLoad {
         let start = Clock.now()
         var published: UInt64 = 0
         try wait(seconds: options.seconds) {
-            while Double(published) < Double(Clock.now() - start) / 1e9 * options.publishRate {
+            while Double(published) < Clock.seconds(since: start) * options.publishRate {
                 published += 1
                 loop.publish(publisher, room: Array(room.utf8), message: published, size: 128)
             }
@@ -103,7 +103,7 @@ private final class ResubscribeLoad {
         }
         var line = Measurement(scenario: "resubscribe", target: "vencejo")
         (line.connections, line.latency) = (clients.count, LatencySummary(latency))
-        line.rate = Double(latency.totalCount) / (Double(Clock.now() - start) / 1e9)
+        line.rate = Double(latency.totalCount) / Clock.seconds(since: start)
         // Duplicates may still follow.
         try wait(seconds: 0.2) { false }
         guard replayed > 0 else { throw BenchError("nothing was replayed: raise --seconds or --publish-rate") }

@@ -74,8 +74,7 @@ struct Rooms: ParsableCommand {
             guard !isClosed else {
                 throw BenchError("the server closed the connection:\n\(cluster.servers[0].logTail())")
             }
-            let seconds: Double = Double(Clock.now() - begin) / 1e9
-            let due: Int = min(rooms, Int(seconds * Double(rate)))
+            let due = min(rooms, Int(Clock.seconds(since: begin) * Double(rate)))
             while sent < due, sent - acknowledged - failed < 1000 {
                 sent += 1
                 _ = loop.publish(connection, room: Array("order:\(sent)".utf8), message: UInt64(sent), size: size)
@@ -89,7 +88,7 @@ struct Rooms: ParsableCommand {
             progress.show("rooms", Double(acknowledged + failed) / Double(rooms))
         }
         progress.finish()
-        let elapsed = Double(Clock.now() - begin) / 1e9
+        let elapsed = Clock.seconds(since: begin)
 
         var line = Measurement(scenario: "a message to each room", target: "vencejo, \(nodes) nodes")
         line.attempted = UInt64(rooms)

@@ -63,7 +63,7 @@ final class IdleLoad {
         guard isUp, closed == 0, errors == 0 else {
             throw BenchError("\(subscribed) of \(connectionCount) subscribed, \(closed) closed, \(errors) refused")
         }
-        let connectSeconds = Double(Clock.now() - begin) / 1e9
+        let connectSeconds = Clock.seconds(since: begin)
         wait(loop)
         var idle = line("idle", residentBefore)
         idle.rate = Double(connectionCount) / connectSeconds

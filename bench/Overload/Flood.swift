@@ -102,7 +102,7 @@ final class Flood {
             for row in publishers.indices { _ = send(.max, from: row, window: 128) }
             return false
         }
-        return Double(tally.accepted) / (Double(Clock.now() - start) / 1e9)
+        return Double(tally.accepted) / Clock.seconds(since: start)
     }
 
     /// Publishes on schedule, and ignores rejections.
@@ -110,7 +110,7 @@ final class Flood {
         tally = Tally()
         let start = Clock.now()
         var scheduled = 0
-        while case let elapsed = Double(Clock.now() - start) / 1e9, elapsed < seconds {
+        while case let elapsed = Clock.seconds(since: start), elapsed < seconds {
             let due = Int(elapsed * rate)
             for row in publishers.indices {
                 let count = (due + row) / publishers.count - (scheduled + row) / publishers.count
@@ -134,6 +134,6 @@ final class Flood {
             meanwhile()
             return unanswered.allSatisfy { $0 == 0 } && undelivered == 0 && awaitingNotice.isEmpty
         }
-        return isSettled ? Double(Clock.now() - start) / 1e9 : nil
+        return isSettled ? Clock.seconds(since: start) : nil
     }
 }

@@ -174,7 +174,7 @@ struct PeerRun {
         let meters = cases.map { ProcessorMeter($1.deployment.servers) }
         let (bytes, start) = (try Self.loopbackBytes(), Clock.now())
         Clock.sleep(milliseconds: UInt32(scaled(30_000)))
-        let seconds = Double(Clock.now() - start) / 1e9
+        let seconds = Clock.seconds(since: start)
         let traffic = PeerFigure("traffic of an idle cluster of 3, with headers", "KB/s", .absolute(.atMost(5)))
         table.add(traffic, try (Self.loopbackBytes() - bytes) / 1000 / seconds)
         for ((figure, contender), meter) in zip(cases, meters) {

@@ -79,7 +79,7 @@ final class PublishLoad {
         let begin = Clock.now()
         isMeasuring = true
         drive(loop, connections, until: begin + UInt64(seconds * 1e9), or: isDone) { progress.show("publishing", $0) }
-        let elapsed = Double(Clock.now() - begin) / 1e9
+        let elapsed = Clock.seconds(since: begin)
         isMeasuring = false
         let cpu = zip(cluster.processorMicroseconds(), cpuBefore).map { Double($0 - $1) }
         let (measured, errors) = (acknowledged, failed)

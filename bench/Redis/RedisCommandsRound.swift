@@ -60,7 +60,7 @@ struct RedisCommandsRound {
         let before = (commands, serverCPU(), ownProcessorMicroseconds(), Clock.now())
         _ = loop.turn(seconds: seconds) { failure != nil }
         let done = commands - before.0
-        let elapsed = Double(Clock.now() - before.3) / 1e9
+        let elapsed = Clock.seconds(since: before.3)
         let cpu = Double(serverCPU() - before.1)
         let own = Double(ownProcessorMicroseconds() - before.2)
         isStopping = true

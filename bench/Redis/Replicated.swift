@@ -121,8 +121,8 @@ struct ReplicatedTable {
     }
 
     var details: [BenchmarkReport.Detail] {
-        let columns =
-            ["command", "node", "vencejo", "its rounds"] + others.flatMap { [$0, "/ \($0)"] } + ["goal", "verdict"]
+        let ratios: [String] = others.flatMap { [$0, "/ \($0)"] }
+        let columns: [String] = ["command", "node", "vencejo", "its rounds"] + ratios + ["goal", "verdict"]
         return ReplicatedLoad.allCases.compactMap { load in
             rows[load].map { BenchmarkReport.Detail(title: load.title, columns: columns, rows: $0) }
         }

@@ -75,7 +75,7 @@ final class OverloadRound {
         loop.onMessage = { [unowned self] connection, payload in receive(connection, payload) }
         let begin = Clock.now()
         try connectAll(loop)
-        let seconds = Double(Clock.now() - begin) / 1e9
+        let seconds = Clock.seconds(since: begin)
 
         // The publisher connects to the last node, because the first one is full.
         let publisher = try loop.openWebSocket(port: deployment.ports.last!, tag: Self.publisherTag)
@@ -91,7 +91,7 @@ final class OverloadRound {
             loop.turn(milliseconds: 20)
         }
         _ = loop.turn(seconds: 5) { self.delivered >= self.expected }
-        let elapsed = Double(Clock.now() - start) / 1e9
+        let elapsed = Clock.seconds(since: start)
         let cpu = Double(deployment.processorMicroseconds() - cpuBefore)
         // Wait a moment for possible duplicates.
         _ = loop.turn(seconds: 0.2) { false }
