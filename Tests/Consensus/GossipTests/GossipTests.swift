@@ -16,7 +16,7 @@ import Testing
             let draining = try metadata("b", isDraining: true)
             try await nodes[1].onLoop { $0.update(draining) }
             for node in [nodes[0]] + nodes[2...] {
-                #expect(await eventually { node.events.contains("updated b") })
+                #expect(try await eventually { node.events.contains("updated b") })
                 let seen = try await node.onLoop { $0.node.member(draining.node)?.metadata }
                 #expect(seen == draining)
             }
@@ -38,7 +38,7 @@ import Testing
             let started = MonotonicClock.now()
             try await nodes[2].stop()
             for node in nodes[..<2] {
-                #expect(await eventually { node.events.contains("down c") })
+                #expect(try await eventually { node.events.contains("down c") })
                 #expect(node.events.contains("suspected c"))
                 #expect(try await node.live() == ["a", "b"])
             }
@@ -63,7 +63,7 @@ import Testing
         // localhost usually also resolves to ::1, where nothing listens. nowhere.invalid never resolves (RFC 6761).
         let seeds = ["nowhere.invalid:1", "localhost:\(ports[0])"]
         try await b.start(seeds: seeds)
-        let dialled = await eventually { (try? await b.statistics().streamsFailed) ?? 0 > 0 }
+        let dialled = try await eventually { (try? await b.statistics().streamsFailed) ?? 0 > 0 }
         #expect(dialled, "b tried to join before a had started")
         try await a.start(seeds: seeds)
         #expect(try await agree([a, b], on: ["a", "b"]))
@@ -83,9 +83,9 @@ import Testing
         let seeds = ["nowhere.invalid:1", "127.0.0.1:\(ports[0])", "127.0.0.1:\(ports[1])", "127.0.0.1:\(ports[2])"]
         try await a.start(seeds: seeds)
         let (unknown, silent) = ("nowhere.invalid:1: unknown host", seeds[1...].map { "\($0): no answer" })
-        #expect(await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[1], silent[2]] })
+        #expect(try await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[1], silent[2]] })
         try await b.start(seeds: seeds)
-        #expect(await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[2]] })
+        #expect(try await eventually { (try? await a.onLoop { $0.silentSeeds }) == [unknown, silent[2]] })
         try await a.stop()
         try await b.stop()
     }
@@ -268,7 +268,7 @@ import Testing
                     frame.writeRaw(packet)
                     // Long enough for the header to be checked.
                     frame.writeRaw([UInt8](repeating: 0, count: 64))
-                    let socket = try RawSocket(port: target.port, isDatagram: false)
+                    let socket = try RawSocket(port: target.port)
                     socket.send(frame.bytes)
                     #expect(socket.receiveAll().isEmpty)
                 }
@@ -294,7 +294,7 @@ import Testing
         settings.streamTimeout = .milliseconds(1500)
         try await withGossip(["a"], settings: settings) { nodes in
             var flood: [RawSocket] = []
-            for _ in 0..<60 { flood.append(try RawSocket(port: nodes[0].port, isDatagram: false)) }
+            for _ in 0..<60 { flood.append(try RawSocket(port: nodes[0].port)) }
             let b = try TestGossip("b", port: freePorts(1)[0])
             try await b.start(seeds: ["127.0.0.1:\(nodes[0].port)"])
             #expect(try await agree([nodes[0], b], on: ["a", "b"]))
@@ -375,7 +375,7 @@ import Testing
             $0.mustHold = true
         }
         async let first = a.gossip.change(.install(key(2)))
-        #expect(await eventually { a.seen { $0.held.count } == 1 })
+        #expect(try await eventually { a.seen { $0.held.count } == 1 })
         await #expect(throws: GossipError.busy) { try await a.gossip.change(.install(key(3))) }
         let done = try #require(a.seen { $0.held.first })
         done(nil)

@@ -1,11 +1,11 @@
 import Cluster
 import EventLoops
-import Glibc
 import Locks
 import Logging
 import NIOCore
 import Primitives
 import SWIM
+import TestKit
 
 /// A `Gossip` on its own shard, with a record of its events.
 final class TestGossip: Sendable {
@@ -216,68 +216,4 @@ func agree(_ nodes: [TestGossip], on names: [String]) async throws -> Bool {
         for node in nodes where try await node.live() != wanted { return false }
         return true
     }
-}
-
-/// Waits until `condition` holds; false when it does not within `seconds`.
-func eventually(within seconds: Int = 60, _ condition: () async throws -> Bool) async rethrows -> Bool {
-    for _ in 0..<(seconds * 100) {
-        if try await condition() { return true }
-        try? await Task.sleep(for: .milliseconds(10))
-    }
-    return try await condition()
-}
-
-/// Ports below the ephemeral range that are currently free for UDP and TCP.
-func freePorts(_ count: Int) -> [Int] {
-    var ports: [Int] = []
-    while ports.count < count {
-        let port = Int.random(in: 15_000..<30_000)
-        let isFree = [SOCK_STREAM, SOCK_DGRAM].allSatisfy { kind in
-            let probe = socket(AF_INET, Int32(kind.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-            defer { close(probe) }
-            return withLoopback(port) { bind(probe, $0, $1) } == 0
-        }
-        if isFree && !ports.contains(port) { ports.append(port) }
-    }
-    return ports
-}
-
-private func withLoopback(_ port: Int, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_port = UInt16(port).bigEndian
-    address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
-    return withUnsafePointer(to: &address) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { body($0, socklen_t(MemoryLayout<sockaddr_in>.size)) }
-    }
-}
-
-/// A plain blocking client socket.
-final class RawSocket: Sendable {
-    struct Refused: Error {}
-    private let descriptor: Int32
-
-    init(port: Int, isDatagram: Bool) throws {
-        let kind = isDatagram ? SOCK_DGRAM : SOCK_STREAM
-        let descriptor = socket(AF_INET, Int32(kind.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        self.descriptor = descriptor
-        guard descriptor >= 0, withLoopback(port, { connect(descriptor, $0, $1) }) == 0 else { throw Refused() }
-    }
-
-    func send(_ bytes: [UInt8]) {
-        _ = bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, bytes.count, Int32(MSG_NOSIGNAL)) }
-    }
-
-    /// Reads until the end of the stream.
-    func receiveAll() -> [UInt8] {
-        var all: [UInt8] = []
-        var bytes = [UInt8](repeating: 0, count: 4096)
-        while true {
-            let count = bytes.withUnsafeMutableBytes { recv(descriptor, $0.baseAddress!, 4096, 0) }
-            guard count > 0 else { return all }
-            all += bytes.prefix(count)
-        }
-    }
-
-    deinit { if descriptor >= 0 { close(descriptor) } }
 }

@@ -32,7 +32,7 @@ import Testing
         for node in [a, b] { _ = try await node.mesh.start() }
         try #require(try await bothUp(a, b))
         try await a.onLoop { [to] in _ = $0.send(to: to, number(0)) }
-        try #require(await receives([0], at: b))
+        try #require(try await receives([0], at: b))
         try await a.onLoop { _ in }
         try await body(a, b)
         for node in [a, b] { try await node.stop() }
@@ -52,8 +52,8 @@ import Testing
         .announce(PartitionID(1), RoomName("r"), body: [UInt8](repeating: 1, count: size)[...])
     }
 
-    private func receives(_ numbers: [UInt64], at node: TestNode) async -> Bool {
-        await eventually { node.seen { $0.numbers.values.first } == numbers }
+    private func receives(_ numbers: [UInt64], at node: TestNode) async throws -> Bool {
+        try await eventually { node.seen { $0.numbers.values.first } == numbers }
     }
 
     private func whileBlocked(_ node: TestNode, _ body: () async throws -> Void) async rethrows {
@@ -71,12 +71,13 @@ import Testing
     @Test("an idle link takes messages without the mesh's loop, and counts them", arguments: encryption)
     func bypassesLoop(isEncrypted: Bool) async throws {
         try await withIdleLink(isEncrypted: isEncrypted) { a, b in
-            await whileBlocked(a) {
+            try await whileBlocked(a) {
                 #expect(send(number(1), number(2), at: a))
-                #expect(await receives([0, 1, 2], at: b))
+                let isReceived = try await receives([0, 1, 2], at: b)
+                #expect(isReceived)
             }
             try await a.onLoop { [to] in _ = $0.send(to: to, number(3)) }
-            #expect(await receives([0, 1, 2, 3], at: b))
+            #expect(try await receives([0, 1, 2, 3], at: b))
             let sent = try await a.onLoop { $0.linkStatistics[0] }
             #expect(sent.messagesOut == 4)
         }
@@ -89,7 +90,7 @@ import Testing
                 #expect(!send(body(100_000), number(1), at: a))
                 #expect(!send(number(2), at: a))
             }
-            #expect(await receives([0, 1, 2], at: b))
+            #expect(try await receives([0, 1, 2], at: b))
             try await a.onLoop { _ in }
             #expect(send(number(3), at: a))
         }
@@ -99,7 +100,8 @@ import Testing
     func leavesBulk() async throws {
         try await withIdleLink { a, b in
             #expect(!send(LaneTests.chunk(10), at: a))
-            #expect(await eventually { b.seen { $0.chunks } == 1 })
+            let isReceived = try await eventually { b.seen { $0.chunks } == 1 }
+            #expect(isReceived)
         }
     }
 
@@ -117,9 +119,9 @@ import Testing
                 }
             }
             try #require(last > 1 && !rest.isEmpty)
-            #expect(await receives(Array(0..<last), at: b))
+            #expect(try await receives(Array(0..<last), at: b))
             try await a.onLoop { [rest] in $0.send(rest) }
-            #expect(await receives(Array(0...last), at: b))
+            #expect(try await receives(Array(0...last), at: b))
         }
     }
 
@@ -133,7 +135,7 @@ import Testing
                 }
                 #expect(!send(number(1), at: a))
             }
-            #expect(await receives([0, 1], at: b))
+            #expect(try await receives([0, 1], at: b))
         }
     }
 
@@ -154,7 +156,7 @@ import Testing
                     }
                 }
             }
-            #expect(await eventually { b.seen { $0.numbers[from]?.count } == 1 + threads * Int(count) })
+            #expect(try await eventually { b.seen { $0.numbers[from]?.count } == 1 + threads * Int(count) })
             let byThread = Dictionary(grouping: b.seen { $0.numbers[from] ?? [] }) { $0 / count }
             #expect(byThread.values.allSatisfy { $0 == $0.sorted() })
         }
@@ -164,7 +166,8 @@ import Testing
     func closesSocket() async throws {
         try await withIdleLink { a, b in
             await a.mesh.stop()
-            #expect(await eventually { b.seen { $0.downs.count } == 1 })
+            let isDown = try await eventually { b.seen { $0.downs.count } == 1 }
+            #expect(isDown)
             #expect(!send(number(1), at: a))
         }
     }

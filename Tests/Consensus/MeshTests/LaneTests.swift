@@ -137,8 +137,8 @@ import Testing
             )
             try await a.onLoop { _ = $0.send(to: to, number(1)) }
             release()
-            #expect(await eventually { b.seen { $0.chunks + $0.bodies.count } == LaneTests.chunks })
-            #expect(await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
+            #expect(try await eventually { b.seen { $0.chunks + $0.bodies.count } == LaneTests.chunks })
+            #expect(try await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
             before = b.seen { $0.chunksBefore[0] }
             let row = try await a.onLoop { $0.linkStatistics[0] }
             #expect(row.queuedBytes == 0 && row.bulkQueuedBytes == 0 && row.bulkQueuedMessages == 0)
@@ -180,7 +180,7 @@ import Testing
                 mesh.send(encoded)
             }
             release()
-            #expect(await eventually { b.seen { $0.appends.count } == 42 })
+            #expect(try await eventually { b.seen { $0.appends.count } == 42 })
             let order = b.seen { $0.appends }
             #expect(order.filter { $0 < 7000 } == Array(1...41))
             #expect(order.firstIndex(of: 7001) ?? 99 < 20)
@@ -201,8 +201,8 @@ import Testing
             }
             #expect(row.bulkQueuedBytes <= 4 << 20 && row.bulkQueuedMessages == 3 && row.bulkDropped == 61)
             release()
-            #expect(await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
-            #expect(await eventually { b.seen { $0.chunks } == 3 })
+            #expect(try await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
+            #expect(try await eventually { b.seen { $0.chunks } == 3 })
             #expect(a.seen { $0.downs }.isEmpty)
         }
     }

@@ -31,7 +31,7 @@ import Testing
         _ = try await b.mesh.start()
         let socket = try RawSocket(port: ports[1])
         socket.send(HandshakeFrame.refusal("you are not needed any more").encoded())
-        #expect(await eventually { b.seen { !$0.refusals.isEmpty } })
+        #expect(try await eventually { b.seen { !$0.refusals.isEmpty } })
         #expect(b.seen { $0.strangersRefusals } == 1)
         try await b.stop()
     }
@@ -68,7 +68,7 @@ import Testing
             }
         }
         let expected = stride(from: 0, to: connections, by: 100).map { UInt64($0) }
-        #expect(await eventually { b.seen { $0.numbers[NodeID(97)] } == expected })
+        #expect(try await eventually { b.seen { $0.numbers[NodeID(97)] } == expected })
         #expect(try await eventually { try await b.onLoop { $0.failedHandshakes } >= UInt64(connections) })
         #expect(a.seen { $0.downs }.isEmpty && b.seen { $0.downs }.isEmpty)
         #expect(b.seen { $0.ups } == ["a"])
@@ -180,7 +180,7 @@ import Testing
             _ = socket.receiveFrame()
             socket.send(HandshakeFrame.ready.encoded() + bad)
             #expect(socket.receiveAll().isEmpty)
-            #expect(await eventually { b.seen { $0.downs.count } == count + 1 })
+            #expect(try await eventually { b.seen { $0.downs.count } == count + 1 })
             #expect(b.seen { $0.downs }[count].hasPrefix("a: bad message: "))
         }
         try await b.stop()

@@ -51,12 +51,12 @@ import Testing
             }
             for _ in 0..<8 { mesh.send(to: y, LaneTests.chunk(1 << 20)) }
         }
-        #expect(await eventually { b.seen { $0.numbers[x]?.count ?? 0 } == count })
-        #expect(await eventually { a.seen { $0.numbers[y]?.count ?? 0 } == count })
+        #expect(try await eventually { b.seen { $0.numbers[x]?.count ?? 0 } == count })
+        #expect(try await eventually { a.seen { $0.numbers[y]?.count ?? 0 } == count })
         #expect(b.seen { $0.numbers[x] } == Array(0..<count))
         #expect(a.seen { $0.numbers[y] } == Array(0..<count))
-        #expect(await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
-        #expect(await eventually { b.seen { $0.chunks } == 8 })
+        #expect(try await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
+        #expect(try await eventually { b.seen { $0.chunks } == 8 })
         let out = try await a.onLoop { $0.linkStatistics[0] }
         let inward = try await b.onLoop { $0.linkStatistics[0] }
         // The counters include TLS overhead. The acceptor cannot attribute the TLS handshake to a peer yet.
@@ -81,7 +81,7 @@ import Testing
         )
         _ = try await a.mesh.start()
         _ = try await b.mesh.start()
-        #expect(await eventually { a.seen { !$0.refusals.isEmpty } })
+        #expect(try await eventually { a.seen { !$0.refusals.isEmpty } })
         let renewed = try settings(certificates, "client").tls
         try await a.onLoop { $0.use(renewed) }
         #expect(try await bothUp(a, b))
@@ -134,8 +134,8 @@ import Testing
         let b = TestNode(identity("b"), port: ports[1], peers: [peer("a", ports[0])], settings: second)
         _ = try await a.mesh.start()
         _ = try await b.mesh.start()
-        #expect(await eventually { a.seen { $0.refusals.contains { $0.contains(reasons.0) } } })
-        #expect(await eventually { b.seen { $0.refusals.contains { $0.contains(reasons.1) } } })
+        #expect(try await eventually { a.seen { $0.refusals.contains { $0.contains(reasons.0) } } })
+        #expect(try await eventually { b.seen { $0.refusals.contains { $0.contains(reasons.1) } } })
         #expect(try await eventually { try await b.onLoop { $0.failedHandshakes } > 0 })
         #expect(try await eventually { try await a.onLoop { $0.failedHandshakes } > 0 })
         #expect(a.seen { $0.ups }.isEmpty && b.seen { $0.ups }.isEmpty)

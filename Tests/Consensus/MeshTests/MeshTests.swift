@@ -26,8 +26,8 @@ import Testing
         async let back: Void = sendNumbers(b, to: a.identity.node, count: count)
         _ = try await (forth, back)
         let all = Array(0..<count)
-        #expect(await eventually { b.seen { $0.numbers[NodeID(97)]?.count ?? 0 } == count })
-        #expect(await eventually { a.seen { $0.numbers[NodeID(98)]?.count ?? 0 } == count })
+        #expect(try await eventually { b.seen { $0.numbers[NodeID(97)]?.count ?? 0 } == count })
+        #expect(try await eventually { a.seen { $0.numbers[NodeID(98)]?.count ?? 0 } == count })
         #expect(b.seen { $0.numbers[NodeID(97)] } == all)
         #expect(a.seen { $0.numbers[NodeID(98)] } == all)
 
@@ -67,7 +67,7 @@ import Testing
         for a in nodes {
             for b in nodes where a !== b {
                 let from = b.identity.node
-                #expect(await eventually { a.seen { $0.numbers[from]?.count } == 500 })
+                #expect(try await eventually { a.seen { $0.numbers[from]?.count } == 500 })
             }
         }
         for node in nodes {
@@ -96,8 +96,8 @@ import Testing
             reason = "protocol version \(mine), this node speaks \(later)"
         }
         let (a, b, _) = try await pair(identity("a"), other)
-        #expect(await eventually { b.seen { $0.refusals.contains(reason) } })
-        #expect(await eventually { a.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
+        #expect(try await eventually { b.seen { $0.refusals.contains(reason) } })
+        #expect(try await eventually { a.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
         #expect(a.seen { $0.ups }.isEmpty && b.seen { $0.ups }.isEmpty)
         try await a.stop()
         try await b.stop()
@@ -110,17 +110,17 @@ import Testing
         let b = TestNode(identity("b"), port: ports[1], peers: [peer("c", 1)])
         _ = try await a.mesh.start()
         _ = try await b.mesh.start()
-        #expect(await eventually { b.seen { $0.refusals.contains("no node 'a' is known here") } })
+        #expect(try await eventually { b.seen { $0.refusals.contains("no node 'a' is known here") } })
         #expect(
-            await eventually { a.seen { $0.refusals.contains("refused by the peer: no node 'a' is known here") } }
+            try await eventually { a.seen { $0.refusals.contains("refused by the peer: no node 'a' is known here") } }
         )
         try await a.stop()
         try await b.stop()
 
         let (c, d, _) = try await pair(identity("c", node: 5), identity("d", node: 5))
         let copied = "identity 5 is this node's own: a data directory was copied"
-        #expect(await eventually { d.seen { $0.refusals.contains(copied) } })
-        #expect(await eventually { c.seen { $0.refusals.contains("refused by the peer: \(copied)") } })
+        #expect(try await eventually { d.seen { $0.refusals.contains(copied) } })
+        #expect(try await eventually { c.seen { $0.refusals.contains("refused by the peer: \(copied)") } })
         try await c.stop()
         try await d.stop()
 
@@ -128,8 +128,8 @@ import Testing
             "the identity of '\(name)' changed to \(node)"
         }
         let changed = "the identity of 'e' changed to 101"
-        #expect(await eventually { f.seen { $0.refusals.contains(changed) } })
-        #expect(await eventually { e.seen { $0.refusals.contains("refused by the peer: \(changed)") } })
+        #expect(try await eventually { f.seen { $0.refusals.contains(changed) } })
+        #expect(try await eventually { e.seen { $0.refusals.contains("refused by the peer: \(changed)") } })
         #expect(e.seen { $0.ups }.isEmpty && f.seen { $0.ups }.isEmpty)
         try await e.stop()
         try await f.stop()
@@ -147,8 +147,8 @@ import Testing
         _ = try await newer.mesh.start()
         #expect(try await bothUp(newer, b))
         let reason = "duplicate: a newer incarnation of 'a' is connected"
-        #expect(await eventually { older.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
-        #expect(await eventually { b.seen { $0.refusals.contains(reason) } })
+        #expect(try await eventually { older.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
+        #expect(try await eventually { b.seen { $0.refusals.contains(reason) } })
         #expect(b.seen { $0.downs } == ["a: replaced by a newer link"])
         #expect(b.seen { $0.ups } == ["a", "a"])
         try await older.stop()
@@ -172,7 +172,7 @@ import Testing
         _ = try await real.mesh.start()
         #expect(try await bothUp(real, b))
         try await sendNumbers(real, to: b.identity.node, count: 1)
-        #expect(await eventually { b.seen { $0.numbers[real.identity.node]?.count } == 1 })
+        #expect(try await eventually { b.seen { $0.numbers[real.identity.node]?.count } == 1 })
         let copy = TestNode(identity("a", incarnation: 11), port: ports[2], peers: [peer("b", ports[0])])
         _ = try await copy.mesh.start()
         let reason = "duplicate: 'a' is connected and was heard just now; was a data directory copied?"
@@ -196,8 +196,8 @@ import Testing
         let b = TestNode(identity("b", node: 40), port: ports[2], peers: [peer("c", ports[0])])
         _ = try await b.mesh.start()
         let reason = "duplicate identity: 40 is connected as 'a'"
-        #expect(await eventually { c.seen { $0.refusals.contains(reason) } })
-        #expect(await eventually { b.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
+        #expect(try await eventually { c.seen { $0.refusals.contains(reason) } })
+        #expect(try await eventually { b.seen { $0.refusals.contains("refused by the peer: \(reason)") } })
         #expect(c.seen { $0.ups } == ["a"])
         for node in [a, b, c] { try await node.stop() }
     }
@@ -208,7 +208,7 @@ import Testing
         #expect(try await bothUp(a, b))
         let (staying, leaving) = restarted == "a" ? (b, a) : (a, b)
         try await leaving.stop()
-        #expect(await eventually { staying.seen { $0.downs.count } == 1 })
+        #expect(try await eventually { staying.seen { $0.downs.count } == 1 })
         #expect(staying.seen { $0.downs }[0].hasPrefix("\(restarted): "))
         let back = TestNode(
             identity(restarted, incarnation: 2),
@@ -219,7 +219,7 @@ import Testing
         #expect(try await bothUp(staying, back))
         try await sendNumbers(staying, to: back.identity.node, count: 10)
         let from = staying.identity.node
-        #expect(await eventually { back.seen { $0.numbers[from] } == Array(0..<10) })
+        #expect(try await eventually { back.seen { $0.numbers[from] } == Array(0..<10) })
         #expect(staying.seen { $0.ups } == [restarted, restarted])
         try await staying.stop()
         try await back.stop()
@@ -236,9 +236,9 @@ import Testing
             let body = [UInt8](repeating: 1, count: 100_000)[...]
             for _ in 0..<20 { mesh.send(to: to, PeerMessage.announce(PartitionID(1), RoomName("r"), body: body)) }
         }
-        #expect(await eventually { a.seen { $0.downs } == ["b: the outbound queue is above 1048576 bytes"] })
-        #expect(await eventually { b.seen { $0.downs.count } == 1 })
-        #expect(await eventually { a.seen { $0.ups } == ["b", "b"] })
+        #expect(try await eventually { a.seen { $0.downs } == ["b: the outbound queue is above 1048576 bytes"] })
+        #expect(try await eventually { b.seen { $0.downs.count } == 1 })
+        #expect(try await eventually { a.seen { $0.ups } == ["b", "b"] })
         #expect(try await bothUp(a, b))
         let row = try await a.onLoop { $0.linkStatistics }[0]
         #expect(row.overflows == 1 && row.connects == 2)
@@ -254,8 +254,8 @@ import Testing
         #expect(try await bothUp(a, b))
         let to = b.identity.node
         try await a.onLoop { _ = $0.send(to: to, PeerMessage.snapshotProgress(.control, index: 1, received: 0)) }
-        #expect(await eventually { b.seen { $0.downs } == ["a: nothing was heard for 1500 ms"] })
-        #expect(await eventually { b.seen { $0.ups } == ["a", "a"] })
+        #expect(try await eventually { b.seen { $0.downs } == ["a: nothing was heard for 1500 ms"] })
+        #expect(try await eventually { b.seen { $0.ups } == ["a", "a"] })
         // The new link carries no messages for longer than the limit, as between nodes that are still waiting for
         // others.
         try await Task.sleep(for: .milliseconds(2000))
@@ -276,15 +276,15 @@ import Testing
             mesh.setPeers([])
             mesh.send(to: to, number(7))
         }
-        #expect(await eventually { b.seen { $0.numbers[NodeID(97)] } == [7] })
+        #expect(try await eventually { b.seen { $0.numbers[NodeID(97)] } == [7] })
         #expect(try await a.onLoop { $0.linkStatistics }.isEmpty, "it is no longer a peer")
-        #expect(await eventually { b.seen { $0.downs.count } == 1 })
+        #expect(try await eventually { b.seen { $0.downs.count } == 1 })
         #expect(MonotonicClock.now() - begin >= .milliseconds(1490))
         // Whoever dials, it does not come up.
         try await Task.sleep(for: .milliseconds(1000))
         #expect(b.seen { $0.ups } == ["a"])
         try await a.onLoop { $0.setPeers([peer("b", ports[1])]) }
-        #expect(await eventually { b.seen { $0.ups } == ["a", "a"] })
+        #expect(try await eventually { b.seen { $0.ups } == ["a", "a"] })
         try await a.stop()
         try await b.stop()
     }
@@ -303,7 +303,7 @@ import Testing
             }
         }
         #expect(sent == [true, true, true, false, true])
-        #expect(await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
+        #expect(try await eventually { b.seen { $0.bodies } == [1, 70_000, 20 << 20, 3] })
         #expect(a.seen { $0.downs }.isEmpty)
         let unsent = try await a.onLoop { mesh in
             mesh.send(to: NodeID(12345), PeerMessage.keepalive)

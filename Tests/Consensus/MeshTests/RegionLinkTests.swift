@@ -63,7 +63,7 @@ import Testing
             let messages: [[UInt8]] = [[1], [2, 3], Array(repeating: 4, count: 600_000)]
             for (sender, receiver) in [(dialler, acceptor), (acceptor, dialler)] {
                 try await sender.send(messages + [[5]])
-                #expect(await eventually { receiver.received.withLock { $0 == messages } })
+                #expect(try await eventually { receiver.received.withLock { $0 == messages } })
                 #expect(try await sender.statistics().dropped == 1)
             }
         }

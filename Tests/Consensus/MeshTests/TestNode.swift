@@ -1,12 +1,12 @@
 import Cluster
 import EventLoops
-import Glibc
 import Locks
 import Logging
 import NIOCore
 import PeerProtocol
 import Primitives
 import Raft
+import TestKit
 
 /// A `Mesh` on its own shard, with a record of its events.
 final class TestNode: Sendable {
@@ -122,27 +122,6 @@ func identity(
     )
 }
 
-/// Ports below the ephemeral range that are currently free.
-func freePorts(_ count: Int) -> [Int] {
-    var ports: [Int] = []
-    while ports.count < count {
-        let port = Int.random(in: 15_000..<30_000)
-        let probe = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        defer { close(probe) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = UInt16(port).bigEndian
-        address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
-        let outcome = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(probe, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        if outcome == 0 && !ports.contains(port) { ports.append(port) }
-    }
-    return ports
-}
-
 func peer(_ name: String, _ port: Int) -> MeshPeer { MeshPeer(name: name, host: "127.0.0.1", port: port) }
 
 /// Two nodes that know each other, started.
@@ -168,64 +147,14 @@ func bothUp(_ a: TestNode, _ b: TestNode) async throws -> Bool {
     }
 }
 
-/// Waits until `condition` holds; false when it does not within `seconds`.
-func eventually(within seconds: Int = 30, _ condition: () async throws -> Bool) async rethrows -> Bool {
-    for _ in 0..<(seconds * 200) {
-        if try await condition() { return true }
-        try? await Task.sleep(for: .milliseconds(5))
-    }
-    return try await condition()
-}
-
 func number(_ value: UInt64) -> PeerMessage {
     .snapshotProgress(GroupID(rawValue: 1), index: value, received: value &* 3)
 }
 
-/// A plain blocking client socket.
-final class RawSocket: Sendable {
-    struct Refused: Error {}
-    let descriptor: Int32
-
-    init(port: Int) throws {
-        descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = UInt16(port).bigEndian
-        address.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
-        let descriptor = descriptor
-        let outcome = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard descriptor >= 0, outcome == 0 else { throw Refused() }
-    }
-
-    func send(_ bytes: [UInt8]) {
-        _ = bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, bytes.count, Int32(MSG_NOSIGNAL)) }
-    }
-
-    /// Reads until the end of the stream.
-    func receiveAll() -> [UInt8] {
-        var all: [UInt8] = []
-        var bytes = [UInt8](repeating: 0, count: 4096)
-        while true {
-            let count = bytes.withUnsafeMutableBytes { recv(descriptor, $0.baseAddress!, 4096, 0) }
-            guard count > 0 else { return all }
-            all += bytes.prefix(count)
-        }
-    }
-
+extension RawSocket {
     /// One handshake frame, prefix included.
     func receiveFrame() -> [UInt8] {
-        var frame: [UInt8] = []
-        while frame.count < 2 || frame.count < 2 + Int(frame[0]) + Int(frame[1]) << 8 {
-            var byte: UInt8 = 0
-            guard recv(descriptor, &byte, 1, 0) == 1 else { return frame }
-            frame.append(byte)
-        }
-        return frame
+        let prefix = receiveExactly(2)
+        return prefix.count < 2 ? prefix : prefix + receiveExactly(Int(prefix[0]) | Int(prefix[1]) << 8)
     }
-
-    deinit { if descriptor >= 0 { close(descriptor) } }
 }

@@ -3,6 +3,7 @@ import Glibc
 import Locks
 import NIOCore
 import Primitives
+import TestKit
 import Testing
 
 /// Frames of a 4-byte little-endian length: echoes each whole frame.
@@ -119,7 +120,7 @@ private final class Quitter: ByteStreamHandler {
             received = client.receiveExactly(sent.count)
             #expect(received == sent)
         }
-        #expect(eventually { log.closed.count == 20 })
+        #expect(blockUntil { log.closed.count == 20 })
         #expect(log.closed.allSatisfy { $0 == .peer })
         #expect(listener.accepted.value == 20)
         await listener.close()
@@ -171,7 +172,7 @@ private final class Quitter: ByteStreamHandler {
         let listener = try await Listener.open(settings, on: shards.all) { FrameEcho($1, log) }
         let client = try RawSocket(port: listener.port)
         _ = client.send(frame([UInt8](repeating: 1, count: 200_000)))
-        #expect(eventually { log.closed == [.tailOverflow] })
+        #expect(blockUntil { log.closed == [.tailOverflow] })
         await listener.close()
         try await shards.shutDown()
     }
@@ -230,7 +231,7 @@ private final class Quitter: ByteStreamHandler {
             shards[0].loop.execute { while !isSent.withLock({ $0 }) { usleep(1000) } }
             #expect(client.send([UInt8](repeating: 1, count: 300_000)))
             isSent.withLock { $0 = true }
-            #expect(eventually { weigher.taken.withLock { $0 } == 300_000 })
+            #expect(blockUntil { weigher.taken.withLock { $0 } == 300_000 })
             #expect((weigher.most.withLock { $0 } > 65_536) == isMore)
             await listener.close()
             try await shards.shutDown()
@@ -270,7 +271,7 @@ private final class Quitter: ByteStreamHandler {
             return FrameEcho(stream, log)
         }
         let clients = try (0..<8).map { _ in try RawSocket(port: listener.port) }
-        #expect(eventually { log.closed.count >= 6 })
+        #expect(blockUntil { log.closed.count >= 6 })
         await listener.close()
         #expect(log.closed.count == 6)
         let seen = peers.withLock { $0 }
@@ -359,27 +360,16 @@ private final class Quitter: ByteStreamHandler {
         let client = try RawSocket(port: listener.port)
         // More than the socket's buffers hold.
         let total = 16 << 20
-        let descriptor = client.descriptor
         async let upload: Void = Task.detached {
-            onThreads(1) { _ in
-                let bytes = [UInt8](repeating: 3, count: total)
-                var sent = 0
-                while sent < total {
-                    let count = bytes.withUnsafeBytes {
-                        Glibc.send(descriptor, $0.baseAddress! + sent, total - sent, 0)
-                    }
-                    if count <= 0 { return }
-                    sent += count
-                }
-            }
+            onThreads(1) { _ in client.send([UInt8](repeating: 3, count: total)) }
         }.value
-        #expect(eventually { box.value.withLock { !$0.isEmpty } })
+        #expect(blockUntil { box.value.withLock { !$0.isEmpty } })
         usleep(100_000)
         #expect(taken.value == 0)
         let handler = try #require(box.value.withLock { $0.first })
         shards[0].loop.execute { handler.resume() }
         await upload
-        #expect(eventually { taken.value == UInt64(total) })
+        #expect(blockUntil { taken.value == UInt64(total) })
         await listener.close()
         try await shards.shutDown()
     }
@@ -442,7 +432,7 @@ private final class Quitter: ByteStreamHandler {
         #expect(heard == 1)
         try await loop.submit { for member in group.members { member.stream.resumeReading() } }.get()
         #expect(
-            eventually { (try? loop.submit { group.members.filter { !$0.input.isEmpty }.count }.wait()) == 2 },
+            blockUntil { (try? loop.submit { group.members.filter { !$0.input.isEmpty }.count }.wait()) == 2 },
             "what the paused one was sent is not lost"
         )
         #expect(try await loop.submit { group.members.allSatisfy { $0.input.count <= 1 } }.get())
@@ -462,7 +452,7 @@ private final class Quitter: ByteStreamHandler {
             return FrameEcho(stream, log)
         }
         let clients = try (0..<70).map { _ in try RawSocket(port: listener.port) }
-        #expect(eventually { streams.withLock { $0.count } == clients.count })
+        #expect(blockUntil { streams.withLock { $0.count } == clients.count })
         let all = streams.withLock { $0 }
         let rounds = 500
         let size = 8000
@@ -483,7 +473,7 @@ private final class Quitter: ByteStreamHandler {
             isWritten.increment()
             shard.setNeeds(.flush)
         }
-        #expect(eventually { isWritten.value == rounds })
+        #expect(blockUntil { isWritten.value == rounds })
         var expected: [UInt8] = []
         for round in 0..<rounds { expected += [UInt8](repeating: UInt8(truncatingIfNeeded: round), count: size) }
         for client in clients {
@@ -564,12 +554,13 @@ private final class Quitter: ByteStreamHandler {
                 failures.increment()
             }
         }.get()
-        #expect(eventually { callers.withLock { $0.first?.received.value } == 7 })
+        #expect(blockUntil { callers.withLock { $0.first?.received.value } == 7 })
         #expect(failures.value == 0)
         await listener.close()
         // Bound but not listening: a connection is refused, and nobody else can take the port.
-        let silent = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        let port = boundPort(of: silent)
+        let silent = try RawSocket(boundTo: 0)
+        defer { withExtendedLifetime(silent) {} }
+        let port = silent.localPort
         try await shard.loop.submit {
             Dialer.connect(from: shard, host: "127.0.0.1", port: port) { stream in
                 Caller(stream)
@@ -577,8 +568,7 @@ private final class Quitter: ByteStreamHandler {
                 failures.increment()
             }
         }.get()
-        #expect(eventually { failures.value == 1 })
-        close(silent)
+        #expect(blockUntil { failures.value == 1 })
         try await shards.shutDown()
     }
 }

@@ -1,5 +1,5 @@
 import EventLoops
-import Glibc
+import TestKit
 import Testing
 
 @Suite struct CPULimitTests {
@@ -17,27 +17,13 @@ import Testing
         ]
     )
     func limits(_ groups: String, _ folder: String, _ file: String, _ content: String, _ quota: Int) throws {
-        var template = Array("/tmp/vencejo-limit-XXXXXX".utf8CString)
-        let root = String(cString: try #require(mkdtemp(&template)))
-        var made = [root]
-        defer { for path in made.reversed() where unlink(path) != 0 { rmdir(path) } }
-        func write(_ folder: String, _ name: String, _ text: String) throws {
-            var path = root
-            for part in folder.split(separator: "/") {
-                path += "/" + part
-                if mkdir(path, 0o700) == 0 { made.append(path) }
-            }
-            let stream = try #require(fopen("\(path)/\(name)", "w"))
-            fputs(text, stream)
-            fclose(stream)
-            made.append("\(path)/\(name)")
-        }
-        try write("proc/self", "cgroup", groups)
-        try write("sys/fs/cgroup" + folder, file, content)
-        #expect(CPULimit.isSet(root: root) == (quota > 0))
+        let root = try TemporaryDirectory()
+        try root.write(groups, to: "proc/self/cgroup")
+        try root.write(content, to: "sys/fs/cgroup\(folder)/\(file)")
+        #expect(CPULimit.isSet(root: root.path) == (quota > 0))
         for (mask, allowed) in [("ffffffff,00000005", 34), ("10", 1)] {
-            try write("proc/self", "status", "Name:\tvencejo\nCpus_allowed:\t\(mask)\n")
-            #expect(CPULimit.processors(root: root) == (quota > 0 ? min(quota, allowed) : allowed))
+            try root.write("Name:\tvencejo\nCpus_allowed:\t\(mask)\n", to: "proc/self/status")
+            #expect(CPULimit.processors(root: root.path) == (quota > 0 ? min(quota, allowed) : allowed))
         }
     }
 }

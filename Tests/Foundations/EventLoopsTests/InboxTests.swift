@@ -60,7 +60,7 @@ import Testing
             expected.withLock { $0 &+= sum }
         }
         let all = producers * Int(each)
-        #expect(eventually { tally.count.load(ordering: .acquiring) == all })
+        #expect(blockUntil { tally.count.load(ordering: .acquiring) == all })
         try shards[0].loop.submit {
             #expect(tally.disorder == 0)
             #expect(tally.next == Array(repeating: each, count: producers))
@@ -84,10 +84,10 @@ import Testing
             #expect(!inbox.post(contentsOf: [Note(producer: 0, number: 100), Note(producer: 0, number: 101)]))
             #expect(inbox.depth == 100)
         }.wait()
-        #expect(eventually { tally.count.load(ordering: .acquiring) == 100 })
+        #expect(blockUntil { tally.count.load(ordering: .acquiring) == 100 })
         #expect(inbox.refused == 3)
         #expect(inbox.post(Note(producer: 0, number: 100)))
-        #expect(eventually { tally.count.load(ordering: .acquiring) == 101 })
+        #expect(blockUntil { tally.count.load(ordering: .acquiring) == 101 })
         inbox.close()
         #expect(!inbox.post(Note(producer: 0, number: 101)))
     }
@@ -115,7 +115,7 @@ import Testing
         try shards[0].loop.submit {
             for number in 0..<5000 { _ = inbox.post(Note(producer: 0, number: UInt64(number))) }
         }.wait()
-        #expect(eventually { tally.count.load(ordering: .acquiring) == 5000 })
+        #expect(blockUntil { tally.count.load(ordering: .acquiring) == 5000 })
         #expect(try shards[0].loop.submit { tally.batches }.wait() == 1)
     }
 
@@ -130,7 +130,7 @@ import Testing
         #expect(try shards[0].loop.submit { inbox.depth }.wait() == 100)
         try shards[0].loop.submit { inbox.open { tally.take($0) } }.wait()
         #expect(inbox.post(Note(producer: 0, number: 100)))
-        #expect(eventually { tally.count.load(ordering: .acquiring) == 101 })
+        #expect(blockUntil { tally.count.load(ordering: .acquiring) == 101 })
         #expect(try shards[0].loop.submit { tally.disorder }.wait() == 0)
     }
 }

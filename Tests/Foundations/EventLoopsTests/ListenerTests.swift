@@ -4,6 +4,7 @@ import Locks
 import NIOCore
 import Primitives
 import Synchronization
+import TestKit
 import Testing
 
 @Suite struct ListenerTests {
@@ -27,7 +28,7 @@ import Testing
             return Silent()
         }
         for _ in 0..<150 { _ = try RawSocket(port: listener.port) }
-        #expect(eventually { counts.withLock { $0.reduce(0, +) } == 150 })
+        #expect(blockUntil { counts.withLock { $0.reduce(0, +) } == 150 })
         #expect(counts.withLock { $0 }.allSatisfy { $0 > 10 })
         if !perShard { #expect(counts.withLock { $0 } == [50, 50, 50]) }
         await listener.close()
@@ -46,7 +47,7 @@ import Testing
             return Silent()
         }
         for _ in 0..<10 { _ = try RawSocket(port: listener.port) }
-        #expect(eventually { counts.withLock { $0 } == [8, 2] })
+        #expect(blockUntil { counts.withLock { $0 } == [8, 2] })
         await listener.close()
         try await shards.shutDown()
     }
@@ -78,7 +79,7 @@ import Testing
             return Silent()
         }
         let socket = try RawSocket(port: listener.port)
-        #expect(eventually { seen.withLock { $0 } == [[1, 300, 100, 3], [1, 60, 20, 3], [0]] })
+        #expect(blockUntil { seen.withLock { $0 } == [[1, 300, 100, 3], [1, 60, 20, 3], [0]] })
         withExtendedLifetime(socket) {}
         await listener.close()
         try await shards.shutDown()
@@ -109,7 +110,7 @@ import Testing
         }
         let client = try RawSocket(port: listener.port)
         _ = client.send([1])
-        #expect(eventually { accepted.value == 1 })
+        #expect(blockUntil { accepted.value == 1 })
         let server = try #require(descriptor(connectedTo: client.localPort))
         #expect(option(server, SOL_SOCKET, SO_SNDBUF) == 2 * 65536)
         #expect(option(server, Int32(IPPROTO_TCP), TCP_NODELAY) == 1)
@@ -151,7 +152,7 @@ import Testing
             let listener = try await Listener.open(settings, on: shards.all) { Flood($1, count) }
             let client = try RawSocket(port: listener.port)
             _ = client.send([1])
-            #expect(eventually { count.value > 0 })
+            #expect(blockUntil { count.value > 0 })
             taken.append(Int(count.value))
             await listener.close()
         }
@@ -194,13 +195,12 @@ import Testing
     func addressInUse() async throws {
         let shards = Shards(count: 1)
         // A plain socket without SO_REUSEPORT owns the port.
-        let owner = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        let settings = ListenerSettings(host: "127.0.0.1", port: boundPort(of: owner))
-        listen(owner, 5)
+        let owner = try RawSocket(listeningOn: 0)
+        let settings = ListenerSettings(host: "127.0.0.1", port: owner.localPort)
         await #expect(throws: (any Error).self) {
             _ = try await Listener.open(settings, on: shards.all) { _, _ in nil }
         }
-        close(owner)
+        withExtendedLifetime(owner) {}
         try await shards.shutDown()
     }
 
@@ -229,7 +229,7 @@ import Testing
             }
             let port = listener.port
             let first = try RawSocket(port: port)
-            require(eventually { log.value == 1 }, orExit: 16)
+            require(blockUntil { log.value == 1 }, orExit: 16)
             // Fill the table up to the limit, then leave space for eight clients and four of their server's sides.
             var limit = rlimit(rlim_cur: 512, rlim_max: 512)
             require(setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0, orExit: 10)
@@ -243,11 +243,11 @@ import Testing
                 isHeld.store(true, ordering: .releasing)
                 while isHeld.load(ordering: .acquiring) { usleep(1000) }
             }
-            require(eventually { isHeld.load(ordering: .acquiring) }, orExit: 17)
+            require(blockUntil { isHeld.load(ordering: .acquiring) }, orExit: 17)
             var clients: [RawSocket] = []
             for _ in 0..<8 { clients.append(try RawSocket(port: port)) }
             isHeld.store(false, ordering: .releasing)
-            require(eventually { listener.acceptPauses.value >= 2 }, orExit: 11)
+            require(blockUntil { listener.acceptPauses.value >= 2 }, orExit: 11)
             let before = listener.acceptPauses.value
             usleep(500_000)
             let during = listener.acceptPauses.value - before
@@ -257,7 +257,7 @@ import Testing
             require(first.receiveExactly(1) == [42], orExit: 13)
             let accepted = log.value
             clients.removeFirst(4)
-            require(eventually { log.value > accepted }, orExit: 14)
+            require(blockUntil { log.value > accepted }, orExit: 14)
             exit(0)
         }
     }

@@ -1,6 +1,6 @@
 import EventLoops
-import Glibc
 import Primitives
+import TestKit
 import Testing
 
 @Suite struct MemoryHeadroomTests {
@@ -62,26 +62,12 @@ import Testing
         _ addressSpace: UInt64?,
         _ expected: UInt64
     ) throws {
-        var template = Array("/tmp/vencejo-memory-XXXXXX".utf8CString)
-        let root = String(cString: try #require(mkdtemp(&template)))
-        var made = [root]
-        defer { for path in made.reversed() where unlink(path) != 0 { rmdir(path) } }
-        func write(_ folder: String, _ name: String, _ text: String) throws {
-            var path = root
-            for part in folder.split(separator: "/") {
-                path += "/" + part
-                if mkdir(path, 0o700) == 0 { made.append(path) }
-            }
-            let stream = try #require(fopen("\(path)/\(name)", "w"))
-            fputs(text + "\n", stream)
-            fclose(stream)
-            made.append("\(path)/\(name)")
-        }
-        try write("proc", "meminfo", "MemTotal: 16000000 kB\nMemFree:  100 kB\nMemAvailable:  8000000 kB")
-        try write("proc/self", "status", "Name:\tvencejo\nVmSize:\t 2000000 kB\nVmRSS:\t  300000 kB")
-        try write("proc/self", "cgroup", group)
-        for (name, text) in files { try write("sys/fs/cgroup" + folder, name, text) }
-        let headroom = MemoryHeadroom.measure(root: root, addressSpace: addressSpace)
+        let root = try TemporaryDirectory()
+        try root.write("MemTotal: 16000000 kB\nMemFree:  100 kB\nMemAvailable:  8000000 kB\n", to: "proc/meminfo")
+        try root.write("Name:\tvencejo\nVmSize:\t 2000000 kB\nVmRSS:\t  300000 kB\n", to: "proc/self/status")
+        try root.write(group + "\n", to: "proc/self/cgroup")
+        for (name, text) in files { try root.write(text + "\n", to: "sys/fs/cgroup\(folder)/\(name)") }
+        let headroom = MemoryHeadroom.measure(root: root.path, addressSpace: addressSpace)
         #expect(headroom == MemoryHeadroom(free: expected, resident: 307_200_000))
     }
 }

@@ -29,7 +29,7 @@ import Testing
             return nil
         }
         let client = try RawSocket(port: listener.port)
-        #expect(eventually(within: 5) { accepted.withLock { $0 } == 1 })
+        #expect(blockUntil(within: 5) { accepted.withLock { $0 } == 1 })
         let (before, ticksBefore) = (
             try await shard.loop.submit { SandboxTests.processorTime() }.get(), ticks.withLock { $0 }
         )

@@ -38,7 +38,7 @@ import Testing
                 }
             }
         }.wait()
-        #expect(eventually { (try? shard.loop.submit { notes.lines.count }.wait()) ?? 0 >= 5 })
+        #expect(blockUntil { (try? shard.loop.submit { notes.lines.count }.wait()) ?? 0 >= 5 })
         // The first input posts the end of the tick after the other two.
         #expect(
             try shard.loop.submit { notes.lines }.wait() == ["input 1", "input 2", "input 3", "step", "flush"]
@@ -60,7 +60,7 @@ import Testing
             }
             shard.setNeeds(.step)
         }.wait()
-        #expect(eventually { (try? shard.loop.submit { notes.runs }.wait()) == 1000 })
+        #expect(blockUntil { (try? shard.loop.submit { notes.runs }.wait()) == 1000 })
         #expect(try shard.loop.submit { notes.lines }.wait() == ["other work after 1"])
     }
 
@@ -95,7 +95,7 @@ import Testing
                 }
             }.wait()
         }
-        #expect(eventually { seen.withLock { $0.allSatisfy { $0.count >= 20 } } })
+        #expect(blockUntil { seen.withLock { $0.allSatisfy { $0.count >= 20 } } })
         for shard in shards.all { try shard.loop.submit { shard.stopTicking() }.wait() }
         let end = MonotonicClock.now()
         for instants in seen.withLock({ $0 }) {
@@ -114,17 +114,17 @@ import Testing
         let shards = Shards(count: 2)
         defer { try? shards.shutDownBlocking() }
         for shard in shards.all { try shard.loop.submit { shard.startTicking() }.wait() }
-        #expect(eventually { shards.all.allSatisfy { $0.pulse.lateness.ticks > 3 } })
-        #expect(eventually { shards.stalled(longerThan: .milliseconds(150), at: MonotonicClock.now()).isEmpty })
+        #expect(blockUntil { shards.all.allSatisfy { $0.pulse.lateness.ticks > 3 } })
+        #expect(blockUntil { shards.stalled(longerThan: .milliseconds(150), at: MonotonicClock.now()).isEmpty })
 
         let isHeld = Atomic<Bool>(true)
         shards[1].loop.execute { while isHeld.load(ordering: .acquiring) { usleep(1000) } }
-        let wasSeen = eventually {
+        let wasSeen = blockUntil {
             shards.stalled(longerThan: .milliseconds(200), at: MonotonicClock.now()).contains(1)
         }
         isHeld.store(false, ordering: .releasing)
         #expect(wasSeen)
-        #expect(eventually { shards.stalled(longerThan: .milliseconds(150), at: MonotonicClock.now()).isEmpty })
+        #expect(blockUntil { shards.stalled(longerThan: .milliseconds(150), at: MonotonicClock.now()).isEmpty })
         let lag = shards[1].pulse.lateness
         #expect(lag.max > .milliseconds(150))
         #expect(lag.counts.suffix(3).reduce(0, +) >= 1)
@@ -139,7 +139,7 @@ import Testing
             shard.atEveryTick { _, _ in shard.postponeTick(for: .seconds(1000)) }
             shard.startTicking()
         }.wait()
-        #expect(eventually { shard.pulse.lateness.ticks > 0 })
+        #expect(blockUntil { shard.pulse.lateness.ticks > 0 })
         let now = try shard.loop.submit { MonotonicClock.now() }.wait()
         #expect(shards.stalled(longerThan: .seconds(1), at: now + .seconds(500)).isEmpty)
         #expect(shards.stalled(longerThan: .seconds(1), at: now + .seconds(1002)) == [0])
@@ -154,11 +154,11 @@ import Testing
         try loop.submit { shards[0].startTicking() }.wait()
         usleep(200_000)
         let ticks = pulse.lateness.ticks
-        #expect(eventually { pulse.lateness.ticks > ticks })
+        #expect(blockUntil { pulse.lateness.ticks > ticks })
         let before = pulse.busyTime
         #expect(before.nanoseconds + 100_000_000 < (MonotonicClock.now() - begin).nanoseconds)
         try loop.submit { _ = usleep(300_000) }.wait()
-        #expect(eventually { pulse.busyTime >= before + .milliseconds(300) })
+        #expect(blockUntil { pulse.busyTime >= before + .milliseconds(300) })
     }
 
     @Test("percentiles come from the buckets' bounds")

@@ -27,8 +27,8 @@ private final class Job: Sendable {
     init(_ run: @escaping @Sendable () -> Void) { self.run = run }
 }
 
-/// Waits until `condition` holds; false when it does not within `seconds`.
-func eventually(within seconds: Int = 20, _ condition: () -> Bool) -> Bool {
+/// Blocks the thread until `condition` holds; false when it does not within `seconds`.
+func blockUntil(within seconds: Int = 20, _ condition: () -> Bool) -> Bool {
     for _ in 0..<(seconds * 1000) {
         if condition() { return true }
         usleep(1000)

@@ -4,23 +4,6 @@ import Primitives
 import TestKit
 import Testing
 
-/// A port that nobody uses.
-func freePort() -> Int {
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    defer { close(descriptor) }
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-    withUnsafeMutablePointer(to: &address) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-            _ = bind(descriptor, $0, size)
-            _ = getsockname(descriptor, $0, &size)
-        }
-    }
-    return Int(in_port_t(bigEndian: address.sin_port))
-}
-
 /// A redis-server and the RESP server, which get the same random commands.
 private struct Pair {
     let redis: RedisProcess

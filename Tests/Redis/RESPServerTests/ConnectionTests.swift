@@ -70,7 +70,7 @@ struct ConnectionTests {
             // More than fits into one socket read.
             for _ in 0..<20 { client.raw((0..<500).flatMap { _ in Array("INCR counter\r\n".utf8) }) }
             client.raw("SET last one\r\nPING\r\n")
-            shutdown(client.descriptor, Int32(SHUT_WR))
+            client.socket.finish()
             let first = Int(client.reply().dropFirst()) ?? 0
             for number in 1..<10_000 { #expect(client.reply() == ":\(first + number)") }
             #expect(client.reply() == "OK")
@@ -80,7 +80,7 @@ struct ConnectionTests {
         // Also a reply that is larger than any socket buffer.
         let client = try RESPClient(server)
         client.raw("SETRANGE large 19999999 x\r\nGET large\r\n")
-        shutdown(client.descriptor, Int32(SHUT_WR))
+        client.socket.finish()
         #expect(client.reply() == ":20000000")
         #expect(client.reply().utf8.count == 20_000_000)
         #expect(client.reply() == "end")
@@ -100,7 +100,7 @@ struct ConnectionTests {
             try await server.onLoop { broker, _ in broker.isHolding = isLate }
             let client = try RESPClient(server)
             client.send(command)
-            shutdown(client.descriptor, Int32(SHUT_WR))
+            client.socket.finish()
             usleep(50_000)
             try await server.onLoop { broker, _ in broker.release() }
             #expect(client.reply() == "end")

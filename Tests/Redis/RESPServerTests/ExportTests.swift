@@ -4,19 +4,6 @@ import TestKit
 import Testing
 
 @Suite("redis-cli --rdb", .enabled(if: RedisProcess.isInstalled), .ownThread) struct ExportTests {
-    private static func fetch(_ port: Int, to file: String) throws -> String {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: "/usr/bin/redis-cli")
-        process.arguments = ["-p", String(port), "--rdb", file]
-        let output = Pipe()
-        process.standardOutput = output
-        process.standardError = output
-        try process.run()
-        let text = output.fileHandleForReading.readDataToEndOfFile()
-        process.waitUntilExit()
-        return String(decoding: text, as: UTF8.self)
-    }
-
     @Test("redis-server starts with the file, and has every type, deadline, database and function")
     func loads() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 4)
@@ -37,7 +24,10 @@ import Testing
 
         let redis = try RedisProcess(port: freePort(), ["--dbfilename", "dump.rdb"])
         defer { redis.stop() }
-        let said = try ExportTests.fetch(server.port, to: redis.directory + "/dump.rdb")
+        let said = try runProgram(
+            "/usr/bin/redis-cli",
+            ["-p", "\(server.port)", "--rdb", redis.directory + "/dump.rdb"]
+        ).output
         #expect(said.contains("Transfer finished with success") && !said.contains("error"), "\(said)")
         try redis.start()
         let loaded = try RESPClient(redis.port)

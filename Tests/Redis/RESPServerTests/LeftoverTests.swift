@@ -36,11 +36,7 @@ struct LeftoverTests {
         let server = try await LocalRESPServer.start()
         let other = try RESPClient(server)
         func waitForMonitor(_ isThere: Bool) async throws -> Bool {
-            for _ in 0..<3000 {
-                if try await server.onLoop({ _, edge in edge.isMonitored }) == isThere { return true }
-                try await Task.sleep(for: .milliseconds(10))
-            }
-            return false
+            try await eventually { try await server.onLoop { _, edge in edge.isMonitored } == isThere }
         }
         do {
             let client = try RESPClient(server)

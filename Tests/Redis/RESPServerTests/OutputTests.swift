@@ -28,7 +28,7 @@ import Testing
         // How many replies the kernel takes depends on how its buffers grow: 17, 23 and more than 24 were seen.
         #expect(try #require(Int(count)) < rounds - 5)
         // Half-close immediately, as `nc` does.
-        shutdown(slow.descriptor, Int32(SHUT_WR))
+        slow.socket.finish()
         for number in 1...rounds {
             #expect(slow.reply().utf8.count >= 300_000)
             #expect(slow.reply() == ":\(number)")

@@ -1,6 +1,5 @@
 import EventLoops
 import Foundation
-import Glibc
 import Hubs
 import Locks
 import NIOCore
@@ -9,6 +8,7 @@ import RESP
 import RedisAdapter
 import RedisBackplane
 import Rooms
+import TestKit
 import Testing
 
 /// An adapter on its own loop, and everything that it has sent to its single hub.
@@ -167,42 +167,4 @@ func publish(_ room: String, _ number: UInt64, key: String = "") -> RoomRequest 
         deadline: .distantFuture,
         isCounted: false
     )
-}
-
-/// Polls every 10 ms until `condition` holds. Returns false after `seconds`.
-func eventually(within seconds: Double = 30, _ condition: () async throws -> Bool) async throws -> Bool {
-    let clock = ContinuousClock()
-    let end = clock.now + .seconds(seconds)
-    while clock.now < end {
-        if try await condition() { return true }
-        try await Task.sleep(for: .milliseconds(10))
-    }
-    return false
-}
-
-/// Unused ports. On a shared machine, `VENCEJO_TEST_PORT` sets the first one.
-enum FreePort {
-    private static let next = Lock(
-        ProcessInfo.processInfo.environment["VENCEJO_TEST_PORT"].flatMap { Int($0) } ?? Int.random(in: 12_000..<16_000)
-    )
-
-    static func take() -> Int {
-        next.withLock { next in
-            while true {
-                next += 1
-                let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-                defer { close(descriptor) }
-                var address = sockaddr_in()
-                address.sin_family = sa_family_t(AF_INET)
-                address.sin_port = in_port_t(UInt16(next)).bigEndian
-                address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-                let isFree = withUnsafePointer(to: &address) {
-                    $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                        bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-                    }
-                }
-                if isFree { return next }
-            }
-        }
-    }
 }

@@ -48,7 +48,7 @@ struct RedisReconfigurationTests {
 
     @Test("without CLIENT, a newly joined room does not wait for the read in flight")
     func withoutClient() async throws {
-        let server = try RedisProcess(port: FreePort.take(), ["--rename-command", "CLIENT", ""])
+        let server = try RedisProcess(port: freePort(), ["--rename-command", "CLIENT", ""])
         try await Server.run([server]) {
             try await AdapterScene.run(port: server.port) {
                 $0.backplane.readBlock = .seconds(600)

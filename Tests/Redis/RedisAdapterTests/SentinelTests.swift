@@ -25,8 +25,8 @@ private final class Named: Sendable {
         .timeLimit(.minutes(5))
     )
     func follow() async throws {
-        let first = try RedisProcess(port: FreePort.take())
-        let second = try RedisProcess(port: FreePort.take())
+        let first = try RedisProcess(port: freePort())
+        let second = try RedisProcess(port: freePort())
         defer {
             first.stop()
             second.stop()

@@ -1,5 +1,3 @@
-import Foundation
-import Glibc
 import TestKit
 import Testing
 
@@ -17,8 +15,8 @@ enum Server: String, CaseIterable, CustomTestStringConvertible {
     /// Creates a server without starting it.
     func make(password: String = "") throws -> RedisProcess {
         switch self {
-        case .redis: try RedisProcess(port: FreePort.take(), password.isEmpty ? [] : ["--requirepass", password])
-        case .vencejo: try RedisProcess.vencejoNodes(password: password, port: FreePort.take)[0]
+        case .redis: try RedisProcess(port: freePort(), password.isEmpty ? [] : ["--requirepass", password])
+        case .vencejo: try RedisProcess.vencejoNodes(password: password)[0]
         }
     }
 
@@ -41,7 +39,7 @@ enum Server: String, CaseIterable, CustomTestStringConvertible {
         case .redis:
             let master = try make()
             let replica = try RedisProcess(
-                port: FreePort.take(),
+                port: freePort(),
                 ["--replicaof", "127.0.0.1 \(master.port)", "--repl-diskless-sync-delay", "0"]
             )
             try await Server.run([master, replica]) {
@@ -52,7 +50,7 @@ enum Server: String, CaseIterable, CustomTestStringConvertible {
                 try await body([master, replica])
             }
         case .vencejo:
-            let nodes = try RedisProcess.vencejoNodes(3, port: FreePort.take)
+            let nodes = try RedisProcess.vencejoNodes(3)
             try await Server.run(nodes) { try await body(nodes) }
         }
     }
@@ -60,21 +58,19 @@ enum Server: String, CaseIterable, CustomTestStringConvertible {
     /// Runs `body` with three Sentinels that know each other and the replicas. A node of Vencejo is one itself.
     func runSentinels(of nodes: [RedisProcess], _ body: ([RedisProcess]) async throws -> Void) async throws {
         guard self == .redis else { return try await body(nodes) }
-        var files: [String] = []
-        defer { for file in files { try? FileManager.default.removeItem(atPath: file) } }
+        let files = try TemporaryDirectory()
+        defer { withExtendedLifetime(files) {} }
         var sentinels: [RedisProcess] = []
         for _ in 0..<3 {
-            let port = FreePort.take()
-            let file = NSTemporaryDirectory() + "vencejo-sentinel-\(getpid())-\(port).conf"
-            files.append(file)
-            try """
-            sentinel monitor mymaster 127.0.0.1 \(nodes[0].port) 2
-            sentinel down-after-milliseconds mymaster 1000
-            sentinel parallel-syncs mymaster 1
-            sentinel failover-timeout mymaster 10000
+            let port = freePort()
+            let text = """
+                sentinel monitor mymaster 127.0.0.1 \(nodes[0].port) 2
+                sentinel down-after-milliseconds mymaster 1000
+                sentinel parallel-syncs mymaster 1
+                sentinel failover-timeout mymaster 10000
 
-            """.write(toFile: file, atomically: true, encoding: .utf8)
-            sentinels.append(try RedisProcess(port: port, [file, "--sentinel"]))
+                """
+            sentinels.append(try RedisProcess(port: port, [files.write(text, to: "\(port).conf"), "--sentinel"]))
         }
         try await Server.run(sentinels) {
             let isAgreed = try await eventually(within: 60) {

@@ -18,9 +18,9 @@ struct TLSTests {
         _ body: (RedisProcess, Int, Certificates) async throws -> Void
     ) async throws {
         let certificates = try Certificates()
-        let port = FreePort.take()
+        let port = freePort()
         let server = try RedisProcess(
-            port: FreePort.take(),
+            port: freePort(),
             [
                 "--tls-port", String(port), "--tls-cert-file", certificates.path("server.crt"), "--tls-key-file",
                 certificates.path("server.key"), "--tls-ca-cert-file", certificates.path("ca.crt"),

@@ -72,8 +72,8 @@ struct TroubleTests {
     func full() async throws {
         try await Server.redis.run { server in
             try server.command(["CONFIG", "SET", "maxclients", "1"])
-            let holder = try server.hold()
-            defer { holder.close() }
+            let holder = try RawSocket(port: server.port)
+            defer { withExtendedLifetime(holder) {} }
             try await AdapterScene.run(port: server.port) {
                 $0.retryAttempts = 0
             } _: { node in
@@ -159,8 +159,8 @@ struct TroubleTests {
 
     @Test("a Sentinel that falls silent is replaced by another one, which is asked for the master")
     func silentSentinel() async throws {
-        let first = try RedisProcess(port: FreePort.take())
-        let second = try RedisProcess(port: FreePort.take())
+        let first = try RedisProcess(port: freePort())
+        let second = try RedisProcess(port: freePort())
         try await Server.run([first, second]) {
             let isSilent = Lock(false)
             let master = Lock(first.port)

@@ -47,26 +47,10 @@ private func ask(
 
 /// Sends `text`, shuts down the sending side if `halfCloses`, and reads until the port closes the connection. Blocks.
 private func exchange(_ port: Int, _ text: String, halfCloses: Bool = false) throws -> String {
-    let client = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    defer { close(client) }
-    var limit = timeval(tv_sec: 10, tv_usec: 0)
-    setsockopt(client, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_port = in_port_t(port).bigEndian
-    address.sin_addr.s_addr = inet_addr("127.0.0.1")
-    let isConnected = withUnsafePointer(to: &address) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-            connect(client, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-        }
-    }
-    try #require(isConnected)
-    try #require(send(client, text, text.utf8.count, 0) == text.utf8.count)
-    if halfCloses { shutdown(client, Int32(SHUT_WR)) }
-    var answer: [UInt8] = []
-    var part = [UInt8](repeating: 0, count: 4096)
-    while case let count = recv(client, &part, part.count, 0), count > 0 { answer += part[..<count] }
-    return String(decoding: answer, as: UTF8.self)
+    let client = try RawSocket(port: port, readTimeout: 10)
+    try #require(client.send(text))
+    if halfCloses { client.finish() }
+    return String(decoding: client.receiveAll(), as: UTF8.self)
 }
 
 private func service(

@@ -2,19 +2,16 @@ import Admin
 import Foundation
 import Locks
 import Primitives
+import TestKit
 import Testing
 
 /// A directory of its own for each test.
-private struct Files: ~Copyable {
-    let directory = FileManager.default.temporaryDirectory.appending(path: "audit-\(UUID())")
+private struct Files {
+    let directory: TemporaryDirectory
 
-    init() throws { try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true) }
+    init() throws { directory = try TemporaryDirectory() }
 
-    deinit { try? FileManager.default.removeItem(at: directory) }
-
-    func path(_ number: Int = 0) -> String {
-        directory.appending(path: number == 0 ? "audit.log" : "audit.log.\(number)").path
-    }
+    func path(_ number: Int = 0) -> String { directory.path + (number == 0 ? "/audit.log" : "/audit.log.\(number)") }
 
     func log(sizeMax: Int = 1 << 20, filesMax: Int = 3) throws -> AuditLog {
         try AuditLog(path: path(), node: "n1", sizeMax: sizeMax, filesMax: filesMax) { Issue.record("\($0)") }
@@ -48,7 +45,7 @@ extension AuditLog {
     @Test func `lines that could only go to a deleted file count as lost`() throws {
         let files = try Files()
         let log = try AuditLog(path: files.path(), node: "n1", sizeMax: 1 << 20, filesMax: 1) { _ in }
-        try FileManager.default.removeItem(at: files.directory)
+        try FileManager.default.removeItem(atPath: files.directory.path)
         log.write(commands: 1...2)
         #expect(log.lost == 2)
     }

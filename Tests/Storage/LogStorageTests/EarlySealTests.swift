@@ -2,6 +2,7 @@ import Locks
 import LogFormat
 import LogStorage
 import Primitives
+import TestKit
 import Testing
 
 @Suite("Sealing write-ahead files to free memory", .timeLimit(.minutes(5)))

@@ -8,27 +8,6 @@ import Testing
 
 @testable import LogStorage
 
-/// A directory of the real file system that is removed when the test ends.
-final class TemporaryDirectory {
-    let path: String
-
-    init() throws {
-        var template = Array("/tmp/vencejo-log-XXXXXX".utf8CString)
-        let made = template.withUnsafeMutableBufferPointer { mkdtemp($0.baseAddress!) }
-        path = String(cString: try #require(made))
-    }
-
-    deinit {
-        func remove(_ path: String) {
-            for name in (try? PosixDisk().list(path)) ?? [] {
-                if unlink("\(path)/\(name)") != 0 { remove("\(path)/\(name)") }
-            }
-            rmdir(path)
-        }
-        remove(path)
-    }
-}
-
 /// Waits for a number of completions.
 final class Countdown: Sendable {
     let left: Lock<Int>

@@ -13,20 +13,17 @@ package final class Certificates: Sendable {
     }
     package static var canBeMade: Bool { executable != nil }
 
-    private let directory: String
+    private let directory: TemporaryDirectory
     private static let key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2"]
 
     package init() throws {
-        directory = FileManager.default.temporaryDirectory.path + "/vencejo-tls-\(UUID().uuidString)"
-        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        directory = try TemporaryDirectory()
         try openssl(
             ["req", "-x509"] + Certificates.key + ["-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt"]
         )
         try issue("server", "subjectAltName=IP:127.0.0.1")
         try issue("client", "subjectAltName=DNS:node")
     }
-
-    deinit { try? FileManager.default.removeItem(atPath: directory) }
 
     /// A certificate issued by the CA, and its key: `name.crt` and `name.key`.
     package func issue(_ name: String, _ alternative: String, organizations: [String] = []) throws {
@@ -40,18 +37,12 @@ package final class Certificates: Sendable {
         )
     }
 
-    package func path(_ name: String) -> String { "\(directory)/\(name)" }
+    package func path(_ name: String) -> String { "\(directory.path)/\(name)" }
 
     /// Runs `openssl` in the directory.
     package func openssl(_ arguments: [String]) throws {
-        guard let executable = Certificates.executable else { throw Refused(arguments: arguments) }
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: executable)
-        process.arguments = arguments
-        process.currentDirectoryURL = URL(fileURLWithPath: directory)
-        process.standardError = FileHandle.nullDevice
-        try process.run()
-        process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw Refused(arguments: arguments) }
+        guard let executable = Certificates.executable,
+            try runProgram(executable, arguments, in: directory.path).status == 0
+        else { throw Refused(arguments: arguments) }
     }
 }

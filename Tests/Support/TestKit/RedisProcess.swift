@@ -128,58 +128,15 @@ public final class RedisProcess: Sendable {
         try? FileManager.default.removeItem(atPath: directory)
     }
 
-    /// An idle connection that occupies one of the server's client slots.
-    public struct Holder {
-        fileprivate let descriptor: Int32
-        /// Frees the slot.
-        public func close() { _ = Glibc.close(descriptor) }
-    }
-
-    /// Opens a connection without sending anything.
-    public func hold() throws -> Holder { Holder(descriptor: try connected()) }
-
-    private func connected() throws -> Int32 {
-        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(UInt16(port)).bigEndian
-        address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-        var limit = timeval(tv_sec: 5, tv_usec: 0)
-        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-        let code = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard code == 0 else {
-            close(descriptor)
-            throw Failure(description: "nobody listens on \(port)")
-        }
-        return descriptor
-    }
-
     /// Sends one command on a new connection, and returns the raw reply.
     @discardableResult
     public func command(_ words: [String]) throws -> String {
-        let descriptor = try connected()
-        defer { close(descriptor) }
-        var text = ""
+        let socket = try RawSocket(port: port, readTimeout: 5)
         // QUIT closes the connection after the reply, which marks where the reply ends.
-        for words in [words, ["QUIT"]] {
-            text += "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
-        }
-        let request = Array(text.utf8)
-        guard send(descriptor, request, request.count, Int32(MSG_NOSIGNAL)) == request.count else {
+        guard socket.send(RESPClient.encoded(commands: [words, ["QUIT"]])) else {
             throw Failure(description: "the connection to \(port) broke")
         }
-        var reply: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 65536)
-        while true {
-            let count = read(descriptor, &chunk, chunk.count)
-            guard count > 0 else { break }
-            reply += chunk[..<count]
-        }
-        let said = String(decoding: reply, as: UTF8.self)
+        let said = String(decoding: socket.receiveAll(), as: UTF8.self)
         return said.hasSuffix("+OK\r\n") ? String(said.dropLast(5)) : said
     }
 }

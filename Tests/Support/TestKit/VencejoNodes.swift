@@ -1,5 +1,4 @@
 import Foundation
-import Glibc
 
 extension RedisProcess {
     /// The binary that was built with these tests, or `VENCEJO_BIN`.
@@ -9,9 +8,8 @@ extension RedisProcess {
         return URL(fileURLWithPath: own).deletingLastPathComponent().path + "/vencejo"
     }()
 
-    /// Creates the nodes of a cluster without starting them. They are real processes whose keys survive `kill`. `port`
-    /// returns free ports.
-    public static func vencejoNodes(_ count: Int = 1, password: String = "", port: () -> Int) throws -> [RedisProcess] {
+    /// Creates the nodes of a cluster without starting them. They are real processes whose keys survive `kill`.
+    public static func vencejoNodes(_ count: Int = 1, password: String = "") throws -> [RedisProcess] {
         var text = """
             [cluster]
             name = "shim"
@@ -41,18 +39,18 @@ extension RedisProcess {
         }
         var nodes: [RedisProcess] = []
         for index in 0..<count {
-            let (resp, sentinel) = (port(), port())
+            let (resp, sentinel) = (freePort(), freePort())
             let directory = RedisProcess.directory(resp)
             text += """
                 [[node]]
                 id = "n\(index + 1)"
                 host = "127.0.0.1"
                 zone = "\(index)"
-                gateway_port = \(port())
+                gateway_port = \(freePort())
                 resp_port = \(resp)
                 sentinel_port = \(sentinel)
-                mesh_port = \(port())
-                gossip_port = \(port())
+                mesh_port = \(freePort())
+                gossip_port = \(freePort())
                 admin_port = 0
                 data_dir = "\(directory)/data"
 

@@ -268,39 +268,23 @@ struct AuthorizerTests {
 /// An HTTP server that ignores its first connections.
 private final class SilentServer: Sendable {
     let port: Int
-    private let listener: Int32
+    private let listener: RawSocket
 
     init(silentFor count: Int) throws {
-        let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let listener = try RawSocket(listeningOn: 0)
         self.listener = listener
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isListening = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(listener, $0, length) == 0 && listen(listener, 128) == 0 && getsockname(listener, $0, &length) == 0
-            }
-        }
-        try #require(isListening)
-        port = Int(in_port_t(bigEndian: address.sin_port))
+        port = listener.localPort
         Thread.detachNewThread {
-            var silent: [Int32] = []
-            while case let client = accept(listener, nil, nil), client >= 0 {
-                guard silent.count == count else {
+            var silent: [RawSocket] = []
+            while let client = listener.accept() {
+                if silent.count < count {
                     silent.append(client)
-                    continue
+                } else if client.receive()?.isEmpty == false {
+                    client.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
                 }
-                var part = [UInt8](repeating: 0, count: 4096)
-                if recv(client, &part, part.count, 0) > 0 {
-                    let answer = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
-                    send(client, answer, answer.utf8.count, Int32(MSG_NOSIGNAL))
-                }
-                close(client)
             }
-            for client in silent { close(client) }
         }
     }
 
-    deinit { shutdown(listener, Int32(SHUT_RDWR)) }
+    deinit { listener.shutDown() }
 }

@@ -232,16 +232,9 @@ struct DrainTests {
         _ = first.connect()
         await node.onLoop { _, edge in edge.redirectTargets = Self.targets }
         for (path, location) in [("/ws", "wss://10.0.0.2:8000/ws"), ("/api/info", "https://10.0.0.2:8000/api/info")] {
-            let process = Process()
-            process.executableURL = URL(filePath: "/bin/sh")
             let request = "printf 'GET \(path) HTTP/1.1\\r\\nHost: x\\r\\nConnection: close\\r\\n\\r\\n'"
-            process.arguments = [
-                "-c", "\(request) | openssl s_client -quiet -ign_eof -connect 127.0.0.1:\(node.port) 2>/dev/null",
-            ]
-            let output = Pipe()
-            process.standardOutput = output
-            try process.run()
-            let answer = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+            let command = "\(request) | openssl s_client -quiet -ign_eof -connect 127.0.0.1:\(node.port) 2>/dev/null"
+            let answer = try runProgram("/bin/sh", ["-c", command]).output
             #expect(answer.contains("Location: \(location)\r\n"), "\(answer)")
         }
         await node.stop()

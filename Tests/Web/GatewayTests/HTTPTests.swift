@@ -84,7 +84,7 @@ struct HTTPTests {
         let node = try await TestNode.start()
         let client = try RawClient(port: node.port)
         client.send(post())
-        shutdown(client.descriptor, Int32(SHUT_WR))
+        client.finish()
         #expect(client.response().status == 200)
         #expect(client.readToEnd().isEmpty, "and then the connection is closed")
         await node.stop()

@@ -1,48 +1,37 @@
 import Foundation
-import Glibc
 import Locks
-import Testing
+import TestKit
 
 /// A backend on loopback that records its requests and computes each response from the request's text.
 final class HookServer: Sendable {
     let port: Int
-    private let listener: Int32
+    private let listener: RawSocket
     private let requests = RankedLock(.registry, [String]())
 
     /// - Parameter answer: the whole response. It is called on a thread of the server.
     init(_ answer: @escaping @Sendable (_ request: String) -> String) throws {
-        let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let listener = try RawSocket(listeningOn: 0)
         self.listener = listener
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isListening = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(listener, $0, length) == 0 && listen(listener, 128) == 0 && getsockname(listener, $0, &length) == 0
-            }
-        }
-        try #require(isListening)
-        port = Int(in_port_t(bigEndian: address.sin_port))
+        port = listener.localPort
         Thread.detachNewThread { [weak self] in
-            while case let client = accept(listener, nil, nil), client >= 0 {
+            while let client = listener.accept() {
                 while let request = HookServer.read(client) {
                     self?.requests.withLock { $0.append(request) }
                     let response = answer(request)
-                    guard send(client, response, response.utf8.count, Int32(MSG_NOSIGNAL)) > 0 else { break }
-                    if response.contains("Connection: close") { break }
+                    guard !response.isEmpty, client.send(response), !response.contains("Connection: close") else {
+                        break
+                    }
                 }
-                close(client)
             }
         }
     }
 
-    deinit { shutdown(listener, Int32(SHUT_RDWR)) }
+    deinit { listener.shutDown() }
 
     var received: [String] { requests.withLock { $0 } }
 
     /// Returns one request with its body, or nil at the end of the connection.
-    private static func read(_ client: Int32) -> String? {
+    private static func read(_ client: RawSocket) -> String? {
         var bytes: [UInt8] = []
         while true {
             let text = String(decoding: bytes, as: UTF8.self)
@@ -51,10 +40,8 @@ final class HookServer: Sendable {
                 let wanted = length.flatMap { Int($0.dropFirst(16)) } ?? 0
                 if text[end.upperBound...].utf8.count >= wanted { return text }
             }
-            var part = [UInt8](repeating: 0, count: 4096)
-            let count = recv(client, &part, part.count, 0)
-            guard count > 0 else { return nil }
-            bytes += part[..<count]
+            guard let part = client.receive(), !part.isEmpty else { return nil }
+            bytes += part
         }
     }
 

@@ -79,14 +79,7 @@ struct UpgradeTests {
     /// Descriptors of this process whose local port is `port`: the listener and what it accepted. Other tests run at
     /// the same time, so that the plain number of descriptors says nothing.
     private func sockets(boundTo port: Int) -> Int {
-        (0..<Int32(4096)).count { descriptor in
-            var address = sockaddr_in()
-            var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-            let result = withUnsafeMutablePointer(to: &address) {
-                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { getsockname(descriptor, $0, &length) }
-            }
-            return result == 0 && address.sin_family == AF_INET && Int(in_port_t(bigEndian: address.sin_port)) == port
-        }
+        (0..<Int32(4096)).count { RawSocket.localPort(of: $0) == port }
     }
 
     @Test("after many sessions the registries and the descriptors are back at their baseline")

@@ -3,6 +3,7 @@ import AdminClient
 import Foundation
 import Primitives
 import RESP
+import TestKit
 import Testing
 
 @testable import vencejo

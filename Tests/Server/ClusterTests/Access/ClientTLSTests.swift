@@ -197,10 +197,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 let first = try await RedisSocket.connect(cluster.nodes[0].resp)
                 #expect(try await first.call("PING") == .simple("PONG"))
-                let second = try PlainSocket.dial(cluster.nodes[0].resp)
-                defer { close(second) }
-                var byte: UInt8 = 0
-                #expect(read(second, &byte, 1) == 0)
+                #expect(try RawSocket(port: cluster.nodes[0].resp, readTimeout: 20).receive() == [])
             }
         }
 

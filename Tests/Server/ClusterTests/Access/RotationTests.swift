@@ -2,6 +2,7 @@ import Admin
 import AdminClient
 import Foundation
 import Primitives
+import TestKit
 import Testing
 
 @testable import vencejo

@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Primitives
+import TestKit
 import Testing
 
 @testable import Backup

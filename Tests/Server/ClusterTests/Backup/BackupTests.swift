@@ -3,6 +3,7 @@ import Foundation
 import Glibc
 import Primitives
 import RESP
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,6 +1,7 @@
 import Foundation
 import HistoryChecker
 import Primitives
+import TestKit
 import VencejoClient
 
 @testable import vencejo

@@ -50,15 +50,7 @@ let nginx = ["/usr/sbin/nginx", Checkout.root + "/.build/nginx/usr/sbin/nginx"].
 
 /// Whether a program is installed and exits successfully.
 func succeeds(_ executable: String, _ arguments: [String]) -> Bool {
-    guard FileManager.default.isExecutableFile(atPath: executable) else { return false }
-    let check = Process()
-    check.executableURL = URL(fileURLWithPath: executable)
-    check.arguments = arguments
-    check.standardOutput = FileHandle.nullDevice
-    check.standardError = FileHandle.nullDevice
-    guard (try? check.run()) != nil else { return false }
-    check.waitUntilExit()
-    return check.terminationStatus == 0
+    FileManager.default.isExecutableFile(atPath: executable) && (try? runProgram(executable, arguments))?.status == 0
 }
 
 /// Options for a cluster with Redis listeners.

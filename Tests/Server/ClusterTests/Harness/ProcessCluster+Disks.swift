@@ -3,6 +3,7 @@ import Broker
 import Foundation
 import LogFormat
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

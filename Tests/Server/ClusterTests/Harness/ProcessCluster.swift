@@ -86,7 +86,7 @@ final class ProcessCluster: Sendable {
             + "/vencejo-test-\(getpid())-\(UInt32.random(in: 0 ... .max))"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         configurationPath = directory + "/cluster.toml"
-        let ports = try FreePorts.take(options.nodes * 7)
+        let ports = freePorts(options.nodes * 7)
         var nodes: [Node] = []
         for index in 0..<options.nodes {
             nodes.append(
@@ -106,7 +106,7 @@ final class ProcessCluster: Sendable {
         }
         self.nodes = nodes
         let needsServer = options.mode == "redis" && options.redisPort == nil
-        redis = needsServer ? try RedisProcess(port: FreePorts.take(1)[0], options.redisArguments) : nil
+        redis = needsServer ? try RedisProcess(port: freePort(), options.redisArguments) : nil
         running = Lock(nodes.map { _ in Running() })
         try toml().write(toFile: configurationPath, atomically: true, encoding: .utf8)
     }
@@ -436,17 +436,6 @@ struct ClusterFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Polls every 20 ms until `condition` holds. Returns false after `seconds`.
-func eventually(within seconds: Double, _ condition: () async throws -> Bool) async throws -> Bool {
-    let clock = ContinuousClock()
-    let end = clock.now + .seconds(seconds)
-    while true {
-        if try await condition() { return true }
-        if clock.now >= end { return false }
-        try await Task.sleep(for: .milliseconds(20))
-    }
-}
-
 /// The program under test.
 enum Executable {
     /// Stretches the time that programs get to become ready or to exit.
@@ -510,37 +499,4 @@ final class Lines: Sendable {
     func append(_ line: String) { list.withLock { $0.append(line) } }
     var all: [String] { list.withLock { $0 } }
     func contains(_ text: String) -> Bool { all.contains { $0.contains(text) } }
-}
-
-/// Ports that nobody listens on.
-enum FreePorts {
-    private static let next = Lock(Int.random(in: 18_000..<26_000))
-
-    /// Ports that are currently free, below the kernel's ephemeral range.
-    static func take(_ count: Int) throws -> [Int] {
-        try next.withLock { next in
-            var ports: [Int] = []
-            for _ in 0..<10_000 where ports.count < count {
-                next = next >= 31_000 ? 18_000 : next + 1
-                if isFree(next) { ports.append(next) }
-            }
-            guard ports.count == count else { throw ClusterFailure("no free ports") }
-            return ports
-        }
-    }
-
-    static func isFree(_ port: Int) -> Bool {
-        let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        guard descriptor >= 0 else { return false }
-        defer { close(descriptor) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(port).bigEndian
-        address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-        return withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-            }
-        }
-    }
 }

@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Locks
 import RESP
+import TestKit
 
 /// A raw Redis connection. It uses RESP3, which distinguishes pushed messages from replies.
 final class RedisSocket: Sendable {
@@ -22,26 +23,21 @@ final class RedisSocket: Sendable {
         var payload: String
     }
 
-    private let descriptor: Int32
+    private let socket: RawSocket
     private let state = Lock(State())
 
-    private init(_ descriptor: Int32) { self.descriptor = descriptor }
-
-    deinit { Glibc.close(descriptor) }
+    private init(_ port: Int) throws { socket = try RawSocket(port: port) }
 
     /// `receiveBuffer` sets the kernel's buffer size, for a client that will not read.
     static func connect(_ port: Int, receiveBuffer: Int32 = 0) async throws -> RedisSocket {
-        let descriptor = try PlainSocket.dial(port)
+        let client = try RedisSocket(port)
         if receiveBuffer > 0 {
-            var size = receiveBuffer
-            setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &size, socklen_t(MemoryLayout<Int32>.size))
+            client.socket.set(SO_RCVBUF, to: receiveBuffer)
+        } else {
+            client.read()
+            _ = try await client.call("HELLO", "3")
         }
-        let socket = RedisSocket(descriptor)
-        if receiveBuffer == 0 {
-            socket.read()
-            _ = try await socket.call("HELLO", "3")
-        }
-        return socket
+        return client
     }
 
     /// Starts reading.
@@ -57,12 +53,8 @@ final class RedisSocket: Sendable {
     private func readReplies() {
         var parser = RESPReplyParser()
         var buffer: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 64 << 10)
-        reading: while true {
-            let count = Glibc.read(descriptor, &chunk, chunk.count)
-            if count < 0, errno == EAGAIN || errno == EINTR { continue }
-            guard count > 0 else { break }
-            buffer += chunk[..<count]
+        while let bytes = socket.receive(), !bytes.isEmpty {
+            buffer += bytes
             var position = 0
             let isGood = buffer.withUnsafeBytes { raw in
                 do {
@@ -73,7 +65,7 @@ final class RedisSocket: Sendable {
                 }
             }
             buffer.removeFirst(position)
-            if !isGood { break reading }
+            if !isGood { break }
         }
         state.withLock { $0.isEnded = true }
     }
@@ -94,21 +86,7 @@ final class RedisSocket: Sendable {
     }
 
     /// Writes commands. Each gets one reply, except that the SUBSCRIBE family gets one per name.
-    func send(_ commands: [[String]]) {
-        var bytes: [UInt8] = []
-        for words in commands {
-            bytes += Array("*\(words.count)\r\n".utf8)
-            for word in words { bytes += Array("$\(word.utf8.count)\r\n\(word)\r\n".utf8) }
-        }
-        var sent = 0
-        while sent < bytes.count {
-            let count = bytes[sent...].withUnsafeBytes {
-                Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-            }
-            guard count > 0 else { return }
-            sent += count
-        }
-    }
+    func send(_ commands: [[String]]) { socket.send(RESPClient.encoded(commands: commands)) }
 
     /// Sends a pipeline and returns its replies.
     func pipeline(_ commands: [[String]], within seconds: Double = 60) async throws -> [RESPValue] {
@@ -139,5 +117,5 @@ final class RedisSocket: Sendable {
     var messageCount: Int { state.withLock { $0.messages.count } }
     var isEnded: Bool { state.withLock { $0.isEnded } }
 
-    func close() { shutdown(descriptor, Int32(SHUT_RDWR)) }
+    func close() { socket.shutDown() }
 }

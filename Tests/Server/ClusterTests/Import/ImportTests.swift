@@ -91,7 +91,7 @@ extension RealProcesses {
             _ body: (ProcessCluster, RedisProcess) async throws -> Void
         ) async throws {
             try await ProcessCluster.run(options) { cluster in
-                let source = try RedisProcess(port: FreePorts.take(1)[0], arguments)
+                let source = try RedisProcess(port: freePort(), arguments)
                 defer { source.stop() }
                 try source.start()
                 try await cluster.startAndAwaitReady()

@@ -129,17 +129,17 @@ extension RealProcesses {
                 defer { child.signal(SIGKILL) }
                 try #require(try await eventually(within: 30) { await cluster.admin(0).unreadiness() == nil })
                 let first = try await RedisSocket.connect(port)
-                let held = try (0..<limit).map { _ in try PlainSocket.dial(port) }
-                defer { for socket in held { close(socket) } }
+                let held = try (0..<limit).map { _ in try RawSocket(port: port) }
+                defer { withExtendedLifetime(held) {} }
                 // The shards share one core, so the one that accepts runs ahead of the other.
                 _ = try await Executable.run("/usr/bin/taskset", ["-a", "-c", "-p", "0", "\(child.pid)"], within: 30)
                 var most = 0
                 for _ in 0..<10 {
                     child.signal(SIGSTOP)
-                    let surge = try (0..<500).map { _ in try PlainSocket.dial(port) }
-                    defer { for socket in surge { close(socket) } }
+                    let surge = try (0..<500).map { _ in try RawSocket(port: port) }
+                    defer { withExtendedLifetime(surge) {} }
                     child.signal(SIGCONT)
-                    var last = pollfd(fd: surge[499], events: Int16(POLLIN), revents: 0)
+                    var last = pollfd(fd: surge[499].descriptor, events: Int16(POLLIN), revents: 0)
                     repeat {
                         try Task.checkCancellation()
                         most = max(most, Self.descriptors(child.pid))
@@ -159,8 +159,8 @@ extension RealProcesses {
                 defer { child.signal(SIGKILL) }
                 try #require(try await eventually(within: 60) { await cluster.admin(0).unreadiness() == nil })
                 let client = try await RedisSocket.connect(cluster.nodes[0].resp)
-                let held = try (0..<256).map { _ in try PlainSocket.dial(cluster.nodes[0].resp) }
-                defer { for socket in held { close(socket) } }
+                let held = try (0..<256).map { _ in try RawSocket(port: cluster.nodes[0].resp) }
+                defer { withExtendedLifetime(held) {} }
                 let message = String(repeating: "x", count: 2000)
                 let publishes = (0..<256).map { ["PUBLISH", "room\($0)", message] }
                 let isFlushed = try await eventually(within: 60) {

@@ -1,5 +1,6 @@
 import Admin
 import AdminClient
+import TestKit
 import Testing
 
 @testable import vencejo

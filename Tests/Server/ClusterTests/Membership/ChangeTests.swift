@@ -1,5 +1,6 @@
 import Admin
 import Foundation
+import TestKit
 import Testing
 import VencejoClient
 

@@ -1,6 +1,7 @@
 import Admin
 import AdminClient
 import Foundation
+import TestKit
 import Testing
 import VencejoClient
 

@@ -212,7 +212,7 @@ extension RealProcesses {
                 try cluster.start(1, join: 0)
                 try await Self.settle(cluster, [0, 1])
                 for index in [0, 1] { await cluster.kill(index) }
-                for (index, port) in try FreePorts.take(2).enumerated() {
+                for (index, port) in freePorts(2).enumerated() {
                     var node = cluster.nodes[index]
                     node.mesh = port
                     let file = "\(cluster.directory)/moved-\(node.id).toml"

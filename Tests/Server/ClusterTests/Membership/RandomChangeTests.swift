@@ -190,7 +190,7 @@ private struct ChangingCluster {
         cluster.pause(index)
         try await cluster.copy(cluster.nodes[index].data, to: nodes[index].data)
         cluster.resume(index)
-        let ports = try FreePorts.take(4)
+        let ports = freePorts(4)
         (nodes[index].gateway, nodes[index].mesh) = (ports[0], ports[1])
         (nodes[index].gossip, nodes[index].admin) = (ports[2], ports[3])
         let path = cluster.directory + "/moved.toml"

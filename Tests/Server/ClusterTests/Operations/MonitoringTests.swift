@@ -1,5 +1,6 @@
 import AdminClient
 import Foundation
+import TestKit
 import Testing
 import VencejoClient
 

@@ -218,51 +218,29 @@ extension RealProcesses {
 
 /// An admin port at feature level 1. It answers for itself whichever node is addressed, and does not identify itself.
 private final class OldAdminPort: Sendable {
-    let port: Int
-    private let listener: Int32
+    let port = freePort()
+    private let listener: RawSocket
     private let seen = Lock<[String]>([])
 
     /// The first lines of all requests.
     var requests: [String] { seen.withLock { $0 } }
 
     init(node: String) throws {
-        port = try FreePorts.take(1)[0]
-        listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(port).bigEndian
-        address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-        let bound = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(listener, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard bound == 0, listen(listener, 16) == 0 else { throw ClusterFailure("no listener: \(errno)") }
-        let report = StatusReport.former(node)
-        let body = report.json()
-        let descriptor = listener
+        listener = try RawSocket(listeningOn: port)
+        let body = StatusReport.former(node).json()
         BackgroundThread.detach { [self] in
-            while true {
-                let client = accept(descriptor, nil, nil)
-                guard client >= 0 else { return }
-                var bytes = [UInt8](repeating: 0, count: 4096)
-                let count = max(0, read(client, &bytes, bytes.count))
-                let request = String(decoding: bytes[..<count], as: UTF8.self).prefix { !$0.isNewline }
+            while let client = listener.accept() {
+                let request = String(decoding: client.receive() ?? [], as: UTF8.self).prefix { !$0.isNewline }
                 seen.withLock { $0.append(String(request)) }
                 let isKnown = ["/status ", "/drain ", "/undrain "].contains { request.contains(" " + $0) }
                 let text = isKnown ? body : "{\"error\":\"no such path\"}"
                 let status = isKnown ? "200 OK" : "404 Not Found"
-                let answer = "HTTP/1.1 \(status)\r\nContent-Length: \(text.utf8.count)\r\n\r\n\(text)"
-                _ = Array(answer.utf8).withUnsafeBytes { write(client, $0.baseAddress, $0.count) }
-                close(client)
+                client.send("HTTP/1.1 \(status)\r\nContent-Length: \(text.utf8.count)\r\n\r\n\(text)")
             }
         }
     }
 
-    func stop() {
-        shutdown(listener, Int32(SHUT_RDWR))
-        close(listener)
-    }
+    func stop() { listener.shutDown() }
 }
 
 extension StatusReport {

@@ -2,6 +2,7 @@ import ClusterConfiguration
 import Foundation
 import Glibc
 import Logging
+import TestKit
 import Testing
 
 @testable import Node
@@ -45,14 +46,14 @@ extension RealProcesses {
             if taken.isInRedisMode {
                 options.mode = "redis"
                 // Nobody listens there: the node serves its clients alone.
-                options.redisPort = try FreePorts.take(1)[0]
+                options.redisPort = freePort()
             }
             try await ProcessCluster.run(options) { cluster in
                 let node = cluster.nodes[0]
                 try FileManager.default.createDirectory(atPath: node.data, withIntermediateDirectories: true)
                 let configuration = try ClusterConfiguration.load(path: cluster.configurationPath, environment: [:])
                 let (port, use) = taken.port(of: node)
-                let other = try listen(on: port)
+                var other: RawSocket? = try RawSocket(listeningOn: port)
                 let reason = "another process is using the port: stop it, or give the node another one in cluster.toml"
                 await #expect {
                     try await run(configuration)
@@ -61,8 +62,11 @@ extension RealProcesses {
                 }
                 try await expectNoLoops()
                 let ports = [node.gateway, node.mesh, node.gossip, node.admin, node.resp, node.respCluster]
-                for own in ports where own != port && own != 0 { #expect(FreePorts.isFree(own), "\(own)") }
-                close(other)
+                for own in ports where own != port && own != 0 {
+                    #expect(throws: Never.self) { try RawSocket(boundTo: own) }
+                }
+                withExtendedLifetime(other) {}
+                other = nil
 
                 try await startAndStop(cluster, configuration)
             }
@@ -115,21 +119,6 @@ extension RealProcesses {
             node.cancel()
             try await node.value
             try await expectNoLoops()
-        }
-
-        private static func listen(on port: Int) throws -> Int32 {
-            let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-            var address = sockaddr_in()
-            address.sin_family = sa_family_t(AF_INET)
-            address.sin_port = in_port_t(port).bigEndian
-            address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-            let isBound = withUnsafePointer(to: &address) {
-                $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                    bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-                }
-            }
-            guard isBound, Glibc.listen(descriptor, 1) == 0 else { throw ClusterFailure("port \(port) is not free") }
-            return descriptor
         }
 
         private static func expectNoLoops() async throws {

@@ -72,9 +72,9 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 #expect(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 1 >= 2 })
-                let filtered = try OpenPort()
+                let filtered = try RawSocket(listeningOn: freePort())
                 var nodes = cluster.nodes
-                nodes[1].admin = filtered.port
+                nodes[1].admin = filtered.localPort
                 let file = try ClusterConfiguration.load(text: cluster.toml(nodes: nodes), path: "", environment: [:])
                 let start = ContinuousClock.now
                 let answers = await ClusterSurvey.ask(file, timeout: .seconds(60))
@@ -98,9 +98,13 @@ extension RealProcesses {
 
         @Test("signing keys are loaded from a URL whose response starts with a byte order mark")
         func byteOrderMark() async throws {
-            let issuer = try OpenPort()
-            issuer.answerOnce("\u{FEFF}" + #"{"keys":[{"kty":"oct","kid":"one","k":"YSBzZWNyZXQgZm9yIHRlc3Rz"}]}"#)
-            try await ProcessCluster.run(oneNode("[auth]\ntoken_keys = \"http://127.0.0.1:\(issuer.port)/\"")) {
+            let issuer = try RawSocket(listeningOn: freePort())
+            let keys = "\u{FEFF}" + #"{"keys":[{"kty":"oct","kid":"one","k":"YSBzZWNyZXQgZm9yIHRlc3Rz"}]}"#
+            Thread.detachNewThread {
+                guard let client = issuer.accept(), client.receive()?.isEmpty == false else { return }
+                client.send("HTTP/1.1 200 OK\r\nContent-Length: \(keys.utf8.count)\r\n\r\n\(keys)")
+            }
+            try await ProcessCluster.run(oneNode("[auth]\ntoken_keys = \"http://127.0.0.1:\(issuer.localPort)/\"")) {
                 cluster in
                 try await cluster.startAndAwaitReady()
                 #expect(try await hasLogged(cluster, "token signing keys"))
@@ -210,40 +214,6 @@ extension RealProcesses {
                 #expect(stored > 20)
                 #expect(try await restart().call("DBSIZE") == .integer(Int64(stored)))
             }
-        }
-    }
-}
-
-/// A loopback port that accepts connections and stays silent.
-private final class OpenPort: Sendable {
-    let port: Int
-    private let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-
-    init() throws {
-        port = try FreePorts.take(1)[0]
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(port).bigEndian
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        let isBound = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-            }
-        }
-        guard isBound, listen(descriptor, 8) == 0 else { throw ClusterFailure("port \(port) is taken") }
-    }
-
-    deinit { close(descriptor) }
-
-    /// Answers the first HTTP request.
-    func answerOnce(_ body: String) {
-        Thread.detachNewThread { [self] in
-            let client = accept(descriptor, nil, nil)
-            defer { close(client) }
-            var request = [UInt8](repeating: 0, count: 4096)
-            guard recv(client, &request, request.count, 0) > 0 else { return }
-            let response = Array("HTTP/1.1 200 OK\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)".utf8)
-            send(client, response, response.count, Int32(MSG_NOSIGNAL))
         }
     }
 }

@@ -80,14 +80,8 @@ extension RealProcesses {
         private static func unpack(_ release: String, for cluster: ProcessCluster) throws {
             let data = cluster.directory + "/data"
             try FileManager.default.createDirectory(atPath: data, withIntermediateDirectories: true)
-            let tar = Process()
-            tar.executableURL = URL(fileURLWithPath: "/bin/tar")
-            tar.arguments = [
-                "xzf", Checkout.root + "/Tests/Server/ClusterTests/Releases/\(release).tar.gz", "-C", data,
-            ]
-            try tar.run()
-            tar.waitUntilExit()
-            #expect(tar.terminationStatus == 0)
+            let archive = Checkout.root + "/Tests/Server/ClusterTests/Releases/\(release).tar.gz"
+            #expect(try runProgram("/bin/tar", ["xzf", archive, "-C", data]).status == 0)
         }
 
         private static func offsets(_ client: VencejoClient, _ room: String, epoch: UInt64) async throws -> [UInt64] {

@@ -2,6 +2,7 @@ import Admin
 import AdminClient
 import Foundation
 import Glibc
+import TestKit
 import Testing
 import VencejoClient
 

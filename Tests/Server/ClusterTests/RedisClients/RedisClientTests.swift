@@ -132,7 +132,7 @@ extension RealProcesses {
                 for _ in 0..<3 { try await socket.call("GET", "key:0") }
                 try await socket.call("GET", "missing")
                 try await socket.call("SUBSCRIBE", "news")
-                let port = try FreePorts.take(1)[0]
+                let port = freePort()
                 let lines = Lines()
                 let exporter = try ChildProcess.start(
                     try #require(installed("prometheus-redis-exporter")),

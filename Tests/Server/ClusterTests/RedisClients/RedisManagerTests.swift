@@ -22,7 +22,7 @@ extension RealProcesses {
             _ options: [String] = [],
             _ body: (Int, Lines) async throws -> Void
         ) async throws {
-            let port = try FreePorts.take(1)[0]
+            let port = freePort()
             let environment = [
                 "REDIS_URL": "redis://127.0.0.1:\(cluster.nodes[index].resp)/0", "REDIS_PUBSUB_ENABLED": "true",
             ]
@@ -206,7 +206,7 @@ extension RealProcesses {
         func socketIO() async throws {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
-                let ports = try FreePorts.take(2).map { String($0) }
+                let ports = freePorts(2).map { String($0) }
                 let urls = cluster.nodes.map { "redis://127.0.0.1:\($0.resp)/0" }
                 try await Python.with("socketio_server.py", [ports[0], urls[0]]) { _, first in
                     try await Python.with("socketio_server.py", [ports[1], urls[1]]) { _, second in

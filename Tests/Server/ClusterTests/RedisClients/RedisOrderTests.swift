@@ -1,4 +1,5 @@
 import RESP
+import TestKit
 import Testing
 
 extension RealProcesses {

@@ -21,7 +21,7 @@ struct RedisMasters {
     }
 
     private init(isCluster: Bool) async throws {
-        let ports = try FreePorts.take(12)
+        let ports = freePorts(12)
         let common = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000", "--repl-diskless-sync-delay", "0"]
         self.isCluster = isCluster
         servers = try (0..<(isCluster ? 6 : 3)).map {

@@ -13,19 +13,7 @@ import VencejoClient
 extension RealProcesses {
     /// Nodes backed by a real Redis, which third-party programs also use.
     @Suite(.enabled(if: RedisProcess.isInstalled, "needs redis-server")) struct RedisModeTests {
-        private static let python =
-            ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
-        private static let hasRedisPy: Bool = {
-            guard FileManager.default.isExecutableFile(atPath: python) else { return false }
-            let check = Process()
-            check.executableURL = URL(fileURLWithPath: python)
-            check.arguments = ["-c", "import redis"]
-            check.standardError = FileHandle.nullDevice
-            guard (try? check.run()) != nil else { return false }
-            check.waitUntilExit()
-            return check.terminationStatus == 0
-        }()
-        private static let peer = Checkout.root + "/Tests/Server/ClusterTests/Clients/redis_peer.py"
+        private static let peer = Python.script("redis_peer.py")
 
         private func run(
             nodes: Int = 2,
@@ -87,7 +75,7 @@ extension RealProcesses {
 
         @Test(
             "external redis-py programs send and receive valid JSON, each message once",
-            .enabled(if: hasRedisPy, "needs Python with redis; see VENCEJO_PYTHON"),
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3))
         )
         func foreign() async throws {
@@ -96,7 +84,7 @@ extension RealProcesses {
                 let url = "redis://127.0.0.1:\(redis.port)/0"
                 let lines = Lines()
                 let listener = try ChildProcess.start(
-                    Self.python,
+                    Python.executable,
                     [Self.peer, url, "listen", "chat_system"],
                     environment: Executable.environment()
                 ) { lines.append($0) }
@@ -125,11 +113,14 @@ extension RealProcesses {
 
                 for (channel, content) in [("chat_system", "global"), ("chat_system:best:chat", "room")] {
                     let json = #"{"type":"message","content":"foreign \#(content)","user":"py"}"#
-                    let result = try await Executable.run(Self.python, [Self.peer, url, "publish", channel, json])
+                    let result = try await Executable.run(
+                        Python.executable,
+                        [Self.peer, url, "publish", channel, json]
+                    )
                     #expect(result.exit == .code(0), "\(result.lines)")
                 }
                 let batch = try await Executable.run(
-                    Self.python,
+                    Python.executable,
                     [Self.peer, url, "batch", "chat_system:best:chat", "50"]
                 )
                 #expect(batch.exit == .code(0), "\(batch.lines)")
@@ -584,7 +575,7 @@ extension RealProcesses {
         @Test("nodes on different Redis servers warn about each other", .thorough, .timeLimit(.minutes(3)))
         func differentServers() async throws {
             try await run { cluster, _ in
-                let second = try RedisProcess(port: FreePorts.take(1)[0])
+                let second = try RedisProcess(port: freePort())
                 defer { second.stop() }
                 try second.start()
                 try cluster.start(0)

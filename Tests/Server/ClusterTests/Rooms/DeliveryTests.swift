@@ -1,6 +1,7 @@
 import AdminClient
 import Foundation
 import Primitives
+import TestKit
 import Testing
 import VencejoClient
 

@@ -41,7 +41,7 @@ extension RealProcesses {
                     try await cluster.awaitPreferredOwners()
                     killed = try #require(await cluster.owner(of: "one"))
                 }
-                let ports = try (0..<3).map { cluster.nodes[(killed + $0) % 3].gateway } + FreePorts.take(2)
+                let ports = (0..<3).map { cluster.nodes[(killed + $0) % 3].gateway } + freePorts(2)
                 let arguments = [try #require(nginx), Self.sdk] + ports.map { "\($0)" }
                 try await Python.with("Fallbacks/browser.py", arguments) { python, lines in
                     _ = try await eventually(within: 100) { lines.all.contains("ready") || python.exit != nil }

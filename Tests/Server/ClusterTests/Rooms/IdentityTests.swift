@@ -1,4 +1,5 @@
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo
@@ -58,7 +59,7 @@ extension RealProcesses {
             .timeLimit(.minutes(4))
         )
         func move() async throws {
-            let port = try FreePorts.take(1)[0]
+            let port = freePort()
             let sections = """
                 [[namespace]]
                 prefix = "short"

@@ -13,13 +13,9 @@ enum Namespaces {
             return "needs \(name)"
         }
         // Root in a container may lack the capability.
-        let check = Process()
-        check.executableURL = URL(fileURLWithPath: path(of: "unshare") ?? "")
-        check.arguments = ["--net", "--mount", "--propagation", "private", "/bin/true"]
-        check.standardError = FileHandle.nullDevice
-        guard (try? check.run()) != nil else { return "unshare failed to start" }
-        check.waitUntilExit()
-        return check.terminationStatus == 0 ? nil : "this machine does not allow creating network namespaces"
+        let arguments = ["--net", "--mount", "--propagation", "private", "/bin/true"]
+        return succeeds(path(of: "unshare") ?? "", arguments)
+            ? nil : "this machine does not allow creating network namespaces"
     }()
 
     private static func path(of name: String) -> String? {

@@ -28,10 +28,7 @@ extension RealProcesses {
     ///     python3 -m venv .build/venv
     ///     .build/venv/bin/pip install centrifuge-python pyjwt websockets redis python-socketio aiohttp
     @Suite struct OtherClientsTests {
-        private static let python =
-            ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
-        private static let hasPython = FileManager.default.isExecutableFile(atPath: python)
-        private static let clients = Checkout.root + "/Tests/Server/ClusterTests/Clients"
+        private static let hasPython = FileManager.default.isExecutableFile(atPath: Python.executable)
 
         @Test(
             "centrifuge-python: cut off by kill -9 of its node, it resumes and misses nothing",
@@ -45,8 +42,8 @@ extension RealProcesses {
                 let room = "python:room"
                 let lines = Lines()
                 let python = try ChildProcess.start(
-                    Self.python,
-                    [Self.clients + "/centrifuge_recover.py", cluster.nodes[0].url, room],
+                    Python.executable,
+                    [Python.script("centrifuge_recover.py"), cluster.nodes[0].url, room],
                     environment: Executable.environment()
                 ) { lines.append($0) }
                 defer { python.signal(SIGKILL) }
@@ -169,7 +166,7 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func connectHook() async throws {
-            let port = try FreePorts.take(1)[0]
+            let port = freePort()
             var options = ProcessCluster.Options()
             options.nodes = 1
             options.environment = [
@@ -203,7 +200,7 @@ extension RealProcesses {
             try await ProcessCluster.run(mode.options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let urls = [0, 1].map { "ws://127.0.0.1:\(cluster.nodes[$0].gateway)/ws" }
-                let result = try await Executable.run(Self.python, [Self.clients + "/plain_chat.py"] + urls)
+                let result = try await Executable.run(Python.executable, [Python.script("plain_chat.py")] + urls)
                 #expect(result.exit == .code(0), "\(result.lines)")
                 #expect(result.lines.last == "good")
             }

@@ -1,4 +1,5 @@
 import Foundation
+import TestKit
 import Testing
 
 @testable import vencejo
@@ -59,7 +60,7 @@ extension RealProcesses {
             arguments: RunMode.here
         )
         func python(_ mode: RunMode) async throws {
-            let receiver = String(try FreePorts.take(1)[0])
+            let receiver = String(freePort())
             let url = mode == .cluster ? "http://127.0.0.1:\(receiver)/" : ""
             try await ProcessCluster.run(options(mode, webhookURL: url)) { cluster in
                 let (ports, faults) = try await start(cluster, in: mode)

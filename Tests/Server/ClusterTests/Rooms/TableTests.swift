@@ -49,7 +49,7 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func lifecycle() async throws {
-            let port = try FreePorts.take(1)[0]
+            let port = freePort()
             let sections = """
                 [lifecycle]
                 room = "$lifecycle"
@@ -84,7 +84,7 @@ extension RealProcesses {
             .timeLimit(.minutes(3))
         )
         func prefixWebhook() async throws {
-            let port = try FreePorts.take(1)[0]
+            let port = freePort()
             let (new, old) = ("0123456789abcdef0123456789abcdef", "whsec_YmJiYmJiYmJiYmJiYmJiYmJi")
             let sections = """
                 [[webhook]]

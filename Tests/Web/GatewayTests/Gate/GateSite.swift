@@ -5,6 +5,7 @@ import Gateway
 import Locks
 import Primitives
 import Rooms
+import TestKit
 import Testing
 
 @testable import Sessions

@@ -1,3 +1,5 @@
+import TestKit
+
 /// Reads an endless response. It speaks HTTP/1.0, so there are no chunks.
 final class StreamClient {
     private let raw: RawClient

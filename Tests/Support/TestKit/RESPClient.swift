@@ -1,90 +1,56 @@
 import Glibc
-import LocalRESP
 
 /// A client with blocking calls on a socket of its own; shows replies as short text.
-final class RESPClient: @unchecked Sendable {
-    let descriptor: Int32
+package final class RESPClient: @unchecked Sendable {
+    package let socket: RawSocket
     /// Shows bytes that are not ASCII as `\x80`, so that different strings look different.
-    var showsBytes = false
+    package var showsBytes = false
     private var input: [UInt8] = []
     private var position = 0
     /// The connection is open, but the last read timed out.
     private var hasWaited = false
 
-    struct Failure: Error {
-        var code: Int32
+    package init(_ port: Int, receiveBuffer: Int32 = 0) throws {
+        socket = try RawSocket(port: port, receiveBuffer: receiveBuffer, readTimeout: 30, writeTimeout: 30)
+        socket.set(TCP_NODELAY, to: Int32(1), level: Int32(IPPROTO_TCP))
     }
-
-    init(_ port: Int, receiveBuffer: Int32 = 0) throws {
-        descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        if receiveBuffer > 0 {
-            var size = receiveBuffer
-            setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &size, socklen_t(MemoryLayout<Int32>.size))
-        }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(UInt16(port).bigEndian)
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        let result = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard result == 0 else { throw Failure(code: errno) }
-        var limit = timeval(tv_sec: 30, tv_usec: 0)
-        setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-        setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-        var yes: Int32 = 1
-        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &yes, socklen_t(MemoryLayout<Int32>.size))
-    }
-
-    convenience init(_ server: LocalRESPServer, receiveBuffer: Int32 = 0) throws {
-        try self.init(server.port, receiveBuffer: receiveBuffer)
-    }
-
-    deinit { Glibc.close(descriptor) }
 
     // MARK: Sending
 
-    func raw(_ bytes: [UInt8]) {
-        var sent = 0
-        while sent < bytes.count {
-            let count = bytes[sent...].withUnsafeBytes {
-                Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-            }
-            if count <= 0 { return }
-            sent += count
-        }
-    }
+    package func raw(_ bytes: [UInt8]) { socket.send(bytes) }
 
-    func raw(_ text: String) { raw(Array(text.utf8)) }
+    package func raw(_ text: String) { raw(Array(text.utf8)) }
 
-    static func encoded(_ arguments: [[UInt8]]) -> [UInt8] {
+    package static func encoded(_ arguments: [[UInt8]]) -> [UInt8] {
         var bytes = Array("*\(arguments.count)\r\n".utf8)
         for argument in arguments { bytes += Array("$\(argument.count)\r\n".utf8) + argument + [13, 10] }
         return bytes
     }
 
+    package static func encoded(commands: [[String]]) -> [UInt8] {
+        commands.flatMap { words in encoded(words.map { Array($0.utf8) }) }
+    }
+
     /// Sends space-separated arguments. Quoting is not supported.
-    func send(_ line: String) {
+    package func send(_ line: String) {
         raw(RESPClient.encoded(line.split(separator: " ").map { Array($0.utf8) }))
     }
 
-    func send(_ arguments: [[UInt8]]) { raw(RESPClient.encoded(arguments)) }
+    package func send(_ arguments: [[UInt8]]) { raw(RESPClient.encoded(arguments)) }
 
     /// A command and its reply.
-    func callAsFunction(_ line: String) -> String {
+    package func callAsFunction(_ line: String) -> String {
         send(line)
         return reply()
     }
 
-    func call(_ arguments: [[UInt8]]) -> String {
+    package func call(_ arguments: [[UInt8]]) -> String {
         send(arguments)
         return reply()
     }
 
     /// A command whose reply is a bulk string of any bytes.
-    func bulk(_ line: String) -> [UInt8]? {
+    package func bulk(_ line: String) -> [UInt8]? {
         send(line)
         guard byte() == UInt8(ascii: "$"), let count = self.line().flatMap({ Int($0) }), count >= 0 else { return nil }
         return bytes(count)
@@ -97,12 +63,10 @@ final class RESPClient: @unchecked Sendable {
             input.removeFirst(position)
             position = 0
         }
-        var buffer = [UInt8](repeating: 0, count: 65536)
-        let count = recv(descriptor, &buffer, buffer.count, 0)
-        hasWaited = count < 0 && errno == EAGAIN
-        guard count > 0 else { return false }
-        input += buffer[..<count]
-        return true
+        let bytes = socket.receive()
+        hasWaited = bytes == nil && errno == EAGAIN
+        input += bytes ?? []
+        return bytes?.isEmpty == false
     }
 
     private func byte() -> UInt8? {
@@ -137,7 +101,7 @@ final class RESPClient: @unchecked Sendable {
 
     /// `OK`, `-ERR …`, `:1`, `text`, `nil`, `[a b]`, `{k v}`, `~[a]`, `>[a b]`, `,1.5`; `end` if the connection is
     /// closed; `silence` after a timeout.
-    func reply() -> String {
+    package func reply() -> String {
         guard let kind = byte(), let head = line() else { return hasWaited ? "silence" : "end" }
         switch kind {
         case UInt8(ascii: "+"): return head
@@ -170,16 +134,9 @@ final class RESPClient: @unchecked Sendable {
     }
 
     /// No input is available right now.
-    var isSilent: Bool {
+    package var isSilent: Bool {
         guard position >= input.count else { return false }
         var one: UInt8 = 0
-        return recv(descriptor, &one, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT)) < 0
-    }
-}
-
-/// A value of an INFO reply.
-func field(_ info: String, _ name: String) -> String? {
-    info.split(whereSeparator: \.isNewline).first { $0.hasPrefix(name + ":") }.map {
-        String($0.dropFirst(name.count + 1))
+        return recv(socket.descriptor, &one, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT)) < 0
     }
 }
