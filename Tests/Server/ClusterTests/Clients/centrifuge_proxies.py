@@ -19,7 +19,8 @@ import jwt
 import websockets
 from aiohttp import web
 from centrifuge import Client, ReplyError, SubscriptionEventHandler
-from http_backends import free_ports, running
+from common import free_ports
+from http_backends import running
 
 PORT, BACKEND, MESH, GOSSIP, ADMIN, RESP = free_ports(6)
 SECRET = "the-secret-of-this-test-0123456789"

@@ -10,27 +10,19 @@ import subprocess
 import sys
 import tarfile
 import threading
-import time
 import urllib.request
 from pathlib import Path
 
 import jwt
 import redis
 import tomllib
+from common import until
 from websockets.sync.client import connect
 
 VENCEJO, CONFIG = sys.argv[1:]
 SETTINGS = tomllib.loads(Path(CONFIG).read_text())
 NODES, AUTH = SETTINGS["node"], SETTINGS["auth"]
 HAS_OWNERS = SETTINGS["cluster"]["backplane"] != "redis"
-
-
-def until(find, context=None):
-    deadline = time.monotonic() + 60
-    while not (found := find()):
-        assert time.monotonic() < deadline, context
-        time.sleep(0.05)
-    return found
 
 
 def run(*arguments):

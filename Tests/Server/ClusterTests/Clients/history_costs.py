@@ -17,6 +17,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from common import free_ports, until
+
 VENCEJO = os.path.abspath(sys.argv[1])
 KEY = "history-costs-0123456789abcdef"
 LARGE = 30_000
@@ -28,10 +30,7 @@ SLACK = 256 << 10
 class Node:
     def __init__(self, folder):
         self.folder, self.process = Path(folder), None
-        listeners = [socket.create_server(("127.0.0.1", 0)) for _ in range(5)]
-        self.ports = dict(zip(["gateway", "resp", "mesh", "gossip", "admin"], [s.getsockname()[1] for s in listeners]))
-        for listener in listeners:
-            listener.close()
+        self.ports = dict(zip(["gateway", "resp", "mesh", "gossip", "admin"], free_ports(5)))
 
     def start(self, program=VENCEJO, cluster=""):
         self.kill()
@@ -58,7 +57,7 @@ class Node:
         with open(self.folder / "log", "a") as log:
             command = [program, "serve", "--config", self.folder / "cluster.toml", "--node", "n1"]
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
-        until(self.is_serving, lambda: (self.folder / "log").read_text()[-2000:])
+        until(self.is_serving, lambda: (self.folder / "log").read_text()[-2000:], 200, 0.1)
 
     def is_serving(self):
         assert self.process.poll() is None, (self.folder / "log").read_text()[-2000:]
@@ -100,14 +99,7 @@ class Node:
             time.sleep(1)
             return self.figure("rchar") + self.figure("wchar") - before < 32 << 10
 
-        until(is_quiet, lambda: "the node keeps using its disk")
-
-
-def until(condition, problem):
-    deadline = time.monotonic() + 200
-    while not condition():
-        assert time.monotonic() < deadline, problem()
-        time.sleep(0.1)
+        until(is_quiet, "the node to stop using its disk", 200, 0.1)
 
 
 def answer(link):

@@ -10,9 +10,10 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from contextlib import ExitStack
 from pathlib import Path
+
+import common
 
 VENCEJO = os.path.abspath(sys.argv[1])
 records = {}
@@ -24,10 +25,7 @@ def shell(command):
 
 
 def until(condition, what):
-    deadline = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting for {what}\n{log(1)[-1500:]}\n{log(2)[-1500:]}"
-        time.sleep(0.3)
+    common.until(condition, lambda: f"{what}\n{log(1)[-1500:]}\n{log(2)[-1500:]}", seconds=90, pause=0.3)
 
 
 def answer_queries(server):

@@ -16,9 +16,11 @@ import threading
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import common
+from common import free_ports
 from websockets.sync.client import connect
 
 ANSWER = '{"result":{"user":"","data":1}}'
@@ -67,19 +69,8 @@ SERVERS = {
 }
 
 
-def free_ports(count):
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
-
-
 def until(condition, what, seconds=30):
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.02)
-    raise AssertionError(f"timed out waiting for {what}")
+    common.until(condition, what, seconds, pause=0.02, ignoring=[OSError])
 
 
 @contextmanager

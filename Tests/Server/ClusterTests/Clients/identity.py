@@ -13,6 +13,7 @@ import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import jwt
+from common import until
 from websockets.sync.client import connect
 
 SCENE, SECRET, PORT = sys.argv[1:4]
@@ -87,10 +88,7 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 def await_events(count):
-    deadline = time.time() + 60
-    while not events or events[-1]["offset"] < count:
-        assert time.time() < deadline, events
-        time.sleep(0.05)
+    until(lambda: events and events[-1]["offset"] >= count, events)
 
 
 def attempts():

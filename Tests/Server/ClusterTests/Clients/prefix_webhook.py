@@ -7,10 +7,11 @@ import json
 import socket
 import sys
 import threading
-import time
 import urllib.request
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import common
 from standardwebhooks import Webhook
 
 PORT, NEW_SECRET, OLD_SECRET, _, ONE, _, OWNER, _ = sys.argv[1:]
@@ -54,11 +55,7 @@ def broadcast(rooms, data):
     assert all("result" in response for response in responses), responses
 
 
-def until(condition):
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, (len(accepted), refused, problems)
-        time.sleep(0.05)
+until = partial(common.until, what=lambda: (len(accepted), refused, problems))
 
 
 def has_everywhere(data):

@@ -6,13 +6,13 @@ Usage: redis_migration.py VENCEJO NODE_PORT SERVER_PROGRAM. It deletes the node'
 import contextlib
 import json
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
-import time
+from functools import partial
 
 import redis
+from common import free_ports, until
 
 VENCEJO, PORT, SERVER = sys.argv[1:]
 NODE = f"127.0.0.1:{PORT}"
@@ -53,14 +53,7 @@ def connect(port):
     return call
 
 
-def wait_until(condition):
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        with contextlib.suppress(redis.ConnectionError):
-            if condition():
-                return
-        time.sleep(0.02)
-    raise TimeoutError
+wait_until = partial(until, pause=0.02, ignoring=[redis.ConnectionError])
 
 
 @contextlib.contextmanager
@@ -74,8 +67,7 @@ def running(*arguments, **options):
 
 @contextlib.contextmanager
 def server(folder, *options):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    [port] = free_ports(1)
     address = ["--bind", "127.0.0.1", "--port", str(port)]
     with running(SERVER, *address, "--dir", folder, "--loglevel", "warning", *options):
         call = connect(port)

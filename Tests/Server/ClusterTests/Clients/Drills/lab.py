@@ -6,13 +6,18 @@ import shlex
 import shutil
 import socket
 import subprocess
+import sys
 import threading
 import time
 from contextlib import ExitStack, suppress
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import urlencode
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+import common
 
 HERE = Path(__file__).resolve().parent
 DEPLOY = HERE.parents[4] / "deploy"
@@ -47,14 +52,7 @@ def http(number, path, body=None):
         connection.close()
 
 
-def until(condition, what, seconds=120, pause=0.5):
-    deadline = time.monotonic() + seconds
-    while True:
-        with suppress(OSError, HTTPException, json.JSONDecodeError):
-            if result := condition():
-                return result
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(pause)
+until = partial(common.until, seconds=120, pause=0.5, ignoring=[OSError, HTTPException, json.JSONDecodeError])
 
 
 class Client:

@@ -7,9 +7,10 @@ import re
 import shutil
 import sys
 import textwrap
-import time
+from functools import partial
 
 from starter import API_KEY, ROOT, SkippedError, Starter
+from starter import until as wait
 
 PRELUDE = """
 import assert from "node:assert/strict"
@@ -36,11 +37,7 @@ def require(*modules):
         raise SkippedError("needs " + " and ".join(modules))
 
 
-def until(condition):
-    deadline = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.1)
+until = partial(wait, seconds=90, pause=0.1)
 
 
 def blocks(path, language):

@@ -9,12 +9,14 @@ import sys
 import threading
 import time
 from contextlib import closing, suppress
+from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import redis
 from starter import API_KEY, PROGRAM, ROOT, SkippedError, Starter, main
+from starter import until as wait
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
@@ -25,14 +27,7 @@ NAMESPACES = "".join(
 )
 
 
-def until(condition, explain=lambda: ""):
-    deadline = time.monotonic() + 60
-    while True:
-        with suppress(OSError, redis.RedisError):
-            if result := condition():
-                return result
-        assert time.monotonic() < deadline, f"timed out {explain()}"
-        time.sleep(0.1)
+until = partial(wait, pause=0.1, ignoring=[OSError, redis.RedisError])
 
 
 class Region(Starter):

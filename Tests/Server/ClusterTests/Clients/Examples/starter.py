@@ -13,6 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from common import until as until
+
 ROOT = next(folder for folder in Path(__file__).resolve().parents if (folder / "Package.swift").exists())
 PROGRAM = os.path.abspath(sys.argv[1])
 API_KEY, SECRET = "an-api-key-of-the-tests-only", "a-token-secret-of-the-tests-only-0123456789"

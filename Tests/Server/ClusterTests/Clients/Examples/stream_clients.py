@@ -15,7 +15,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import httpx
 import jwt
 from durable_streams import DurableStream, DurableStreamError, stream
-from starter import API_KEY, SECRET, SkippedError, Starter, main
+from starter import API_KEY, SECRET, SkippedError, Starter, main, until
 
 KEY, CLOSE, TEXT = {"X-API-Key": API_KEY}, {"Stream-Closed": "true"}, {"Content-Type": "text/plain"}
 NEXT = "stream-next-offset"
@@ -61,14 +61,6 @@ def background(function, *arguments):
 
     threading.Thread(target=run, daemon=True).start()
     return future
-
-
-def until(condition):
-    deadline = time.monotonic() + 60
-    while not (result := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-    return result
 
 
 def producer(epoch, sequence):

@@ -16,7 +16,7 @@ import redis
 from ways import APPS, GATEWAY, PATIENCE, REDIS, Redis, Refusal, ServerAPI
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Examples"))
-from starter import API_KEY, SECRET, Starter
+from starter import API_KEY, SECRET, Starter, until
 
 ADMIN, BACKEND, BACKPLANE = 9000, 7000, 6500
 ORIGIN = "https://app.example.org"
@@ -38,14 +38,6 @@ EVERYONE = ["*", "anonymous"]
 
 class NotApplied(AssertionError):
     """The client was served as if the rule did not exist. That fails a cell, unless it is exempt."""
-
-
-def until(condition, what):
-    deadline = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.05)
-    return result
 
 
 def toml(kind, **settings):
