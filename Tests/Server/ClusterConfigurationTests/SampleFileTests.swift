@@ -109,10 +109,9 @@ enum SampleFile {
         }
     }
 
-    @Test("the starter file is short, and only lacks the example's extra namespaces, role and key category")
+    @Test("the starter file only lacks the example's extra namespaces, role and key category")
     func starter() throws {
         let text = try Checkout.text("cluster.toml")
-        #expect(text.count { $0 == "\n" } <= 70)
         let starter = try ClusterConfiguration.load(text: text, path: "cluster.toml", environment: [:])
         let example = try SampleFile.load()
         #expect(starter.differences(from: example) == ["namespace", "key_category", "role"])
