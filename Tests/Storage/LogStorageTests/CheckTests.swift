@@ -37,16 +37,7 @@ struct CheckTests {
 
     @Test("a torn tail is distinguished from damage, and repair truncates nothing else")
     func tornTail() throws {
-        let disk = SimulatedDisk()
-        let (store, _) = try openStore(disk)
-        try store.append([
-            LogItem(group: group(1), hardState: HardState(term: 1), entries: sampleEntries(group(1), 1...5))
-        ])
-        try store.sync()
-        try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), 6...10))])
-        disk.crash(keeping: .everything)
-        let file = try #require(disk.files.last { $0.hasSuffix(".wal") })
-        let end = try #require(disk.bytes(of: file)?.lastIndex { $0 != 0 })
+        let (disk, file, end) = try crashedBeforeSync()
         disk.tamper(file) { bytes in bytes[end - 20] ^= 0xff }
         let report = try LogCheck.run(disk: disk, directory: dataDirectory)
         let torn = try #require(report.recovery.tornTail)

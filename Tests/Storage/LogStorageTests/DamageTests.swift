@@ -159,16 +159,7 @@ struct DamageTests {
 
     @Test("a torn record is truncated above the durable position, and makes its groups faulty below it")
     func tornOrCorrupt() throws {
-        let disk = SimulatedDisk()
-        let (store, _) = try openStore(disk)
-        try store.append([
-            LogItem(group: group(1), hardState: HardState(term: 1), entries: sampleEntries(group(1), 1...5))
-        ])
-        try store.sync()
-        try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), 6...10))])
-        disk.crash(keeping: .everything)
-        let file = try #require(disk.files.last { $0.hasSuffix(".wal") })
-        let end = try #require(disk.bytes(of: file)?.lastIndex { $0 != 0 })
+        let (disk, file, end) = try crashedBeforeSync()
         let torn = disk.fork()
         torn.tamper(file) { bytes in for index in (end - 30)...end { bytes[index] = 0 } }
         let (_, recovery) = try openStore(torn, seed: 3)

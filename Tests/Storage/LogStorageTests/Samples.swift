@@ -52,6 +52,21 @@ func openStore(
     try Store.open(disk: disk, directory: dataDirectory, settings: settings, seed: seed)
 }
 
+/// A log of ten entries, of which five were synced; its write-ahead file; and the position of the last byte written.
+func crashedBeforeSync() throws -> (disk: SimulatedDisk, file: String, end: Int) {
+    let disk = SimulatedDisk()
+    let (store, _) = try openStore(disk)
+    try store.append([
+        LogItem(group: group(1), hardState: HardState(term: 1), entries: sampleEntries(group(1), 1...5))
+    ])
+    try store.sync()
+    try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), 6...10))])
+    disk.crash(keeping: .everything)
+    let file = try #require(disk.files.last { $0.hasSuffix(".wal") })
+    let end = try #require(disk.bytes(of: file)?.lastIndex { $0 != 0 })
+    return (disk, file, end)
+}
+
 extension Recovery {
     func replica(_ number: UInt32) -> RestoredReplica? { replicas.first { $0.group == group(number) }?.replica }
 }

@@ -36,6 +36,25 @@ extension RealProcesses {
             }
         }
 
+        /// Subscribes, and collects the messages from then on.
+        private func listen(_ client: VencejoClient, to room: String) async throws -> Shared<[String]> {
+            let heard = Shared<[String]>([])
+            let isSubscribed = Shared(false)
+            let events = client.subscribe(room)
+            Task {
+                for await event in events {
+                    switch event {
+                    case .subscribed: isSubscribed.change { $0 = true }
+                    case .message(let message):
+                        heard.change { $0.append(String(decoding: message.data, as: UTF8.self)) }
+                    default: break
+                    }
+                }
+            }
+            #expect(try await eventually(within: 20) { isSubscribed.value })
+            return heard
+        }
+
         @Test(
             """
             a RedisWebSocketManager at two nodes by its REDIS_URL: everybody, rooms, \
@@ -57,20 +76,7 @@ extension RealProcesses {
                         let ana = try PlainSocket.connect(first, "/ws")
                         let ben = try PlainSocket.connect(second, "/ws")
                         let browser = try await cluster.client(2, alone: true)
-                        let heard = Shared<[String]>([])
-                        let isSubscribed = Shared(false)
-                        let events = browser.subscribe("chat_system")
-                        Task {
-                            for await event in events {
-                                switch event {
-                                case .subscribed: isSubscribed.change { $0 = true }
-                                case .message(let message):
-                                    heard.change { $0.append(String(decoding: message.data, as: UTF8.self)) }
-                                default: break
-                                }
-                            }
-                        }
-                        #expect(try await eventually(within: 20) { isSubscribed.value })
+                        let heard = try await listen(browser, to: "chat_system")
 
                         ana.send(#"{"content":"to all é","user":"ana"}"#)
                         ben.send(#"{"content":"to a room","user":"ben","room":"blue"}"#)
@@ -131,20 +137,7 @@ extension RealProcesses {
                     // Clients of /ws receive broadcasts.
                     let ben = try PlainSocket.connect(cluster.nodes[1].gateway, "/ws")
                     let browser = try await cluster.client(2, alone: true)
-                    let heard = Shared<[String]>([])
-                    let isSubscribed = Shared(false)
-                    let events = browser.subscribe("blue")
-                    Task {
-                        for await event in events {
-                            switch event {
-                            case .subscribed: isSubscribed.change { $0 = true }
-                            case .message(let message):
-                                heard.change { $0.append(String(decoding: message.data, as: UTF8.self)) }
-                            default: break
-                            }
-                        }
-                    }
-                    #expect(try await eventually(within: 20) { isSubscribed.value })
+                    let heard = try await listen(browser, to: "blue")
 
                     ana.send(#"{"content":"to all","user":"ana"}"#)
                     _ = try await ben.await { $0["content"] as? String == "to all" }
