@@ -29,30 +29,21 @@ package enum NodeService {
             throw NodeError.unknownNode(name, known: configuration.nodes.map(\.id))
         }
         try configuration.prepareHTTPClients(logger)
-        var setup = NodeSetup(
-            configuration: configuration,
+        let setup = try NodeSetup(
+            configuration,
             own: own,
             addresses: try await OwnAddresses(resolving: own, configuration, join: join, logger),
             join: join,
             live: live,
-            tokens: try ClientTokens(configuration, live),
-            certificates: try ClientCertificates(configuration, live),
-            meshCertificates: try MeshCertificates(configuration),
-            quota: ConnectionCounts(configuration),
-            publishQuota: UserRates(configuration),
-            addressQuota: AddressRates(configuration),
-            clusterQuotas: ClusterQuotas(configuration),
-            refusalLog: RefusalLog(logger),
-            audit: try AuditTrail(configuration, node: own.id, logger),
-            logger: logger,
             showsBackup: showsBackup,
-            demo: demo
+            demo: demo,
+            logger: logger
         )
         defer { for log in setup.audit.all { log.flush() } }
         live.add([]) { [log = setup.audit.commands] _ in
             { log?.write(AuditLog.Entry(.command, what: "reload \(configuration.path)", client: "")) }
         }
-        while try await live.scoped({ try await runParts(setup) }) == .found { setup.mayFound = true }
+        while try await live.scoped({ try await runParts(setup) }) == .found { setup.grantFounding() }
         logger.notice("node has stopped", metadata: ["node": "\(name)"])
     }
 

@@ -6,9 +6,11 @@ import EventLoops
 import Gateway
 import Logging
 import NIOCore
+import Synchronization
 
-/// The parameters of a node's start, which all its parts share.
-struct NodeSetup: Sendable {
+/// The parameters of a node's start, which all its parts share. It is a class because each copy of the configuration
+/// takes kilobytes of code, which the compiler would generate again for every type that holds one.
+final class NodeSetup: Sendable {
     let configuration: ClusterConfiguration
     let own: ClusterConfiguration.Node
     let addresses: OwnAddresses
@@ -33,15 +35,48 @@ struct NodeSetup: Sendable {
     let audit: AuditTrail
     let logger: Logger
     /// The node only serves a backup for inspection, so it does not publish scheduled messages.
-    var showsBackup = false
+    let showsBackup: Bool
     /// Nil unless `vencejo cluster` has started the node.
-    var demo: ChatDemo?
-    /// The node has granted a `FoundingRequest`.
-    var mayFound = false
+    let demo: ChatDemo?
+    private let isFoundingGranted = Atomic(false)
     let usage = NodeUsage()
     let started = MonotonicClock.now()
     /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft
+
+    init(
+        _ configuration: ClusterConfiguration,
+        own: ClusterConfiguration.Node,
+        addresses: OwnAddresses,
+        join: [String] = [],
+        live: LiveSettings,
+        showsBackup: Bool = false,
+        demo: ChatDemo? = nil,
+        logger: Logger
+    ) throws {
+        self.configuration = configuration
+        self.own = own
+        self.addresses = addresses
+        self.join = join
+        self.live = live
+        self.showsBackup = showsBackup
+        self.demo = demo
+        self.logger = logger
+        tokens = try ClientTokens(configuration, live)
+        certificates = try ClientCertificates(configuration, live)
+        meshCertificates = try MeshCertificates(configuration)
+        quota = ConnectionCounts(configuration)
+        publishQuota = UserRates(configuration)
+        addressQuota = AddressRates(configuration)
+        clusterQuotas = ClusterQuotas(configuration)
+        refusalLog = RefusalLog(logger)
+        audit = try AuditTrail(configuration, node: own.id, logger)
+    }
+
+    /// The node has granted a `FoundingRequest`.
+    var mayFound: Bool { isFoundingGranted.load(ordering: .acquiring) }
+
+    func grantFounding() { isFoundingGranted.store(true, ordering: .releasing) }
 
     /// The address on which the node listens, except for its admin port.
     var host: String { addresses.listening }

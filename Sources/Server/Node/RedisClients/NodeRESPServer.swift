@@ -164,8 +164,7 @@ final class NodeRESPServer: Sendable {
     /// A node's name in the Redis Cluster protocol, which is always 40 hex digits.
     static func name(of node: NodeID) -> String {
         let words = [node.rawValue, SplitMix64.mix(node.rawValue), SplitMix64.mix(node.rawValue &+ 1)]
-        let bytes = (0..<20).map { UInt8(truncatingIfNeeded: words[$0 / 8] >> UInt64(56 - $0 % 8 * 8)) }
-        return String(decoding: Digest.hexDigits(of: bytes), as: UTF8.self)
+        return String(words.map(Hex.padded).joined().prefix(40))
     }
 
     // MARK: Topology

@@ -64,23 +64,8 @@ import Testing
         var broker = try BrokerSettings(configuration, node: id, cluster: cluster, shard: 0, shards: 1)
         // The digests only compare the files of nodes.
         (broker.seed, broker.digests) = (0, [:])
-        let setup = NodeSetup(
-            configuration: configuration,
-            own: own,
-            addresses: OwnAddresses(own),
-            join: [],
-            live: LiveSettings(configuration),
-            tokens: nil,
-            certificates: nil,
-            meshCertificates: nil,
-            quota: nil,
-            publishQuota: nil,
-            addressQuota: AddressRates(configuration),
-            clusterQuotas: ClusterQuotas(configuration),
-            refusalLog: RefusalLog(logger),
-            audit: try AuditTrail(configuration, node: own.id, logger),
-            logger: logger
-        )
+        let live = LiveSettings(configuration)
+        let setup = try NodeSetup(configuration, own: own, addresses: OwnAddresses(own), live: live, logger: logger)
         let gateway = GatewayConfiguration(setup, node: id, shard: 0)
         return
             "\(broker) \(gateway) \(LogSettings(configuration)) \(NodeRESPServer.settings(configuration, own: own, id))"

@@ -13,7 +13,7 @@ import Testing
         for (name, value) in [("maxmemory-policy", "allkeys-lfu"), ("lfu-log-factor", "0")] {
             try redis.keys.configurationSet(name, value)
         }
-        let rows = [
+        let rows: [(String, String, Int)] = [
             ("k", "SET k 1", 5), ("k", "SET k 2", 6), ("k", "GET k", 7), ("k", "INCR k", 8), ("k", "APPEND k 1", 9),
             ("k", "SETRANGE k 0 9", 10), ("k", "SET k 7 KEEPTTL", 11),
             ("k", "EXPIRE k 1000", 12), ("k", "PERSIST k", 13), ("k", "TTL k", 13), ("k", "TYPE k", 13),
