@@ -67,11 +67,6 @@ var uses: [String: [String]] = [:]
     return .testTarget(name: name, exclude: files, swiftSettings: common)
 }
 
-/// Compiles files into the binary.
-@MainActor func embedding(_ name: String, _ files: [String]) -> Target {
-    .target(name: name, resources: files.map { .embedInCode($0) }, swiftSettings: common + cold)
-}
-
 func system(_ name: String, _ library: String, debian: String) -> Target {
     .systemLibrary(name: name, pkgConfig: library, providers: [.apt([debian])])
 }
@@ -137,15 +132,7 @@ targets["Sources/Redis"] = [
     shell("RedisAdapter", ["EventLoops", "RedisBackplane"]),
 ]
 targets["Sources/Server"] = [
-    embedding(
-        "Assets",
-        [
-            "Console/actions.js", "Console/api.js", "Console/clients.js", "Console/cluster.js", "Console/console.css",
-            "Console/dom.js", "Console/events.js", "Console/format.js", "Console/icon.svg", "Console/index.html",
-            "Console/main.js", "Console/metrics.js", "Console/overview.js", "Console/partitions.js",
-            "Console/permissions.js", "Console/plot.js", "Console/rooms.js", "chat.html", "outbox.js",
-        ]
-    ),
+    .target(name: "Assets", exclude: ["Console", "chat.html", "outbox.js"]),
     shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"], cold),
     shell("Admin", ["Access", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "LogStorage"]),
@@ -258,7 +245,8 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
-    ]
+    ],
+    cLanguageStandard: .gnu2x
 )
 let packageOfProduct = [
     "NIOCore": "swift-nio", "NIOPosix": "swift-nio", "DequeModule": "swift-collections", "Logging": "swift-log",

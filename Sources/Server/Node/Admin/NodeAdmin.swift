@@ -1,6 +1,5 @@
 import Access
 import Admin
-import Assets
 import BackupEngine
 import Broker
 import ClusterConfiguration
@@ -113,7 +112,7 @@ struct NodeAdmin: Sendable {
                 ) { revocations() } : nil
         )
         var routes = routes
-        routes.consoleFile = { ConsoleFiles.file(at: $0) }
+        routes.consoleFile = { AssetFiles.console(at: $0) }
         let service = AdminService(
             host: host,
             port: port,

@@ -1,4 +1,3 @@
-import Assets
 import ClusterConfiguration
 import Glibc
 import JSON
@@ -28,7 +27,7 @@ package struct ChatDemo: Sendable {
     func install(in gateway: inout GatewayConfiguration) {
         let headers: HTTPHeaders = [("Content-Security-Policy", ChatDemo.contentPolicy)]
         gateway.files += [
-            StaticFile(path: "/", type: "text/html; charset=utf-8", body: ChatHTML.bytes, headers: headers),
+            StaticFile(path: "/", type: "text/html; charset=utf-8", body: AssetFiles.chat, headers: headers),
             StaticFile(path: "/demo.json", type: "application/json", body: description(of: gateway.nodeName)),
         ]
         var rooms = GatewayNamespace(configuration.namespace(for: ChatDemo.prefix), of: configuration)

@@ -1,5 +1,4 @@
 import Access
-import Assets
 import Broker
 import ClientProtocol
 import ClusterConfiguration
@@ -243,7 +242,7 @@ extension GatewayConfiguration {
         apiKey = Array(configuration.auth.apiKey.text.utf8)
         apiErrorsInBody = configuration.auth.apiErrorMode == .reply
         origins = OriginPatterns(configuration.auth.origins)
-        files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: OutboxModule.bytes)]
+        files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: AssetFiles.outbox)]
         setup.demo?.install(in: &self)
     }
 
