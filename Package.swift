@@ -4,67 +4,87 @@ import PackageDescription
 // MARK: - Compiler settings
 // docs/internals/building.md has the measurement behind each flag.
 
-func isSet(_ variable: String) -> Bool { Context.environment[variable] != nil }
-func debug(_ flags: String...) -> [SwiftSetting] { [.unsafeFlags(flags, .when(configuration: .debug))] }
-func release(_ flags: String...) -> [SwiftSetting] { [.unsafeFlags(flags, .when(configuration: .release))] }
-
-var common: [SwiftSetting] = [.enableUpcomingFeature("ExistentialAny")]
-common += debug("-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo")
-common += release("-enforce-exclusivity=unchecked", "-cross-module-optimization")
-common += release("-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link")
-// The new warnings of another compiler must not break a user's build.
-#if compiler(>=6.3) && compiler(<6.4)
-    common.append(.treatAllWarnings(as: .error))
-#endif
-/// Not for suites: depending on the order of their files, the compiler attributes Glibc's structs to a C module of NIO.
-let strict = common + [.enableUpcomingFeature("MemberImportVisibility")]
-
-/// Called from other modules on hot paths. Cross-module optimization skips `package` declarations without this flag.
-let hot = release("-enable-testing")
-/// Runs once or mostly waits, so that optimizing it would only lengthen the build.
-let cold = release("-Onone")
-/// A deep script would overflow the stack of an unoptimized interpreter. The thread sanitizer reports false races in an
-/// optimized one.
-let alwaysOptimized = isSet("VENCEJO_SANITIZED") ? [] : debug("-Osize", "-assert-config", "Debug")
-/// The shipped binary needs no Swift installation.
-let standalone = release("-static-stdlib")
-let standaloneLinking: [LinkerSetting] = [
-    .unsafeFlags(
-        ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
-        .when(configuration: .release)
-    )
+/// Release builds: other modules call these on hot paths, and are optimized together with them.
+let hot: Set = [
+    "Access", "EventLoops", "FanOut", "HTTP", "Hubs", "JSON", "Locks", "LogFormat", "PeerProtocol", "Primitives",
+    "RESP", "Raft", "Rooms", "Tracing", "WebSocket",
 ]
+/// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
+let cold: Set = [
+    "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "Import", "Provisioning", "Restore",
+    "TOML", "vencejo",
+]
+/// Debug builds: these are optimized, because that costs less than it saves the tests. Lua also needs it to fit deep
+/// scripts on the stack.
+let busy: Set = [
+    "DiskSimulation", "EventLoops", "HistoryChecker", "LogFormat", "Lua", "Primitives", "RESP", "Raft", "SWIM",
+    "SimulationKit",
+]
+/// Debug builds: these are compiled file by file, which costs more the first time, but only seconds after an edit.
+let large: Set = ["Broker", "Keys", "Sessions"]
+
+func isSet(_ variable: String) -> Bool { Context.environment[variable] != nil }
+
+@MainActor func settings(for name: String, isPure: Bool = false, isTest: Bool = false) -> [SwiftSetting] {
+    // The thorough tests optimize all cores. The thread sanitizer reports false races in optimized code.
+    let isOptimized = (busy.contains(name) || isPure && isSet("VENCEJO_OPTIMIZES")) && !isSet("VENCEJO_SANITIZED")
+    var debug = isOptimized ? ["-Osize", "-assert-config", "Debug"] : []
+    if isOptimized || !large.contains(name) {
+        debug += ["-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo"]
+    }
+    var release = ["-enforce-exclusivity=unchecked", "-cross-module-optimization"]
+    release += ["-Xfrontend", "-function-sections", "-Xfrontend", "-internalize-at-link"]
+    if hot.contains(name) { release.append("-enable-testing") }
+    if cold.contains(name) { release.append("-Onone") }
+    if name == "vencejo" { release.append("-static-stdlib") }
+
+    var settings: [SwiftSetting] = [
+        .enableUpcomingFeature("ExistentialAny"),
+        .unsafeFlags(debug, .when(configuration: .debug)), .unsafeFlags(release, .when(configuration: .release)),
+    ]
+    // Depending on the order of a suite's files, the compiler attributes Glibc's structs to a C module of NIO.
+    if !isTest { settings.append(.enableUpcomingFeature("MemberImportVisibility")) }
+    // The new warnings of another compiler must not break a user's build.
+    #if compiler(>=6.3) && compiler(<6.4)
+        settings.append(.treatAllWarnings(as: .error))
+    #endif
+    return settings
+}
+
+let fastLinking = LinkerSetting.unsafeFlags(["-use-ld=lld"], .when(configuration: .debug))
+/// The shipped binary needs no Swift installation.
+let staticLinking = LinkerSetting.unsafeFlags(
+    ["-static-stdlib", "-Xlinker", "--no-export-dynamic", "-Xlinker", "--icf=safe"],
+    .when(configuration: .release)
+)
 
 // MARK: - Kinds of targets
 
 /// What each target uses directly. It may also import whatever those use.
 var uses: [String: [String]] = [:]
 
-/// Gives a core its sockets, disks and clock.
-@MainActor func shell(_ name: String, _ used: [String] = [], _ settings: [SwiftSetting] = []) -> Target {
-    uses[name] = used
-    return .target(name: name, swiftSettings: strict + settings)
-}
-
 /// Has no I/O, clock, randomness or tasks, which `TidyTests` checks.
-@MainActor func pure(_ name: String, _ used: [String] = [], _ settings: [SwiftSetting] = []) -> Target {
-    shell(name, used, settings)
+@MainActor func pure(_ name: String, _ used: [String] = []) -> Target {
+    uses[name] = used
+    return .target(name: name, swiftSettings: settings(for: name, isPure: true))
 }
 
-@MainActor func program(
-    _ name: String,
-    _ used: [String],
-    _ settings: [SwiftSetting] = [],
-    linking: [LinkerSetting] = [],
-    path: String? = nil
-) -> Target {
+/// Gives a core its sockets, disks and clock.
+@MainActor func shell(_ name: String, _ used: [String] = []) -> Target {
     uses[name] = used
-    return .executableTarget(name: name, path: path, swiftSettings: strict + settings, linkerSettings: linking)
+    return .target(name: name, swiftSettings: settings(for: name))
+}
+
+@MainActor func program(_ name: String, _ used: [String], path: String? = nil) -> Target {
+    uses[name] = used
+    let linking = name == "vencejo" ? [fastLinking, staticLinking] : [fastLinking]
+    return .executableTarget(name: name, path: path, swiftSettings: settings(for: name), linkerSettings: linking)
 }
 
 @MainActor func suite(_ name: String, _ used: [String], files: [String] = []) -> Target {
     uses[name] = used
-    return .testTarget(name: name, exclude: files, swiftSettings: common)
+    let settings = settings(for: name, isTest: true)
+    return .testTarget(name: name, exclude: files, swiftSettings: settings, linkerSettings: [fastLinking])
 }
 
 func system(_ name: String, _ library: String, debian: String) -> Target {
@@ -81,45 +101,45 @@ targets["Sources/Foundations"] = [
     system("COpenSSL", "openssl", debian: "libssl-dev"),
     .target(name: "CPosixShims"),
     system("CZLib", "zlib", debian: "zlib1g-dev"),
-    shell("Locks", [], hot),
+    shell("Locks"),
     pure("TOML"),
-    pure("Primitives", ["CPosixShims", "DequeModule"], hot),
+    pure("Primitives", ["CPosixShims", "DequeModule"]),
     shell("SystemOpenSSL", ["COpenSSL"]),
-    shell("EventLoops", ["Locks", "NIOCore", "Primitives", "SystemOpenSSL"], hot),
-    pure("HTTP", ["Primitives"], hot),
-    pure("JSON", ["Primitives"], hot),
-    pure("RESP", ["Primitives"], hot),
+    shell("EventLoops", ["Locks", "NIOCore", "Primitives", "SystemOpenSSL"]),
+    pure("HTTP", ["Primitives"]),
+    pure("JSON", ["Primitives"]),
+    pure("RESP", ["Primitives"]),
     shell("Channels", ["EventLoops", "NIOPosix"]),
 ]
 targets["Sources/Consensus"] = [
     pure("Placement", ["Primitives"]),
-    pure("Raft", ["Primitives"], hot),
+    pure("Raft", ["Primitives"]),
     pure("SWIM", ["Primitives"]),
     shell("Cluster", ["EventLoops", "Logging", "SWIM"]),
 ]
 targets["Sources/Storage"] = [
     pure("BackupFormat", ["Primitives"]),
-    pure("LogFormat", ["CLZ4", "Primitives"], hot),
+    pure("LogFormat", ["CLZ4", "Primitives"]),
     shell("LogStorage", ["BackupFormat", "Locks", "LogFormat"]),
 ]
 targets["Sources/StateMachines"] = [
-    pure("Lua", ["Primitives"], alwaysOptimized),
-    pure("Rooms", ["Primitives"], hot),
+    pure("Lua", ["Primitives"]),
+    pure("Rooms", ["Primitives"]),
     pure("Keys", ["Lua", "RESP"]),
 ]
 targets["Sources/Messaging"] = [
-    pure("FanOut", [], hot),
+    pure("FanOut"),
     pure("HistoryChecker", ["Primitives"]),
-    pure("Hubs", ["Rooms"], hot),
-    pure("Tracing", ["JSON", "Rooms"], hot),
-    pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"], hot),
+    pure("Hubs", ["Rooms"]),
+    pure("Tracing", ["JSON", "Rooms"]),
+    pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"]),
     pure("Broker", ["BackupFormat", "Hubs", "JSON", "PeerProtocol"]),
 ]
 targets["Sources/Web"] = [
-    pure("Access", ["Rooms"], hot),
+    pure("Access", ["Rooms"]),
     pure("ClientProtocol", ["JSON"]),
     shell("HTTPClient", ["CCurl", "EventLoops", "HTTP"]),
-    pure("WebSocket", ["CZLib", "HTTP"], hot),
+    pure("WebSocket", ["CZLib", "HTTP"]),
     pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
@@ -133,33 +153,22 @@ targets["Sources/Redis"] = [
 ]
 targets["Sources/Server"] = [
     .target(name: "Assets", exclude: ["Console", "chat.html", "outbox.js"]),
-    shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"], cold),
+    shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"]),
     shell("Admin", ["Access", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "LogStorage"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
-    shell(
-        "Node",
-        [
-            "Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisBackplane",
-            "RedisTakeover",
-        ]
-    ),
+    shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisTakeover"]),
 ]
 targets["Sources/Tools"] = [
-    shell("CommandKit", ["JSON", "LogStorage"], cold),
+    shell("CommandKit", ["LogStorage"]),
     pure("RedisImport", ["Keys"]),
-    shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"], cold),
-    shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"], cold),
-    shell("Import", ["AdminClient", "CommandKit", "RedisImport"], cold),
-    shell("Backup", ["AdminClient", "BackupEngine", "CommandKit"], cold),
-    shell("Doctor", ["Import", "Node"], cold),
-    shell("Restore", ["Backup", "Import"], cold),
-    program(
-        "vencejo",
-        ["ArgumentParser", "Doctor", "Provisioning", "Restore"],
-        cold + standalone,
-        linking: standaloneLinking
-    ),
+    shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"]),
+    shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"]),
+    shell("Import", ["AdminClient", "CommandKit", "RedisImport"]),
+    shell("Backup", ["AdminClient", "BackupEngine", "CommandKit"]),
+    shell("Doctor", ["Import", "Node"]),
+    shell("Restore", ["Backup", "Import"]),
+    program("vencejo", ["ArgumentParser", "Doctor", "Provisioning", "Restore"]),
 ]
 
 targets["Tests/Foundations"] = [
@@ -209,11 +218,10 @@ targets["Tests/Server"] = [
     suite("ClusterConfigurationTests", ["ClusterConfiguration", "TestKit"]),
     suite("ClusterTests", ["TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
 ]
-targets["Tests/Tools"] = [
-    suite("RedisImportTests", ["RedisImport"])
-]
+targets["Tests/Tools"] = [suite("RedisImportTests", ["RedisImport"])]
 targets["Tests/Support"] = [
-    shell("TestKit", ["Locks"])
+    .target(name: "CTestLimits"),
+    shell("TestKit", ["CTestLimits", "Locks"]),
 ]
 targets["Tests/Simulation"] = [
     shell("DiskSimulation", ["LogStorage"]),

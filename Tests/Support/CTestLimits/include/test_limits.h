@@ -1,0 +1,1 @@
+// This target has only a constructor.
