@@ -1,4 +1,5 @@
 import Glibc
+import Testing
 
 /// An HTTP and WebSocket client with blocking calls and timeouts, so that a test sees each byte and each close.
 package final class RawClient: RawSocket, @unchecked Sendable {
@@ -116,6 +117,11 @@ package final class RawClient: RawSocket, @unchecked Sendable {
         }
         guard held.count >= start + length else { return nil }
         let payload = held[start..<(start + length)]
+        // The server sends only whole, unmasked messages, and its text is UTF-8.
+        let isText = held[0] == 0x81
+        if held[0] & 0xB0 != 0x80 || held[1] >= 0x80 || isText && String(validating: payload, as: UTF8.self) == nil {
+            Issue.record("an invalid frame from the server: \(Array(held.prefix(40)))")
+        }
         let frame: Frame =
             switch held[0] & 0x4F {
             case 0x40...: .deflated(Array(payload))

@@ -80,7 +80,7 @@ extension RealProcesses {
             let (old, new) = (try await content(source), try await content(target))
             #expect(old.count == new.count && !old.isEmpty)
             for (key, value) in old where new[key] != value {
-                Issue.record("\(key): \(value.prefix(300)) became \(new[key]?.prefix(300) ?? "nothing")")
+                Issue.record("\(key): \(value.suffix(300)) became \(new[key]?.suffix(300) ?? "nothing")")
                 return
             }
         }
