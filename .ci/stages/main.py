@@ -16,7 +16,7 @@ from evidence import ROOT, Benchmark, Evidence, Missing, read_objectives
 from page import render
 
 GATES = STAGES | PHASES
-# The tests are built as .ci/test builds them, so that each reuses the work of the other.
+# The tests are built as scripts/test builds them, so that each reuses the work of the other.
 BUILDS = {
     "vencejo": ("release/vencejo", "compile -c release --product vencejo"),
     "bench": ("release/bench", "compile -c release --product bench"),
@@ -62,7 +62,7 @@ def parse_options() -> argparse.Namespace:
 def build(options: argparse.Namespace) -> None:
     for name, (path, command) in BUILDS.items():
         if not getattr(options, name):
-            if subprocess.call(["bash", "-ec", f"source .ci/setup.sh; prepare_build; {command}"], cwd=ROOT) != 0:
+            if subprocess.call(["bash", "-ec", f"source scripts/setup.sh; prepare_build; {command}"], cwd=ROOT) != 0:
                 sys.exit(f"cannot build {path}")
             setattr(options, name, ROOT / ".build" / path)
 

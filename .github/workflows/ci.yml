@@ -86,14 +86,14 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
       - name: Install the clients and tools of the tests
         if: matrix.stage != 'smoke'
-        run: .ci/test
+        run: scripts/test
       - name: Measure the baseline on this runner
         continue-on-error: true  # only its figures matter, and the next step fails without them
         env:
           BASE: ${{ github.event.pull_request.base.sha || github.ref_type == 'branch' && github.event.before || '' }}
         run: |
           git worktree add --detach ../baseline "${BASE:-$(git rev-list -1 --before='1 week ago' HEAD)}"
-          source .ci/setup.sh
+          source scripts/setup.sh
           prepare_build
           compile --package-path ../baseline -c release --product vencejo
           .ci/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline

@@ -46,7 +46,7 @@ import Testing
         for file in ["docs/reference/semantics.md", "ARCHITECTURE.md", "cluster.toml"] {
             #expect(text.contains("(\(file))") && Repository.exists(file))
         }
-        for script in [".ci/cluster", ".ci/test"] {
+        for script in ["scripts/cluster", "scripts/test"] {
             #expect(text.contains("\n\(script)\n") && Repository.exists(script))
         }
     }

@@ -115,7 +115,7 @@ import Testing
     func ownVariables() throws {
         let root = URL(filePath: Checkout.root)
         var names: Set<String> = []
-        for folder in ["Package.swift", ".ci", "Tests", "Sources", "bench"] {
+        for folder in ["Package.swift", ".ci", "scripts", "Tests", "Sources", "bench"] {
             let files = FileManager.default.enumerator(atPath: root.appending(path: folder).path())
             for path in [""] + (files?.allObjects as? [String] ?? []) where !path.contains("ClusterConfigurationTests")
             {

@@ -7,7 +7,7 @@ import Testing
 
 @testable import vencejo
 
-/// The folder with prometheus and promtool: the system's, or the one that `.ci/test` has unpacked.
+/// The folder with prometheus and promtool: the system's, or the one that `scripts/test` has unpacked.
 private let prometheus = ["/usr/bin", Checkout.root + "/.build/prometheus/usr/bin"].first {
     FileManager.default.isExecutableFile(atPath: $0 + "/promtool")
 }

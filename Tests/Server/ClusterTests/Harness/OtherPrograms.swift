@@ -3,7 +3,7 @@ import TestKit
 
 @testable import vencejo
 
-/// A Python with third-party clients. See `.ci/test` for what it installs, and where.
+/// A Python with third-party clients. See `scripts/test` for what it installs, and where.
 enum Python {
     static let executable =
         ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
@@ -45,7 +45,7 @@ func installed(_ name: String) -> String? {
     ["/usr/bin/", "/usr/local/bin/"].map { $0 + name }.first { FileManager.default.isExecutableFile(atPath: $0) }
 }
 
-/// The system's nginx, or the one that `.ci/test` has unpacked.
+/// The system's nginx, or the one that `scripts/test` has unpacked.
 let nginx = ["/usr/sbin/nginx", Checkout.root + "/.build/nginx/usr/sbin/nginx"].first { succeeds($0, ["-v"]) }
 
 /// Whether a program is installed and exits successfully.

@@ -7,7 +7,7 @@ import Testing
 
 @testable import vencejo
 
-/// Where `.ci/test` installs Helm, etcd and the Kubernetes control plane.
+/// Where `scripts/test` installs Helm, etcd and the Kubernetes control plane.
 private let tools = Checkout.root + "/.build/kubernetes/bin"
 
 extension RealProcesses {

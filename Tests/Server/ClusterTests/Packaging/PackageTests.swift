@@ -5,7 +5,7 @@ import Testing
 @testable import vencejo
 
 extension RealProcesses {
-    /// The output of `.ci/package`, used without the checkout.
+    /// The output of `scripts/package`, used without the checkout.
     @Suite struct PackageTests {
         private static let hasTools = ["strip", "readelf", "tar"].allSatisfy { installed($0) != nil }
 
@@ -19,7 +19,7 @@ extension RealProcesses {
             try await ProcessCluster.run { cluster in
                 let packages = cluster.directory + "/packages"
                 let made = try await Executable.run(
-                    Checkout.root + "/.ci/package",
+                    Checkout.root + "/scripts/package",
                     ["--program", try Executable.vencejo(), packages],
                     // xz would take a minute for a debug build.
                     environment: Executable.environment(["DPKG_DEB_COMPRESSOR_TYPE": "none"]),

@@ -23,7 +23,7 @@ extension Lines {
 }
 
 extension RealProcesses {
-    /// Unmodified third-party clients. They need a Python environment like the one that `.ci/test` creates:
+    /// Unmodified third-party clients. They need a Python environment like the one that `scripts/test` creates:
     ///
     ///     python3 -m venv .build/venv
     ///     .build/venv/bin/pip install centrifuge-python pyjwt websockets redis python-socketio aiohttp

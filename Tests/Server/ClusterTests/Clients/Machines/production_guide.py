@@ -21,7 +21,7 @@ STAND_INS = {
     "ssh": f'[ "$1" != -n ] || shift; exec {SCRATCH}/$1/run "${{@:2}}"',
     "scp": f'host=${{!#}}; cp "${{@:1:$#-1}}" {SCRATCH}/${{host%:}}',
     "systemctl": f'exec {sys.executable} {HERE}/systemctl.py "$@"',
-    # .ci/test unpacks the servers that are not installed.
+    # scripts/test unpacks the servers that are not installed.
     "apt-get": f"""
         for package; do
             case $package in
@@ -40,7 +40,7 @@ for name, script in STAND_INS.items():
     Path("bin", name).chmod(0o755)
 os.environ["PATH"] = f"{SCRATCH}/bin:{os.environ['PATH']}"
 
-shell(f"DPKG_DEB_COMPRESSOR_TYPE=none {ROOT}/.ci/package --program {sys.argv[1]} .")
+shell(f"DPKG_DEB_COMPRESSOR_TYPE=none {ROOT}/scripts/package --program {sys.argv[1]} .")
 for number in (1, 2, 3):
     boot(f"10.0.0.{number}")
 shell(private_system(SCRATCH) + "echo 10.0.0.4 realtime.example.org >>/etc/hosts")

@@ -20,13 +20,13 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def parse_options() -> argparse.Namespace:
     names = [section.name for section in SECTIONS]
-    parser = argparse.ArgumentParser(prog="python3 .ci/measure", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/measure", description=__doc__)
     add = parser.add_argument
     add("sections", nargs="*", help=f"measure only these, even if they have a result: {', '.join(names)}")
     add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
     add("--vencejo", type=Path, help="by default the one next to bench")
     add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
-    add("--python", help="as for `bench regions`; by default that of .ci/test or this one, if it has the SDK")
+    add("--python", help="as for `bench regions`; by default that of scripts/test or this one, if it has the SDK")
     add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
     add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")

@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# Functions that install Debian packages, build the project and run its tests, for the scripts beside this file.
+
+is_installed() {
+    [[ $(dpkg-query -W -f '${Status}' "$1" 2>/dev/null || true) == "install ok installed" ]]
+}
+
+apt_get() {
+    local sudo=()
+    ((EUID == 0)) || sudo=(sudo)
+    "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >/dev/null
+}
+
+update_package_lists() {
+    [[ -z ${has_package_lists:-} ]] || return 0
+    apt_get update || echo "apt-get update failed; using the existing package lists" >&2
+    has_package_lists=1
+}
+
+# Installs whichever of the named packages are missing.
+install_packages() {
+    local package missing=()
+    for package; do
+        is_installed "$package" || missing+=("$package")
+    done
+    ((${#missing[@]} > 0)) || return 0
+    echo "installing ${missing[*]}"
+    update_package_lists
+    apt_get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
+}
+
+# The same, but a package that cannot be installed does not block the others.
+try_packages() {
+    local package
+    install_packages "$@" && return
+    for package; do
+        install_packages "$package" || echo "continuing without $package" >&2
+    done
+}
+
+prepare_build() {
+    # sudo resets PATH, so look where toolchains are usually installed.
+    local home
+    home=$(getent passwd "${SUDO_USER:-$(id -u)}" | cut -d: -f6) || true
+    command -v swift >/dev/null || PATH=$PATH:/opt/swift/usr/bin:/usr/local/swift/usr/bin:$home/.local/share/swiftly/bin
+    if ! command -v swift >/dev/null; then
+        echo "swift is not on PATH: install Swift 6.2 or newer from https://www.swift.org/install" >&2
+        exit 1
+    fi
+    local libraries=(libssl-dev liblz4-dev zlib1g-dev libcurl4-openssl-dev)
+    if ! install_packages "${libraries[@]}"; then
+        echo "cannot install ${libraries[*]}: run this as root, or as a user with sudo" >&2
+        exit 1
+    fi
+    try_packages libjemalloc2
+}
+
+# Debug information would take a third of the time, and only editors need an index. With jemalloc and huge pages, the
+# compiler spends less time on allocations and page faults.
+compile() {
+    local allocator=()
+    ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
+    env "${allocator[@]}" swift build -debug-info-format none --disable-index-store \
+        -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify "$@"
+}
+
+# Runs a command in a network namespace of its own where that is permitted, so that parallel tests share no ports.
+apart() {
+    if unshare --net ip link set lo up 2>/dev/null; then
+        unshare --net bash -c 'ip link set lo up && exec "$@"' apart "$@"
+    else
+        "$@"
+    fi
+}
