@@ -41,7 +41,6 @@ extension RealProcesses {
             encrypted backups of the log continue a full one: all of them together restore the last moment, or any \
             before it
             """,
-            .thorough,
             .timeLimit(.minutes(5))
         )
         func chain() async throws {
@@ -112,7 +111,6 @@ extension RealProcesses {
             after an accidental FLUSHALL, the keys come back into the running cluster, and messages into rooms; a \
             repeated run does no harm; a drill leaves nothing behind
             """,
-            .thorough,
             .timeLimit(.minutes(5))
         )
         func beside() async throws {

@@ -250,7 +250,6 @@ extension RealProcesses {
 
         @Test(
             "on a full disk a node stops acknowledging, serves the rest, says so, and recovers",
-            .thorough,
             .enabled(if: canMount, "needs root to mount a small tmpfs"),
             .timeLimit(.minutes(5))
         )

@@ -116,7 +116,6 @@ extension RealProcesses {
             drain under load: nothing acknowledged is lost, the node is empty within its \
             budget, and serves again after undrain
             """,
-            .thorough,
             .timeLimit(.minutes(8))
         )
         func drain() async throws {
