@@ -14,20 +14,21 @@ let cold: Set = [
     "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "Import", "Provisioning", "Restore",
     "TOML", "vencejo",
 ]
-/// Debug builds: these are optimized, because that costs less than it saves the tests. Lua also needs it to fit deep
-/// scripts on the stack.
+/// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
-    "DiskSimulation", "EventLoops", "HistoryChecker", "LogFormat", "Lua", "Primitives", "RESP", "Raft", "SWIM",
-    "SimulationKit",
+    "Broker", "DiskSimulation", "EventLoops", "FanOut", "HistoryChecker", "Hubs", "Keys", "LogFormat", "LogStorage",
+    "PeerProtocol", "Placement", "Primitives", "RESP", "RESPServer", "Raft", "Rooms", "SWIM", "SimulationKit",
 ]
 /// Debug builds: these are compiled file by file, which costs more the first time, but only seconds after an edit.
 let large: Set = ["Broker", "Keys", "Sessions"]
 
 func isSet(_ variable: String) -> Bool { Context.environment[variable] != nil }
 
-@MainActor func settings(for name: String, isPure: Bool = false, isTest: Bool = false) -> [SwiftSetting] {
-    // The thorough tests optimize all cores. The thread sanitizer reports false races in optimized code.
-    let isOptimized = (busy.contains(name) || isPure && isSet("VENCEJO_OPTIMIZES")) && !isSet("VENCEJO_SANITIZED")
+@MainActor func settings(for name: String, isTest: Bool = false) -> [SwiftSetting] {
+    // A deep script would overflow the stack of an unoptimized Lua. The thread sanitizer reports false races in
+    // optimized code.
+    let isOptimized =
+        (name == "Lua" || busy.contains(name) && isSet("VENCEJO_OPTIMIZES")) && !isSet("VENCEJO_SANITIZED")
     var debug = isOptimized ? ["-Osize", "-assert-config", "Debug"] : []
     if isOptimized || !large.contains(name) {
         debug += ["-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo"]
@@ -65,8 +66,7 @@ var uses: [String: [String]] = [:]
 
 /// Has no I/O, clock, randomness or tasks, which `TidyTests` checks.
 @MainActor func pure(_ name: String, _ used: [String] = []) -> Target {
-    uses[name] = used
-    return .target(name: name, swiftSettings: settings(for: name, isPure: true))
+    shell(name, used)
 }
 
 /// Gives a core its sockets, disks and clock.

@@ -55,13 +55,20 @@ prepare_build() {
     try_packages libjemalloc2
 }
 
-# Debug information would take a third of the time, and only editors need an index. With jemalloc and huge pages, the
-# compiler spends less time on allocations and page faults.
+# Plain `swift build`, whose products it shares. With jemalloc and huge pages, the compiler spends less time on
+# allocations and page faults.
 compile() {
     local allocator=()
     ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
-    env "${allocator[@]}" swift build -debug-info-format none --disable-index-store \
-        -Xswiftc -Xfrontend -Xswiftc -disable-llvm-verify "$@"
+    env "${allocator[@]}" swift build "$@"
+}
+
+# Debug information would take a quarter of the time, and the packages are stripped.
+compile_release() { compile -c release -debug-info-format none "$@"; }
+
+# The full test run needs optimized cores. They have a folder of their own, so that .build stays quick to rebuild.
+compile_optimized() {
+    VENCEJO_OPTIMIZES=1 compile --scratch-path .build/optimized -debug-info-format none --disable-index-store "$@"
 }
 
 # Runs a command in a network namespace of its own where that is permitted, so that parallel tests share no ports.

@@ -16,13 +16,10 @@ from evidence import ROOT, Benchmark, Evidence, Missing, read_objectives
 from page import render
 
 GATES = STAGES | PHASES
-# The tests are built as scripts/test builds them, so that each reuses the work of the other.
 BUILDS = {
-    "vencejo": ("release/vencejo", "compile -c release --product vencejo"),
-    "bench": ("release/bench", "compile -c release --product bench"),
-    "tests": (
-        "debug/vencejoPackageTests.xctest", "VENCEJO_WARNINGS_AS_ERRORS=1 VENCEJO_OPTIMIZES=1 compile --build-tests"
-    ),
+    "vencejo": ("release/vencejo", "compile_release --product vencejo"),
+    "bench": ("release/bench", "compile_release --product bench"),
+    "tests": ("optimized/debug/vencejoPackageTests.xctest", "compile_optimized --build-tests"),
 }
 
 

@@ -95,7 +95,7 @@ jobs:
           git worktree add --detach ../baseline "${BASE:-$(git rev-list -1 --before='1 week ago' HEAD)}"
           source scripts/setup.sh
           prepare_build
-          compile --package-path ../baseline -c release --product vencejo
+          compile_release --package-path ../baseline --product vencejo
           .ci/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
       - run: .ci/stage "$STAGE" --baseline report/baseline/report.json --sbom .build/packages/*.cdx.json --output report
       - if: ${{ !cancelled() }}

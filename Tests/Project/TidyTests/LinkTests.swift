@@ -16,7 +16,9 @@ import Testing
     func mentions() throws {
         let pages = try Self.pages.get()
         let suffixes = [".swift", ".md", ".py", ".js", ".mjs", ".toml", ".yaml", ".c", ".h"]
-        for path in try Self.files.get() where path.hasPrefix(".ci/") || suffixes.contains(where: path.hasSuffix) {
+        for path in try Self.files.get() {
+            let isScript = path.hasPrefix(".ci/") || path.hasPrefix("scripts/")
+            guard isScript || suffixes.contains(where: path.hasSuffix) else { continue }
             let broken = Link.mentions(in: try Checkout.text(path)).filter { !$0.resolves(in: pages) }
             #expect(broken == [], "in \(path)")
         }
@@ -51,8 +53,9 @@ import Testing
     }
 
     private static let files = Result<[String], any Error> {
-        var paths = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "Package.swift", "cluster.toml"]
-        for folder in [".ci", "Sources", "Tests", "bench", "docs"] {
+        var paths = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"]
+        paths += ["Package.swift", "cluster.toml"]
+        for folder in [".ci", "scripts", "Sources", "Tests", "bench", "docs"] {
             for name in try FileManager.default.subpathsOfDirectory(atPath: "\(Checkout.root)/\(folder)") {
                 let path = "\(folder)/\(name)"
                 // Only a directory contains ".".

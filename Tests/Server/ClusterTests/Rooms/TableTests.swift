@@ -7,7 +7,7 @@ import Testing
 extension RealProcesses {
     @Suite struct TableTests {
         private static let secret = "a secret for the tokens of the tests only"
-        /// The SDK is only on npm, so it has to be fetched separately (docs/internals/contributing.md).
+        /// The SDK is only on npm, so it has to be fetched separately (CONTRIBUTING.md).
         private static let sdk = ProcessInfo.processInfo.environment["VENCEJO_CENTRIFUGE_JS"]
 
         /// Runs a script that gets the nodes' addresses, with those of the room's owner last. That node is killed
