@@ -68,7 +68,7 @@ compile_release() { compile -c release -debug-info-format none "$@"; }
 
 # The full test run needs optimized cores. They have a folder of their own, so that .build stays quick to rebuild.
 compile_optimized() {
-    VENCEJO_OPTIMIZES=1 compile --scratch-path .build/optimized -debug-info-format none --disable-index-store "$@"
+    VENCEJO_OPTIMIZES=1 compile --scratch-path .build/optimized -debug-info-format none "$@"
 }
 
 # Runs a command in a network namespace of its own where that is permitted, so that parallel tests share no ports.
