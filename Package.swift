@@ -2,7 +2,7 @@
 import PackageDescription
 
 // MARK: - Compiler settings
-// docs/internals/building.md has the measurement behind each flag.
+// docs/internals/building.md has the reasons for these flags.
 
 /// Release builds: other modules call these on hot paths, and are optimized together with them.
 let hot: Set = [
