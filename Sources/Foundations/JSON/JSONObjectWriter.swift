@@ -1,8 +1,9 @@
 import Primitives
 
 /// Writes the members of an object, with commas between them.
+@usableFromInline
 package struct JSONObjectWriter {
-    private var isFirst = true
+    @usableFromInline var isFirst = true
 
     /// For an object that the caller has already opened.
     package init() {}
@@ -11,7 +12,7 @@ package struct JSONObjectWriter {
     package init(_ out: inout [UInt8]) { out.append(UInt8(ascii: "{")) }
 
     /// Writes the name (plain ASCII without quotes) and the colon. The value must follow.
-    @inline(__always)
+    @inlinable @inline(__always)
     package mutating func name(_ name: StaticString, _ out: inout [UInt8]) {
         separate(&out)
         out.append(UInt8(ascii: "\""))
@@ -26,8 +27,8 @@ package struct JSONObjectWriter {
         out.append(UInt8(ascii: ":"))
     }
 
-    @inline(__always)
-    private mutating func separate(_ out: inout [UInt8]) {
+    @inlinable @inline(__always)
+    mutating func separate(_ out: inout [UInt8]) {
         if !isFirst { out.append(UInt8(ascii: ",")) }
         isFirst = false
     }

@@ -2,6 +2,7 @@ import Primitives
 
 /// Appends JSON to an array. The output never contains a raw line feed or carriage return, because both client
 /// protocols separate messages by line breaks.
+@usableFromInline
 package enum JSONWriter {
     /// Appends a string with quotes. Invalid UTF-8 becomes U+FFFD, so that the frame is valid whatever a room's name
     /// is.
@@ -87,7 +88,7 @@ package enum JSONWriter {
     }
 
     /// Appends an ASCII constant unchanged.
-    @inline(__always)
+    @inlinable @inline(__always)
     package static func append(literal: StaticString, to out: inout [UInt8]) {
         out.append(contentsOf: UnsafeRawBufferPointer(start: literal.utf8Start, count: literal.utf8CodeUnitCount))
     }

@@ -1,9 +1,10 @@
 /// A member's name that can be compared with literals: `switch name { case "channel": … }`.
+@usableFromInline
 package struct MemberName: Equatable {
     package let token: JSONValue
-    private let bytes: UnsafeRawBufferPointer
+    @usableFromInline let bytes: UnsafeRawBufferPointer
     /// The name, if it differs from `bytes`.
-    private var normalized: [UInt8]?
+    @usableFromInline private(set) var normalized: [UInt8]?
 
     /// - Parameter ignoresCase: the name is compared in lower case, as Go's and .NET's decoders do.
     package init(_ token: JSONValue, _ scanner: JSONScanner, ignoresCase: Bool) {
@@ -23,10 +24,12 @@ package struct MemberName: Equatable {
         return copy
     }
 
-    private func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+    @inlinable
+    func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         normalized.map { $0.withUnsafeBytes(body) } ?? body(bytes)
     }
 
+    @inlinable
     package var hash: Int {
         withBytes { raw in
             guard let first = raw.first, let last = raw.last else { return 0 }
@@ -34,11 +37,12 @@ package struct MemberName: Equatable {
         }
     }
 
+    @usableFromInline
     package static func == (a: MemberName, b: MemberName) -> Bool {
         a.withBytes { left in b.withBytes { right in left.elementsEqual(right) } }
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     package static func ~= (literal: StaticString, name: MemberName) -> Bool {
         guard name.normalized == nil else {
             return name.withBytes {
