@@ -195,7 +195,7 @@ import Testing
         try await kind.run { server in
             try await AdapterScene.run(port: server.port) {
                 // Longer than any timeout in the test, so only a wake-up can restart the read.
-                $0.backplane.readBlock = .seconds(120)
+                $0.backplane.readBlock = .seconds(600)
             } _: { scene in
                 try await scene.awaitUp()
                 try await scene.notify(register("r"), publish("r", 1, key: "id"))
