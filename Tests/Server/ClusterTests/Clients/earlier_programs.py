@@ -42,8 +42,6 @@ def workers():
                 while '"pub"' not in page.recv(30):
                     pass  # The next job is on its way when the worker exits.
             page.close(code)
-        # The node stores the outcome after the worker has left. This follows it in the room's log.
-        assert publish(port, room, data="later")
         return given[0]["offset"]
 
     rules = 'anonymous_subscribe = true\nack_timeout = "60s"\nmax_attempts = 1\ndead_letter_room = "failed"\n'

@@ -134,8 +134,8 @@ def node(hook="", webhooks=(), settings="", environment=None):
         text += f'[[webhook]]\nname = "w{index}"\nroom = "orders"\nurl = "{url}"\nbatch_size = 1\n'
     Path("cluster.toml").write_text(text)
     with running([VENCEJO, "serve", "--node", "n1"], port, "node.log", environment, subprocess.Popen.kill) as process:
-        # Scheduling works once the node has reached its feature level.
-        until(lambda: publish(port, channel="ready", data=0, delay_ms=3_600_000), "the node")
+        # A new node serves at once, but is only ready when it has reached its feature level.
+        until(lambda: urllib.request.urlopen(f"http://127.0.0.1:{admin}/health/ready", timeout=30).read(), "the node")
         assert ("libcurl" in Path(f"/proc/{process.pid}/maps").read_text()) == bool(hook or webhooks or "//" in settings)
         yield port
 
