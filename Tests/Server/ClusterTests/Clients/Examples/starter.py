@@ -28,8 +28,6 @@ class Starter(ExitStack):
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.host = "127." + ".".join(str(random.randrange(1, 255)) for _ in range(3))
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("VENCEJO_")}
-        # With this set, the static programs of earlier releases print a warning into every command's output.
-        self.environment.pop("SWIFT_BACKTRACE", None)
         self.environment["PATH"] = f"{self.folder}:{os.environ['PATH']}"
         self.nodes, self.base = {}, ROOT / "cluster.toml"
         (self.folder / "vencejo").symlink_to(PROGRAM)
