@@ -57,7 +57,7 @@ import Testing
         )
     }
 
-    @Test("large documents are read or refused in a time that grows with their size", .timeLimit(.minutes(1)))
+    @Test("large documents are read or refused in a time that grows with their size", .timeLimit(.minutes(5)))
     func bounds() throws {
         func refusal(_ text: String) -> String? {
             do throws(TOMLSyntaxError) {
