@@ -203,17 +203,43 @@ final class NodeRecords: @unchecked Sendable {
     /// - Parameter period: how long the tokens may be valid. Nil: they are accepted again.
     func revoke(_ user: [UInt8], for period: Interval?, done: @escaping @Sendable (Outcome) -> Void) {
         inboxes.post(
-            .call { [self] runtime in
+            .call { [self] _ in
                 let now = WallClock.now()
-                // Rows of tokens that have expired are no longer needed.
-                var rows = known.rows(RecordPrefix.revoked)
-                    .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
-                    .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
                 // An earlier revocation may have been extended beyond now. Nodes notice a new one by its time.
                 let since = max(now, (revocation(of: user)?.since ?? 0) + 1)
-                let value = period.map { NodeRecords.value(since: since, until: now + $0.milliseconds) }
+                let deadline = MonotonicClock.now() + NodeRecords.timeout
+                setRevocation(of: user, to: period.map { (since, now + $0.milliseconds) }, deadline: deadline, done)
+            },
+            to: 0
+        )
+    }
+
+    /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
+    private func setRevocation(
+        of user: [UInt8],
+        to times: (since: Timestamp, until: Timestamp)?,
+        deadline: Instant,
+        isRetry: Bool = false,
+        _ done: @escaping @Sendable (Outcome) -> Void
+    ) {
+        inboxes.post(
+            .call { [self] runtime in
+                let current = revocation(of: user) ?? (since: 0, until: 0)
+                if let times, current.since >= times.since, current.until >= times.until { return done(.done) }
+                guard MonotonicClock.now() < deadline else {
+                    return done(.failed("other changes kept coming first: try again"))
+                }
+                let now = WallClock.now()
+                // Rows of tokens that have expired are no longer needed. A burst of retries must not all search them.
+                var rows = (isRetry ? [:] : known.rows(RecordPrefix.revoked))
+                    .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
+                    .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
+                let value = times.map { NodeRecords.value(since: max($0.since, current.since), until: $0.until) }
                 rows.append(ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value))
-                change(rows, revision: nil, by: runtime, done)
+                change(rows, revision: known.revision, by: runtime) { [self] outcome in
+                    guard case .outdated = outcome else { return done(outcome) }
+                    setRevocation(of: user, to: times, deadline: deadline, isRetry: true, done)
+                }
             },
             to: 0
         )

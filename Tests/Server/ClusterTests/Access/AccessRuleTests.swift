@@ -20,6 +20,12 @@ extension RealProcesses {
         @Test("the rules hold when clients, backends and operators use different nodes", .thorough)
         func cluster() async throws { try await run("cluster") }
 
+        @Test("revocations that are retried in a burst still cover postdated tokens", .thorough)
+        func burst() async throws {
+            let result = try await Python.run("Examples/revocations.py", [Executable.vencejo()], within: 540)
+            #expect(result.exit == .code(0), "\(result.lines.joined(separator: "\n"))")
+        }
+
         @Test(
             "the rules hold in Redis mode",
             .thorough,
