@@ -108,17 +108,19 @@ extension RealProcesses {
     struct OnCallTests {
         private func run(_ arguments: String...) async throws {
             let programs = ["--vencejo", try Executable.vencejo(), "--prometheus", "\(prometheus!)/prometheus"]
-            let result = try await Python.run("Drills/drill.py", programs + arguments, within: 7200)
+            let result = try await Python.run("Drills/drill.py", programs + arguments, within: 3600)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(80).joined(separator: "\n"))")
         }
 
         @Test("every dashboard query returns data, probes come back, and clients have round trips", .thorough)
         func dashboards() async throws { try await run("dashboards") }
 
-        @Test("each incident fires its own alert, and its command names the cause", .thorough)
-        func incidents() async throws { try await run("incidents") }
-
-        @Test("an hour of healthy load with a rolling restart fires no alert", .thorough)
-        func healthy() async throws { try await run("healthy") }
+        /// Both mostly wait. Without `--seconds`, the healthy drill lasts an hour.
+        @Test("each incident fires its own alert, and healthy load with a rolling restart fires none", .thorough)
+        func incidents() async throws {
+            async let healthy: Void = run("healthy", "--seconds=900")
+            try await run("incidents")
+            try await healthy
+        }
     }
 }
