@@ -51,6 +51,7 @@ final class PlainSocket: Sendable {
     func read() { Thread.detachNewThread { while !self.isEnded { self.note(self.client.frame()) } } }
 
     private func note(_ frame: RawClient.Frame) {
+        if frame == .ping { _ = client.sendWithoutWaiting(RawClient.frame("", opcode: 10)) }
         state.withLock { state in
             switch frame {
             case .text(let text): state.received.append(text)
