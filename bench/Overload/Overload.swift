@@ -60,7 +60,9 @@ struct Overload: ParsableCommand {
         let short = seconds / 4
         let (capacity, unprotected) = try withCluster(hasPriorities: false, workspace) { flood, probe in
             _ = flood.saturate(seconds: short / 3)
-            let capacity = flood.saturate(seconds: short)
+            // On a busy machine, the first acknowledgements may take longer than a short run allows.
+            var capacity = 0.0
+            for _ in 0..<10 where capacity == 0 { capacity = flood.saturate(seconds: short) }
             guard capacity > 0 else { throw BenchError("the cluster has accepted nothing: raise --seconds") }
             _ = flood.settle(within: patience, meanwhile: probe.poll)
             return (capacity, try phase("flood without priorities", capacity * factor, short, flood, probe))
