@@ -11,6 +11,7 @@ final class PlainSocket: Sendable {
         var received: [String] = []
         var closeCode: Int?
         var isEnded = false
+        var isReading = false
     }
 
     private let client: RawClient
@@ -47,8 +48,15 @@ final class PlainSocket: Sendable {
         return socket
     }
 
-    /// Starts reading.
-    func read() { Thread.detachNewThread { while !self.isEnded { self.note(self.client.frame()) } } }
+    /// Starts reading, unless a thread already does.
+    func read() {
+        let wasReading: Bool = state.withLock { state in
+            defer { state.isReading = true }
+            return state.isReading
+        }
+        if wasReading { return }
+        Thread.detachNewThread { while !self.isEnded { self.note(self.client.frame()) } }
+    }
 
     private func note(_ frame: RawClient.Frame) {
         if frame == .ping { _ = client.sendWithoutWaiting(RawClient.frame("", opcode: 10)) }
