@@ -483,7 +483,7 @@ package struct RaftNode: Sendable {
         } else if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
             outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
         }
-        if context != 0, !settings.breaksPromises { voter.givePromise() }
+        if context != 0 { voter.givePromise() }
         outbox.send(.heartbeatReply(context: context), to: sender, term: term)
     }
 

@@ -35,11 +35,6 @@ package struct RaftSettings: Equatable, Sendable {
     package var deferral = Deferral.nothing
     /// How long a `LeasePromise` holds. It must be the same for all members. Zero: there are no leases.
     package var leasePromise = Interval.zero
-    /// PLANTED BUG, with which the simulator proves that it finds bugs. Never true elsewhere. Commits entries of old
-    /// terms by counting replicas.
-    package var countsOldTerms = false
-    /// PLANTED BUG as well. Gives no `LeasePromise`, but relies on those of others.
-    package var breaksPromises = false
 
     package init(
         electionTicks: Int = 12,

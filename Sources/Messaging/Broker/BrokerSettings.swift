@@ -213,8 +213,6 @@ package struct BrokerSettings: Sendable {
     /// The feature level that the cluster had agreed on when this node last ran.
     package var agreedFeatureLevel: UInt16 = FeatureLevel.initial
     package var seed: UInt64
-    /// PLANTED BUG: the simulator uses it to prove that it finds bugs. Never set elsewhere.
-    package var planted: PlantedBug?
 
     /// The control leader does not raise the cluster's feature level above this. Operators can hold it back while they
     /// try a new release, because older versions can no longer join once it is raised.
@@ -225,22 +223,6 @@ package struct BrokerSettings: Sendable {
         case quorum
         /// After the owner has written it. As with Redis's own replication, it may be lost together with the owner.
         case owner
-    }
-
-    /// The bug that `planted` switches on.
-    package enum PlantedBug: Sendable {
-        /// A state restored from a snapshot lacks its producers.
-        case forgetProducers
-        /// A new leader serves immediately, and answers linearizable reads without asking a majority.
-        case serveBeforeNoop
-        /// Followers vote although the owner still has its lease.
-        case breakPromise
-        /// Reads see expiries that the log has not reached.
-        case readAheadOfLog
-        /// Commands on keys keep the time of their arrival while they wait.
-        case stampOnArrival
-        /// A node is ready while it replays its logs.
-        case ignoreReplay
     }
 
     package init(
@@ -281,7 +263,6 @@ extension BrokerSettings {
         // The budget of a turn is checked between two such batches.
         raft.maxCommittedBytesPerReady = min(raft.maxCommittedBytesPerReady, 256 << 10)
         raft.leasePromise = leasePromise
-        raft.breaksPromises = planted == .breakPromise
         return raft
     }
 
@@ -300,8 +281,6 @@ extension BrokerSettings {
         }
         let tail = tailBytesPerPartition
         guard let snapshot else { return .rooms(PartitionState(partition: partition, tailBytesMax: tail)) }
-        var state = try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tail)
-        if planted == .forgetProducers { state.forgetProducers() }
-        return .rooms(state)
+        return .rooms(try PartitionState(partition: partition, snapshot: snapshot, tailBytesMax: tail))
     }
 }

@@ -115,7 +115,7 @@ struct Replicator: Sendable {
         assert(!progress.isEmpty, "only a leader counts replicas")
         assert(match(of: id) ?? 0 <= log.stable, "the leader counts itself only for durable entries")
         let reached = min(Quorum.jointValue(progress) { $0.match }, log.lastIndex)
-        guard reached > log.commit, log.term(at: reached) == term || settings.countsOldTerms else { return 0 }
+        guard reached > log.commit, log.term(at: reached) == term else { return 0 }
         let first = log.commit + 1
         log.commitTo(reached)
         for position in progress.indices { progress[position].isPrompt = progress[position].match >= reached }

@@ -52,7 +52,7 @@ package struct Readiness {
             hasStarted || context.now - since >= Readiness.timeout
             || !isLevelRising(context) && context.relays.all.allSatisfy { $0.owner != nil }
         verdict = hasStarted ? .ready : .starting
-        if !hasReplayed, context.settings.planted != .ignoreReplay { judgeReplay(context) }
+        if !hasReplayed { judgeReplay(context) }
     }
 
     /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.

@@ -189,7 +189,7 @@ final class KeyOwner: Owner {
 
     override func finish(_ entry: inout [UInt8]) -> [UInt8]? {
         guard isServing else { return nil }
-        if context.settings.planted != .stampOnArrival { KeyEntryWriter.setTime(timeOfEntry(), of: &entry) }
+        KeyEntryWriter.setTime(timeOfEntry(), of: &entry)
         let limit = context.settings.slowElements
         let (length, effort) = withKeys { [entry] in $0.firstPart(ofEntry: entry, limit: limit) }
         slow.estimate = (nil, effort)

@@ -174,7 +174,7 @@ struct KeyReads {
     private func admit(_ read: Read) -> Timestamp? {
         let (time, deadline) = (owner.time, now + context.settings.requestTimeout)
         // A standby cannot advance its log. Like a Redis replica, it hides expired keys by its own clock.
-        if !owner.acceptsWrites || context.settings.planted == .readAheadOfLog { return time }
+        if !owner.acceptsWrites { return time }
         if let time = owner.withKeys({ owner.readState.clock.admit(read, at: time, until: deadline, &$0) }) {
             return time
         }

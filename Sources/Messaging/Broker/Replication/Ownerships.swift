@@ -47,7 +47,6 @@ final class Ownerships {
         }
         if soft.role == .leader { memberships.beganToLead(replica) } else { replica.sender.endAll() }
         guard let owner = replica.owner else { return }
-        if soft.role == .leader, context.settings.planted == .serveBeforeNoop { beginServing(replica, owner) }
         guard owner.isServing, soft.role != .leader || soft.term != owner.term else { return }
         // The relay goes first, so that it keeps the commands that this owner can no longer answer for the next owner.
         context.relays[owner.partition]?.endOwnership()

@@ -416,9 +416,7 @@ final class RoomOwner: Owner {
 
     func receive(_ request: FetchRequest, from node: NodeID) {
         context.counters.fetches += 1
-        guard request.linearizable, context.settings.planted != .serveBeforeNoop else {
-            return answer(request, to: node)
-        }
+        guard request.linearizable else { return answer(request, to: node) }
         guard reads.count < context.settings.pendingFetches else {
             return context.send(request.reply(.busy), to: node)
         }

@@ -666,11 +666,6 @@ package struct PartitionState: Sendable {
         tails.refill(slot, with: scan.expired + scan.publications, next: rooms[slot].next)
     }
 
-    /// PLANTED BUG, with which the simulator proves that it finds bugs. Not called anywhere else.
-    package mutating func forgetProducers() {
-        for slot in roomIndex.values { rooms[slot].producers = ProducerRegistry() }
-    }
-
     /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).
     package var digest: UInt64 {
         let bytes = encodeSnapshot()

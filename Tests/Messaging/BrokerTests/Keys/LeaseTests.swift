@@ -140,19 +140,6 @@ struct LeaseTests {
         #expect((400...420).contains(scene.awaitNewOwner()))
     }
 
-    @Test("if followers break their promises, the former owner answers with an outdated value")
-    func brokenPromises() throws {
-        let scene = try KeyScene {
-            $0.leasePromise = .milliseconds(400)
-            $0.planted = .breakPromise
-        }
-        _ = scene.ask("GET key", isReadOnly: true)
-        scene.isolateOwner()
-        _ = scene.awaitNewOwner()
-        #expect(scene.ask("SET key new", at: scene.followers[0]) == "+OK\r\n")
-        #expect(scene.ask("GET key", isReadOnly: true) == "$-1\r\n")
-    }
-
     @Test("a failover waits for nothing if nobody has read")
     func noReads() throws {
         let scene = try KeyScene { $0.leasePromise = .milliseconds(400) }

@@ -96,7 +96,6 @@ extension Simulation {
             // To a lease, this is the same as a clock that runs up to 5 % faster or slower than the true time.
             let speed = 95 + SplitMix64.mix(seed &+ UInt64(node.index)) % 11
             settings.leasePromise = Interval(nanoseconds: settings.leasePromise.nanoseconds / 100 * speed)
-            plant(into: &settings)
             do {
                 node.brokers.append(
                     try Broker(settings: settings, restored: restored, now: now, wall: wall(node))
@@ -159,20 +158,6 @@ extension Simulation {
             )
         }
         for edge in node.edges { edge.redis.start() }
-    }
-
-    private func plant(into settings: inout BrokerSettings) {
-        switch options.planted {
-        case .forgetProducers: settings.planted = .forgetProducers
-        case .readAheadOfLog: settings.planted = .readAheadOfLog
-        case .stampOnArrival: settings.planted = .stampOnArrival
-        case .ignoreReplay: settings.planted = .ignoreReplay
-        case .serveBeforeNoop: settings.planted = .serveBeforeNoop
-        case .countOldTerm:
-            settings.dataRaft.countsOldTerms = true
-            settings.controlRaft.countsOldTerms = true
-        case .skipFsync, .ignoreDamage, .trustOldDisk, .trustCopy, nil: break
-        }
     }
 
     private func noteRecovery(_ node: SimulatedNode, _ report: RecoveryReport) {
