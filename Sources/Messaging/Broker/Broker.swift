@@ -63,7 +63,7 @@ package final class Broker {
     private var nextControl: Instant
     private var isSettling = false
     /// The last `settle` has reached `roundsPerTurn`.
-    private var isCutShort = false
+    package private(set) var isCutShort = false
     /// An ordinary turn takes a few rounds. Parts that keep answering each other must not starve sockets and timers.
     private static let roundsPerTurn = 1024
 

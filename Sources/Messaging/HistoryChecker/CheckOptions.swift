@@ -19,8 +19,6 @@ package struct CheckOptions: Sendable {
     package var gapPolicy = GapPolicy.declared
     /// A room may begin a new epoch, and the messages of the old one may then be lost.
     package var epochMayChange = false
-    /// A new epoch may begin with messages of the old one, at their offsets, as it does after a restore.
-    package var epochMayKeepMessages = false
     /// All replicas had time to catch up before they were read.
     package var replicasReachHead = true
     /// Every session stayed until it could have received all messages.

@@ -47,7 +47,6 @@ extension RoomCheck {
             positionOf[message] = position
             return
         }
-        if options.epochMayKeepMessages, first.offset == position.offset { return }
         let isIdempotent = publishedIndex[message].map { published[$0].isIdempotent } ?? true
         guard isIdempotent else {
             report.statistics.duplicatesWithoutIdempotence += 1

@@ -1,58 +1,58 @@
 import ArgumentParser
+import Foundation
 import Primitives
 import SimulationKit
 
 @main
 struct Simulate: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Runs the whole cluster in a deterministic simulation, one seed after another.",
-        discussion: "Exits with status 1 at the first seed that fails, and prints how to reproduce it."
+        abstract: "Runs whole clusters in a deterministic simulation. Each seed draws its features and faults.",
+        discussion: """
+            Exits with status 1 at the first seed that fails, shrinks it, and prints the command that repeats it.
+
+            Features: \(Feature.allCases.map { "\($0)" }.joined(separator: ", ")).
+
+            Faults: \(Fault.allCases.map { "\($0)" }.joined(separator: ", ")).
+            """
     )
 
-    @Option(help: "How many seeds to run.")
-    var seeds: UInt64 = 1000
+    @Option(help: "Search for this long, from a random seed on.")
+    var minutes: Double?
+
+    @Option(help: "How many seeds to run. The default is 1000, or as many as fit into --minutes.")
+    var seeds: UInt64?
 
     @Option(help: "The first seed.")
-    var from: UInt64 = 0
+    var from: UInt64?
 
     @Option(help: "Run this one seed only.")
     var seed: UInt64?
 
-    @Flag(help: "Print every event.")
-    var trace = false
+    @Option(help: ArgumentHelp("Switch these features and faults on.", valueName: "a,b"))
+    var with = ""
 
-    @Flag(help: "Faults end only in a core of the nodes.")
-    var liveness = false
+    @Option(help: ArgumentHelp("Switch these features and faults off.", valueName: "a,b"))
+    var without = ""
 
-    @Option(help: "Plant a bug: \(PlantedBug.allCases.map(\.rawValue).joined(separator: ", ")).")
+    @Option(help: ArgumentHelp("Switch these on, and all others off.", valueName: "a,b"))
+    var only: String?
+
+    @Flag var shorthands: [Shorthand] = []
+
+    @Option(help: "Run a copy of the simulator with this bug: see scripts/hunt --list.")
     var plant: String?
 
-    @Flag(help: "At the end, change the bytes of one replica's log.")
-    var changeLog = false
+    @Flag(help: "Print every event of --seed.")
+    var trace = false
 
-    @Flag(help: "Restore one node's disk from images now and then, or start a second process from a clone.")
-    var restoreDisks = false
-
-    @Flag(help: "At the end, restore most or all disks from images of different moments.")
-    var restoreMajority = false
-
-    @Flag(help: "Add clients that come and go in rooms with presence.")
-    var presence = false
-
-    @Flag(help: "Add a backend that schedules and cancels messages.")
-    var schedule = false
-
-    @Flag(help: "Add a keyed room, a lifecycle room, a mirror of the keys, and dead letters.")
-    var tables = false
-
-    @Flag(help: "Add locks that expire, and slow commands that take their time.")
-    var locks = false
-
-    @Flag(help: "Run two regions, and promote either of them now and then.")
-    var standby = false
+    @Flag(help: "Print the result as JSON.")
+    var json = false
 
     @Flag(help: "Continue after a failure.")
     var keepGoing = false
+
+    @Flag(help: "Report a failing seed as it was drawn.")
+    var noShrink = false
 
     @Flag(help: "Print each seed before it runs.")
     var verbose = false
@@ -60,94 +60,87 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Run every seed twice and compare.")
     var twice = false
 
+    @Option(help: "How many seeds to run at a time.")
+    var jobs = ProcessInfo.processInfo.activeProcessorCount
+
     @Option(help: "Instead of random faults, measure the traffic and a failover of this many nodes.")
     var scale: Int?
 
+    enum Shorthand: String, EnumerableFlag {
+        case liveness = "permanent"
+        case changeLog = "changedLog"
+        case restoreDisks = "restoredDisk,clonedDisk"
+        case restoreMajority = "restoredMajority"
+        case schedule = "schedules"
+        case tables = "tables,lifecycle,mirrors"
+        case presence, locks, standby
+
+        static func help(for value: Shorthand) -> ArgumentHelp? { "The same as --with \(value.rawValue)." }
+    }
+
+    private func names(_ lists: [String]) -> [String] { lists.flatMap { $0.split(separator: ",").map(String.init) } }
+
+    private func scenario(_ seed: UInt64) -> Scenario {
+        let (wanted, unwanted) = (names([with, only ?? ""] + shorthands.map(\.rawValue)), names([without]))
+        guard only != nil else { return Scenario(seed: seed, with: wanted, without: unwanted) }
+        return Scenario(seed: seed, only: wanted.filter { !unwanted.contains($0) })
+    }
+
     func validate() throws {
-        if standby, liveness || changeLog || restoreMajority || presence || schedule || tables || locks || plant != nil
-        {
-            throw ValidationError("--standby can only be combined with --restore-disks")
-        }
         guard (3...200).contains(scale ?? 3) else { throw ValidationError("--scale must be 3 to 200") }
-        if presence || schedule || tables || locks || restoreMajority, liveness {
-            throw ValidationError(
-                "--presence, --schedule, --tables, --locks and --restore-majority need runs in which all faults end"
-            )
+        guard (1...1024).contains(jobs) else { throw ValidationError("--jobs must be 1 to 1024") }
+        guard minutes ?? 1 > 0, minutes ?? 1 < 1e6 else { throw ValidationError("--minutes must be above 0") }
+        guard seed != nil || !trace else { throw ValidationError("--trace needs --seed") }
+        guard seed == nil || minutes == nil else { throw ValidationError("--seed and --minutes exclude each other") }
+        if let unknown = names([with, without, only ?? ""]).first(where: { !Scenario.allNames.contains($0) }) {
+            throw ValidationError("\(unknown) is neither a feature nor a fault; --help lists them")
         }
-        if let plant, PlantedBug(rawValue: plant) == nil { throw ValidationError("no such bug: \(plant)") }
     }
 
     func run() throws {
+        if let plant { try runPlanted(plant) }
         if let scale { return try measure(nodes: scale) }
-        let options = SimulationOptions(
-            isLiveness: liveness,
-            planted: plant.flatMap { PlantedBug(rawValue: $0) },
-            changesLog: changeLog,
-            restoresDisks: restoreDisks,
-            restoresMajority: restoreMajority,
-            hasPresence: presence,
-            hasSchedule: schedule,
-            hasTables: tables,
-            hasLocks: locks,
-            hasStandby: standby,
-            isTraced: trace
-        )
-        if let seed {
-            let result = Simulation(seed: seed, options: options).run()
-            for line in result.trace { print(line) }
-            print(summary(result))
-            if !result.isGood { throw ExitCode(1) }
-            return
-        }
-        var total = SometimesCounts()
-        var failed = 0
-        var virtual: UInt64 = 0
-        var events: UInt64 = 0
-        var acknowledged = 0
-        var abandoned = 0
-        var changing = 0
-        for seed in from..<(from + seeds) {
-            if verbose { print("seed \(seed)") }
-            let result = Simulation(seed: seed, options: options).run()
-            total.merge(result.sometimes)
-            virtual += result.virtualTime.milliseconds
-            events += result.events
-            acknowledged += result.acknowledged
-            abandoned += result.abandoned
-            if result.wasChanging { changing += 1 }
-            if twice, Simulation(seed: seed, options: options).run().traceHash != result.traceHash {
-                print("seed \(seed) is not deterministic")
-                throw ExitCode(1)
-            }
-            if !result.isGood {
-                failed += 1
-                print(result.report)
-                if !keepGoing { throw ExitCode(1) }
-            }
-        }
-        print(
-            "\(seeds) seeds, \(failed) failed, \(virtual / 1000) virtual seconds, \(events) events, "
-                + "\(acknowledged) acknowledged publishes"
-        )
-        if liveness { print("  nodes left broken: \(abandoned), with membership changes in progress: \(changing)") }
-        for event in Sometimes.allCases { print("  \(event.rawValue): \(total[event])") }
-        if failed > 0 { throw ExitCode(1) }
+        if let seed, trace || json { return try runHere(scenario(seed)) }
+        let first = seed ?? from ?? (minutes == nil ? 0 : UInt64.random(in: 0..<1 << 40))
+        let count = seed != nil ? 1 : seeds ?? (minutes == nil ? 1000 : .max)
+        var plan = Search.Plan(first: first, count: count, seconds: minutes.map { $0 * 60 }, jobs: jobs)
+        (plan.keepsGoing, plan.runsTwice, plan.isVerbose, plan.isQuiet) = (keepGoing, twice, verbose, json)
+        plan.shrinks = !noShrink && (seed == nil || only == nil)
+        let summary = Search(plan) { scenario($0) }.run()
+        print(json ? try encode(summary) : seed != nil ? summary.headline : summary.text)
+        if !summary.failures.isEmpty { throw ExitCode(1) }
+    }
+
+    private func encode(_ value: some Encodable) throws -> String {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = .sortedKeys
+        return String(decoding: try encoder.encode(value), as: UTF8.self)
+    }
+
+    private func runHere(_ scenario: Scenario) throws {
+        // Unbuffered, because an assertion may end the process.
+        func show(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+        let simulation = Simulation(scenario, trace: trace ? show : nil)
+        simulation.onProgress = SeedProcess.feedWatchdog
+        let result = simulation.run()
+        show(json ? try encode(result) : result.isGood ? "seed \(scenario.seed) is good" : result.report(scenario))
+        if !result.isGood { throw ExitCode(1) }
+    }
+
+    /// Replaces this process with the script of the checkout in which it was built.
+    private func runPlanted(_ bug: String) throws {
+        let script = #filePath.split(separator: "/").dropLast(4).map { "/\($0)" }.joined() + "/scripts/hunt"
+        var rest = Array(CommandLine.arguments.dropFirst())
+        if let place = rest.firstIndex(of: "--plant") { rest.removeSubrange(place...place + 1) }
+        let arguments = [script, bug, "--"] + rest.filter { !$0.hasPrefix("--plant=") }
+        execv(script, arguments.map { strdup($0) } + [nil])
+        throw ValidationError("--plant needs the checkout's \(script)")
     }
 
     private func measure(nodes: Int) throws {
-        let run = ScaleRun(nodes: nodes, seed: seed ?? from)
+        let run = ScaleRun(nodes: nodes, seed: seed ?? from ?? 0)
         for (name, value) in run.figures { print("\(name) = \(value)") }
         for failure in run.failures { print(failure) }
         if !run.failures.isEmpty { throw ExitCode(1) }
-    }
-
-    private func summary(_ result: SimulationResult) -> String {
-        let verdict = result.isGood ? "good" : result.report
-        return """
-            seed \(result.seed): \(result.shape)
-            \(result.virtualTime.seconds) virtual seconds, \(result.events) events, \(result.records) records, \
-            \(result.acknowledged) acknowledged publishes, trace \(String(result.traceHash, radix: 16))
-            \(verdict)
-            """
     }
 }

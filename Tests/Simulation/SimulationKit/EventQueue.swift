@@ -26,7 +26,7 @@ enum NodeEvent {
 }
 
 enum Event {
-    case node(Int, life: UInt32, NodeEvent)
+    case node(SimulatedNode, life: UInt32, NodeEvent)
     case call(() -> Void)
 }
 

@@ -37,4 +37,5 @@ extension Xoshiro256 {
 
 extension Interval {
     static func + (a: Interval, b: Interval) -> Interval { Interval(nanoseconds: a.nanoseconds &+ b.nanoseconds) }
+    static func / (a: Interval, b: UInt64) -> Interval { Interval(nanoseconds: a.nanoseconds / b) }
 }

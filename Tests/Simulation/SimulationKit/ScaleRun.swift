@@ -25,36 +25,32 @@ struct MeshTraffic {
 package struct ScaleRun {
     package private(set) var figures: [(name: String, value: String)] = []
     private let simulation: Simulation
+    private var cluster: SimulatedCluster { simulation.primary }
 
     package var failures: [String] { simulation.failures }
 
     package init(nodes: Int, seed: UInt64) {
-        var options = SimulationOptions()
-        options.productionNodes = nodes
-        simulation = Simulation(seed: seed, options: options)
+        simulation = Simulation(Scenario(seed: seed, only: []), Swarm(productionNodes: nodes, seed: seed))
         note("partitions", simulation.swarm.partitions)
         form()
         idle()
         publish()
         failOver()
         simulation.isFaultPhase = false
-        if failures.isEmpty { simulation.finish() }
+        if failures.isEmpty { FinalChecks(simulation).run() }
     }
 
     private mutating func form() {
-        for node in simulation.nodes {
-            node.supportedLevel = FeatureLevel.newest
-            simulation.start(node)
-        }
-        let (traffic, seconds) = measure { _ = simulation.wait(.seconds(30), "formation") { simulation.isQuiet } }
+        cluster.begin()
+        let (traffic, seconds) = measure { simulation.wait(.seconds(30), "formation") { cluster.isQuiet } }
         note("formation: ms", Int(seconds * 1000))
-        note("formation: bytes per node", traffic.bytes / simulation.nodes.count)
-        _ = simulation.wait(.seconds(60), "the preferred owners take over") {
-            simulation.latestControl?.placement?.replicas.enumerated().allSatisfy { partition, nodes in
-                simulation.oracle.owners[partition] == nodes.first
+        note("formation: bytes per node", traffic.bytes / cluster.nodes.count)
+        simulation.wait(.seconds(60), "the preferred owners take over") {
+            cluster.latestControl?.placement?.replicas.enumerated().allSatisfy { partition, nodes in
+                cluster.oracle.owners[partition] == nodes.first
             } == true
         }
-        let shares = Dictionary(grouping: simulation.oracle.owners) { $0 }.values.map(\.count)
+        let shares = Dictionary(grouping: cluster.oracle.owners) { $0 }.values.map(\.count)
         note("most partitions of one owner", shares.max() ?? 0)
     }
 
@@ -66,42 +62,41 @@ package struct ScaleRun {
 
     private mutating func publish() {
         let room = simulation.swarm.rooms[0]
-        for _ in simulation.nodes { simulation.clients.append(Subscriber(simulation, room: room, isConsumer: false)) }
-        simulation.clients.append(Publisher(simulation, .stamped, room: room))
-        for client in simulation.clients { client.begin() }
+        for _ in cluster.nodes { simulation.add(Subscriber(simulation, room: room, isConsumer: false)) }
+        simulation.add(Publisher(simulation, .stamped, room: room))
         pass(.milliseconds(500))
-        let before = simulation.oracle.acknowledged
+        let before = simulation.messages.acknowledgedCount
         let (traffic, seconds) = measure { pass(.seconds(1)) }
-        note("one room: publishes/s", simulation.oracle.acknowledged - before)
+        note("one room: publishes/s", simulation.messages.acknowledgedCount - before)
         noteRates("one room", traffic, seconds)
     }
 
     private mutating func failOver() {
-        guard let partition = simulation.nodes[0].brokers.first?.partition(of: RoomName(simulation.swarm.rooms[0])),
-            let victim = simulation.owner(of: Int(partition.rawValue))
-        else { return simulation.fail("the room has no owner") }
-        let orphans = (0..<simulation.swarm.partitions).filter { simulation.owner(of: $0) === victim }
-        simulation.crash(victim, .kill)
+        guard let victim = cluster.owner(of: cluster.swarm.partition(of: RoomName(cluster.swarm.rooms[0]))) else {
+            return simulation.fail("the room has no owner")
+        }
+        let orphans = cluster.swarm.partitionIDs.filter { cluster.owner(of: $0) === victim }
+        cluster.crash(victim, .kill)
         let (_, seconds) = measure {
-            _ = simulation.wait(.seconds(10), "failover") { orphans.allSatisfy { simulation.owner(of: $0) != nil } }
+            simulation.wait(.seconds(10), "failover") { orphans.allSatisfy { cluster.owner(of: $0) != nil } }
         }
         note("new owners within, ms", Int(seconds * 1000))
     }
 
-    private func pass(_ interval: Interval) { simulation.run(until: simulation.now + interval) }
+    private func pass(_ interval: Interval) { simulation.run(for: interval) }
 
     private func measure(_ body: () -> Void) -> (MeshTraffic, seconds: Double) {
         let start = simulation.now
-        simulation.network.traffic = MeshTraffic()
+        cluster.network.traffic = MeshTraffic()
         body()
-        return (simulation.network.traffic.take() ?? MeshTraffic(), (simulation.now - start).seconds)
+        return (cluster.network.traffic.take() ?? MeshTraffic(), (simulation.now - start).seconds)
     }
 
     private mutating func noteRates(_ phase: String, _ traffic: MeshTraffic, _ seconds: Double) {
         guard failures.isEmpty, let largest = traffic.kinds.values.max(by: { $0.bytes < $1.bytes }) else { return }
         func rate(_ count: Int) -> Int { Int(Double(count) / seconds) }
-        note("\(phase): messages/s per node", rate(traffic.messages) / simulation.nodes.count)
-        note("\(phase): bytes/s per node", rate(traffic.bytes) / simulation.nodes.count)
+        note("\(phase): messages/s per node", rate(traffic.messages) / cluster.nodes.count)
+        note("\(phase): bytes/s per node", rate(traffic.bytes) / cluster.nodes.count)
         note("\(phase): bytes/s of the busiest node", rate(traffic.bytesByNode.values.max() ?? 0))
         note("\(phase): largest share", "\(largest.name), \(100 * largest.bytes / traffic.bytes)%")
     }

@@ -1,118 +1,131 @@
 import Primitives
 
-/// A deliberate bug that tests the simulation itself, which must detect it.
-package enum PlantedBug: String, CaseIterable, Sendable {
-    /// Storage says that a batch is durable before it is synced; a power cut loses it.
-    case skipFsync
-    /// A leader commits by counting entries of earlier terms (Raft's figure 8).
-    case countOldTerm
-    /// A state machine restored from a snapshot has forgotten its producers.
-    case forgetProducers
-    /// A new owner serves from its election on: before its no-op is applied, and without asking a quorum.
-    case serveBeforeNoop
-    /// A damaged replica carries on as if it were intact.
-    case ignoreDamage
-    /// A node whose disk was rolled back votes as if it had everything that it acknowledged.
-    case trustOldDisk
-    /// A node on a cloned data directory takes part immediately.
-    case trustCopy
-    /// Reads see expiries that the log has not reached.
-    case readAheadOfLog
-    /// Commands on keys keep the time of their arrival while they wait.
-    case stampOnArrival
-    /// A node is ready while it replays its logs.
-    case ignoreReplay
-}
+/// What clients and operators use in a run.
+package enum Feature: CaseIterable, Sendable {
+    case subscribers, consumers, readers, bestEffort, presence, tables, lifecycle, schedules, webhooks, revocations
+    case keys, scripts, mirrors, locks
+    case backups, standby
+    /// The cluster is founded by an earlier release, and upgraded node by node.
+    case upgrade
+    /// Clients rest until nodes fall asleep, and a fault wakes them.
+    case idle
 
-/// What kind of run a seed is used for.
-package struct SimulationOptions: Sendable {
-    /// Faults end only for a core of the nodes; the rest stays broken, and the core must make progress.
-    package var isLiveness = false
-    package var planted: PlantedBug?
-    /// After the faults have healed, one replica's log is altered. The cluster must detect and replace it.
-    package var changesLog = false
-    /// Disks are restored from images now and then, several at a time, or a second process starts from such an image.
-    package var restoresDisks = false
-    var rollsBack: Bool { restoresDisks || planted == .trustOldDisk || planted == .trustCopy }
-    /// After the faults have healed, most or all of its machines are restored from images taken at different times.
-    /// Acknowledged messages may be lost then, but only with a report and a new epoch. There are only publishers.
-    package var restoresMajority = false
-    /// Clients come and go in rooms with presence, which must be exact in the end. Not for liveness runs, whose feature
-    /// level may stay too low.
-    package var hasPresence = false
-    /// A backend schedules and cancels messages, each of which must be published once or never. Not for liveness runs.
-    package var hasSchedule = false
-    /// Clients change and follow a keyed room, and nodes keep a lifecycle room, a mirror of the keys, and the dead
-    /// letters of a consumer that never acknowledges. Not for liveness runs.
-    package var hasTables = false
-    /// Clients compete for locks with short times to live, among slow commands that take their time. Not for liveness
-    /// runs.
-    package var hasLocks = false
-    /// A second cluster follows the first, and they swap roles. It can only be combined with `restoresDisks`.
-    package var hasStandby = false
-    /// Keep every event as a line of text.
-    package var isTraced = false
-    /// The length of the fault phase in virtual time, or nil for a random length.
-    package var faultPhase: Interval?
-    /// Replaces the drawn cluster with one of this size that has the default settings.
-    var productionNodes: Int?
-
-    package init(
-        isLiveness: Bool = false,
-        planted: PlantedBug? = nil,
-        changesLog: Bool = false,
-        restoresDisks: Bool = false,
-        restoresMajority: Bool = false,
-        hasPresence: Bool = false,
-        hasSchedule: Bool = false,
-        hasTables: Bool = false,
-        hasLocks: Bool = false,
-        hasStandby: Bool = false,
-        isTraced: Bool = false
-    ) {
-        self.hasLocks = hasLocks || [.readAheadOfLog, .stampOnArrival, .ignoreReplay].contains(planted)
-        self.hasStandby = hasStandby
-        self.hasPresence = hasPresence
-        self.hasSchedule = hasSchedule
-        self.hasTables = hasTables
-        self.changesLog = changesLog
-        self.restoresDisks = restoresDisks
-        self.restoresMajority = restoresMajority
-        self.isLiveness = isLiveness
-        self.planted = planted
-        self.isTraced = isTraced
-    }
-
-    /// The command that runs `seed` again and prints what happens.
-    package func replayCommand(seed: UInt64) -> String {
-        var command = "swift run -c release simulate --seed \(seed) --trace"
-        if isLiveness { command += " --liveness" }
-        if changesLog { command += " --change-log" }
-        if restoresDisks { command += " --restore-disks" }
-        if restoresMajority { command += " --restore-majority" }
-        if hasPresence { command += " --presence" }
-        if hasSchedule { command += " --schedule" }
-        if hasTables { command += " --tables" }
-        if hasLocks { command += " --locks" }
-        if hasStandby { command += " --standby" }
-        if let planted { command += " --plant \(planted.rawValue)" }
-        return command
+    /// A run in which this has happened has really used the feature.
+    package var witness: Sometimes {
+        switch self {
+        case .subscribers: .resumed
+        case .consumers: .cursorResumed
+        case .readers: .readServed
+        case .bestEffort: .bestEffortDelivered
+        case .presence: .presenceExact
+        case .tables: .tablesExact
+        case .lifecycle: .deadLetter
+        case .schedules: .scheduleReleased
+        case .webhooks: .webhookDelivered
+        case .revocations: .revokedUserClosed
+        case .keys: .keyAnswered
+        case .scripts: .messageForwarded
+        case .mirrors: .mirrorExact
+        case .locks: .lockTaken
+        case .backups: .backupRestored
+        case .standby: .switchedOver
+        case .upgrade: .upgraded
+        case .idle: .faultWhileAsleep
+        }
     }
 }
 
-/// A class of faults. Each seed first switches some of them off: a uniform mix hides bugs (swarm testing).
-enum Fault: Int, CaseIterable {
+/// A class of faults.
+package enum Fault: CaseIterable, Sendable {
+    // These strike a cluster again and again, and may overlap.
     case kill, powerCut, dieInStorage, pause, blackout
-    case split, isolate, oneWay, blackhole, reset, slowLink, swizzle
+    case split, isolate, oneWay, blockedLink, reset, slowLink, swizzle
     case diskStall, diskFull, bitFlip, clockJump, leaderChurn, resign
-    case join, leave, rearrange
-    /// Only where `SimulationOptions.rollsBack`.
-    case rollBack, cloneDisk
+    case join, leave, rearrange, restoredDisk, clonedDisk
+    // These need a standby.
+    case regionLink, forcedPromotion
+    /// Most or all machines of a cluster are restored from images of different ages.
+    case restoredMajority
+    /// A minority of the nodes stays broken for good.
+    case permanent
+    /// At the end, one replica's log is altered, and its checksums match.
+    case changedLog
+
+    var isRepeated: Bool {
+        switch self {
+        case .regionLink, .forcedPromotion, .restoredMajority, .permanent, .changedLog: false
+        default: true
+        }
+    }
+
+    /// Needs a second node.
+    var isBetweenNodes: Bool {
+        switch self {
+        case .split, .isolate, .oneWay, .blockedLink, .reset, .slowLink, .swizzle, .leaderChurn, .resign: true
+        default: false
+        }
+    }
 }
 
-/// What clients do; switched off at random like faults.
-enum Operation: Int, CaseIterable {
-    case plainPublish, keyedPublish, stampedPublish, bestEffort
-    case subscribe, resubscribe, consume, readHead, readHistory, slowSubscriber, producerRestart
-    case keys
+/// The features and faults of one run. Each seed switches most of them off, because a uniform mix hides bugs (Groce et
+/// al., "Swarm Testing", 2012). The seed also decides everything else: see `Swarm`.
+package struct Scenario: Equatable, Sendable {
+    package let seed: UInt64
+    private var features: [Feature]
+    private(set) var faults: [Fault]
+
+    package static let allNames = Feature.allCases.map { "\($0)" } + Fault.allCases.map { "\($0)" }
+
+    /// Has exactly the features and faults that are named, except those that need a standby where there is none.
+    package init(seed: UInt64, only names: [String]) {
+        self.seed = seed
+        features = Feature.allCases.filter { names.contains("\($0)") }
+        faults = Fault.allCases.filter { names.contains("\($0)") }
+        if !has(.standby) { faults.removeAll { $0 == .regionLink || $0 == .forcedPromotion } }
+    }
+
+    /// Draws those that are not named.
+    package init(seed: UInt64, with: [String] = [], without: [String] = []) {
+        var random = Xoshiro256(seed: SplitMix64.mix(~seed))
+        let (featureShare, faultShare): (UInt64, UInt64) = (random.pick([4, 6, 10]), random.pick([2, 4, 8]))
+        let features = Feature.allCases.filter { feature in
+            random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
+        }
+        let faults = Fault.allCases.filter { fault in
+            switch fault {
+            case .regionLink, .forcedPromotion: random.chance(1, in: 2)
+            case .restoredMajority, .permanent, .changedLog: random.chance(1, in: 6)
+            default: random.chance(faultShare, in: 16)
+            }
+        }
+        let drawn = features.map { "\($0)" } + faults.map { "\($0)" }
+        self.init(seed: seed, only: (drawn + with).filter { !without.contains($0) })
+    }
+
+    package func has(_ feature: Feature) -> Bool { features.contains(feature) }
+    package func has(_ fault: Fault) -> Bool { faults.contains(fault) }
+
+    package var names: [String] { features.map { "\($0)" } + faults.map { "\($0)" } }
+
+    /// The arguments with which `simulate` runs it.
+    package var arguments: [String] { ["--seed", "\(seed)", "--only=\(names.joined(separator: ","))"] }
+
+    package var command: String { "scripts/simulate \(arguments.joined(separator: " "))" }
+
+    /// Drops features and faults for as long as the run still fails: many at a time first, and then one by one.
+    package func shrunk(stillFails: (Scenario) -> Bool) -> Scenario {
+        var (best, size) = (self, (names.count + 1) / 2)
+        while size > 0 {
+            let before = best
+            var start = 0
+            while start < best.names.count {
+                var names = best.names
+                names.removeSubrange(start..<min(start + size, names.count))
+                let smaller = Scenario(seed: seed, only: names)
+                if stillFails(smaller) { best = smaller } else { start += size }
+            }
+            if size > 1 || best == before { size /= 2 }
+        }
+        return best
+    }
 }

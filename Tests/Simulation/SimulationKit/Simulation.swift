@@ -1,130 +1,121 @@
 import Broker
 import HistoryChecker
 import Primitives
+import Rooms
 
-/// A whole cluster on one thread: brokers over real storage code on simulated disks, a simulated network, clients and
-/// faults, all driven by one queue of events and one seed. Two runs of a seed are identical.
+/// One or two clusters, their clients and their faults on one thread, all driven by one queue of events. Two runs of a
+/// scenario are identical.
 ///
-/// A run: start, a phase with faults, healing, then everything is read back and the history is checked.
+/// A run has a phase with faults, in which clients check what they see. Then the faults heal, and `FinalChecks` reads
+/// everything back.
 package final class Simulation {
-    package let seed: UInt64
-    package let options: SimulationOptions
+    let scenario: Scenario
+    /// What all clusters and clients have in common, and the shape of the first cluster.
     let swarm: Swarm
+    let trace: Trace
+    private(set) var clusters: [SimulatedCluster] = []
+    private(set) var regions: RegionPair?
+    private(set) var clients: [Client] = []
 
-    var now = Instant(nanoseconds: 1_000_000_000)
-    var queue = EventQueue()
-    var nodes: [SimulatedNode]
-    var network: Network
-    var oracle: Oracle
-    var clients: [Client] = []
-    var history = History()
-    var trace: Trace
+    private(set) var now = Simulation.start
+    private var queue = EventQueue()
+    private(set) var failures: [String] = []
     var sometimes = SometimesCounts()
-    var failures: [String] = []
+    var isFaultPhase = true
+    /// What clients will do after their rest. Nil unless they rest.
+    private var postponed: [() -> Void]?
+
+    var history = History()
+    private(set) lazy var messages = MessageLedger(self)
+    private(set) lazy var keys = KeyLedger(self)
+    /// An operator has forced a promotion or restored a majority, which may lose acknowledged writes. From then on,
+    /// rooms may begin new epochs, and only the guarantees that survive that are checked.
+    var mayHaveLostWrites = false
 
     // One random generator per component, so that they do not affect each other.
-    var networkRandom: Xoshiro256
-    var diskRandom: Xoshiro256
-    var faultRandom: Xoshiro256
     var clientRandom: Xoshiro256
-    var sampleRandom: Xoshiro256
     var browserRandom: Xoshiro256
     var redisRandom: Xoshiro256
+    private var random: Xoshiro256
 
     var nextMessage: UInt64 = 1
+    var nextClient: UInt32 = 1
     var nextConnection: UInt32 = 1
-    var newestControl: ControlState?
-    var isFaultPhase = true
-    /// The closures that heal the active faults.
-    var healers: [(id: Int, heal: () -> Void)] = []
-    var nextHealer = 0
-    /// The history of operations on Redis keys.
-    var keyOperations: [(key: String, operation: KeyHistory.Operation)] = []
-    var pushed: Set<UInt64> = []
-    var popped: Set<UInt64> = []
-    var poppedTwice: Set<UInt64> = []
-    /// An owner of Redis keys was lost after acknowledging writes that may not have reached a majority.
-    var mayLackKeys = false
-    /// The replica whose log on disk was altered (see `changeLog`).
-    var changedLog: (node: NodeID, group: GroupID)?
-    /// The partitions of which a node has said that acknowledged entries may be missing.
-    var reportedLosses: Set<PartitionID> = []
-    /// The feature level of the binaries with which the cluster is founded.
-    let firstLevel: UInt16
-    /// A second process of the node whose disk may be corrupted.
-    var clone: Clone?
-    /// The one node whose disk may be corrupted: every partition keeps a quorum of sound replicas.
-    var fragileNode: Int
-    /// Nodes that are healed at the end: some of them in a liveness run, all of them otherwise.
-    var core: [Int]
-    /// Changes of membership were in progress when a liveness run chose its core.
-    var wasChanging = false
 
-    /// Sees the output of each shard, in runs with two regions.
-    var onOutbox: ((Outbox, SimulatedNode, _ shard: Int) -> Void)?
+    /// Called after every thousand events, for a watchdog.
+    package var onProgress: () -> Void = {}
+    private var handled: UInt64 = 0
 
-    package convenience init(seed: UInt64, options: SimulationOptions = SimulationOptions()) {
-        self.init(seed: seed, options: options, standbyOf: nil)
+    private static let start = Instant(nanoseconds: 1_000_000_000)
+
+    package convenience init(_ scenario: Scenario, trace: ((String) -> Void)? = nil) {
+        self.init(scenario, Swarm(scenario), trace: trace)
     }
 
-    init(seed: UInt64, options: SimulationOptions, standbyOf primary: Swarm?) {
-        self.seed = seed
-        self.options = options
-        var random = Xoshiro256(seed: seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
-        swarm = Swarm(random: &random, options: options, standbyOf: primary)
-        networkRandom = random.split()
-        diskRandom = random.split()
-        faultRandom = random.split()
-        clientRandom = random.split()
-        sampleRandom = random.split()
-        fragileNode = Int(random.below(UInt64(swarm.nodes)))
-        browserRandom = random.split()
-        redisRandom = random.split()
-        let shape = swarm
-        nodes = (0..<shape.nodes + shape.spares).map { SimulatedNode(index: $0, isSpare: $0 >= shape.nodes) }
-        firstLevel = Simulation.firstLevel(seed, options)
-        for node in nodes where !node.isSpare { node.supportedLevel = firstLevel }
-        network = Network(count: nodes.count)
-        oracle = Oracle(partitions: swarm.partitions, keyPartitions: swarm.keyPartitions, nodes: nodes.count)
-        trace = Trace(isKept: options.isTraced)
-        core = Array(nodes.indices)
+    init(_ scenario: Scenario, _ swarm: Swarm, trace: ((String) -> Void)? = nil) {
+        self.scenario = scenario
+        self.swarm = swarm
+        self.trace = Trace(output: trace)
+        random = Xoshiro256(seed: scenario.seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
+        (clientRandom, browserRandom, redisRandom) = (random.split(), random.split(), random.split())
+        // Shards add their index to the seed, so with nearby seeds, both regions would draw the same relay ids.
+        let seeds = (first: random.next(), second: random.next(), link: random.next())
+        clusters = [SimulatedCluster(self, swarm, seed: seeds.first, name: scenario.has(.standby) ? "east" : "")]
+        guard scenario.has(.standby) else { return }
+        clusters.append(SimulatedCluster(self, Swarm(scenario, standbyOf: swarm), seed: seeds.second, name: "west"))
+        regions = RegionPair(self, seed: seeds.link)
     }
-
-    /// Ten times what the busiest seeds need, for every ten nodes.
-    private var mostEvents: UInt64 { 2_000_000 * UInt64((swarm.nodes + 9) / 10) }
 
     // MARK: Time
 
-    func schedule(_ event: Event, after interval: Interval) { queue.push(event, at: now + interval) }
-
-    func schedule(_ node: SimulatedNode, _ event: NodeEvent, after interval: Interval) {
-        queue.push(.node(node.index, life: node.life, event), at: now + interval)
+    func schedule(_ event: NodeEvent, at node: SimulatedNode, life: UInt32, time: Instant) {
+        queue.push(.node(node, life: life, event), at: time)
     }
 
     func after(_ interval: Interval, _ body: @escaping () -> Void) { queue.push(.call(body), at: now + interval) }
 
-    /// Runs events until `end`, or until something has failed.
-    func run(until end: Instant) {
+    /// For the steps of clients, which wait while clients rest.
+    func afterRest(_ interval: Interval, _ body: @escaping () -> Void) {
+        after(interval) { [unowned self] in if isResting { postponed?.append(body) } else { body() } }
+    }
+
+    var isResting: Bool { postponed != nil }
+
+    /// Runs events for this long, or until something has failed.
+    func run(for interval: Interval) {
+        let end = now + interval
+        // Ten times what the busiest seeds need, for every ten nodes.
+        let mostEvents = 5_000_000 * UInt64((swarm.nodes + 9) / 10)
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
-            if trace.events > mostEvents {
-                return fail("more than \(mostEvents) events: probably a livelock")
-            }
+            if handled % 1000 == 0 { onProgress() }
+            handled += 1
+            if handled > mostEvents { return fail("more than \(mostEvents) events: probably a livelock") }
             switch event {
             case .call(let body):
                 trace.note(1, time.nanoseconds)
                 body()
-            case .node(let index, let life, let event):
-                let node = nodes[index]
+            case .node(let node, let life, let event):
                 guard node.life == life else { continue }
-                if node.isPaused {
-                    node.deferred.append(event)
-                } else {
-                    handle(event, at: node)
-                }
+                if node.isPaused { node.deferred.append(event) } else { node.cluster.handle(event, at: node) }
             }
         }
         if failures.isEmpty { now = max(now, end) }
+    }
+
+    /// Runs until `condition` holds. Fails the run if that takes longer than `limit`.
+    @discardableResult
+    func wait(_ limit: Interval, _ what: String, _ condition: () -> Bool) -> Bool {
+        let end = now + limit
+        while failures.isEmpty, now < end {
+            if condition() { return failures.isEmpty }
+            run(for: .milliseconds(50))
+        }
+        guard failures.isEmpty else { return false }
+        let states = clients.filter { !$0.state.isEmpty }.map { "client \($0.number): \($0.state)" }
+        let lines = clusters.map { $0.describe() } + states
+        fail("\(what): not within \(limit.seconds) virtual seconds\n\(lines.joined(separator: "\n"))")
+        return false
     }
 
     func fail(_ text: String) {
@@ -132,81 +123,62 @@ package final class Simulation {
         if failures.count < 20 { failures.append(text) }
     }
 
+    // MARK: Clients
+
+    func add(_ client: Client, after delay: Interval = .zero) {
+        clients.append(client)
+        after(delay) { client.begin() }
+    }
+
+    /// The cluster that takes writes. Of two that do, it is the one that will remain.
+    var primary: SimulatedCluster { regions?.primary ?? clusters[0] }
+
+    /// Where a client's next connection goes. Some go to the standby, until the final checks begin.
+    func chooseCluster() -> SimulatedCluster {
+        regions?.isSettled == false && clientRandom.chance(1, in: 2) ? clientRandom.pick(clusters) : primary
+    }
+
+    /// Lets the oracles see all entries that are committed anywhere.
+    func examineLogs() {
+        for cluster in clusters { for node in cluster.nodes { cluster.oracle.examine(node) } }
+    }
+
+    func mayBeginEpoch(_ room: RoomName) -> Bool { mayHaveLostWrites || swarm.mayEnd(room.description) }
+
     // MARK: The run
 
-    /// Runs the whole seed.
     package func run() -> SimulationResult {
-        if options.hasStandby {
-            RegionSimulation(primary: self).run()
-            return result()
-        }
-        for node in nodes where !node.isOutside { start(node) }
-        run(until: now + .milliseconds(400))
-        if seed % 4 == 1, !options.rollsBack { injectWhileAsleep() }
-        makeClients()
-        if options.rollsBack { for node in nodes { takeImage(of: node) } }
-        scheduleUpgrade()
-        scheduleFault()
-        run(until: now + swarm.faultPhase)
+        for cluster in clusters { cluster.begin() }
+        run(for: .milliseconds(regions == nil ? 400 : 1200))
+        if scenario.has(.idle), random.chance(1, in: 3) { rest() }
+        for client in Workload.clients(of: self) { add(client, after: clientRandom.microseconds(0...50_000)) }
+        for cluster in clusters { cluster.beginFaults() }
+        regions?.beginFaults()
+        run(for: swarm.faultPhase / 2)
+        if scenario.has(.idle) { rest() }
+        run(for: swarm.faultPhase / 2)
         isFaultPhase = false
-        if failures.isEmpty { finish() }
-        for node in nodes { noteCounters(node) }
-        return result()
+        if scenario.has(.restoredMajority), failures.isEmpty { MajorityRestore(of: random.pick(clusters)).run() }
+        if failures.isEmpty { FinalChecks(self).run() }
+        for cluster in clusters { for node in cluster.nodes { cluster.noteCounters(node) } }
+
+        var result = SimulationResult(failures: failures)
+        (result.sometimes, result.traceHash, result.events) = (sometimes, trace.hash, trace.events)
+        result.acknowledged = messages.acknowledgedCount
+        result.virtualMilliseconds = (now - Simulation.start).milliseconds
+        result.shape = clusters.map(\.swarm.shape).joined(separator: "; standby: ")
+        return result
     }
 
-    private func result() -> SimulationResult {
-        SimulationResult(
-            seed: seed,
-            options: options,
-            failures: failures,
-            sometimes: sometimes,
-            traceHash: trace.hash,
-            events: trace.events,
-            records: history.records.count,
-            acknowledged: oracle.acknowledged,
-            virtualTime: now - Instant(nanoseconds: 1_000_000_000),
-            abandoned: nodes.count(where: \.isAbandoned),
-            wasChanging: wasChanging,
-            trace: trace.lines,
-            shape: """
-                \(swarm.nodes) + \(swarm.spares) nodes, \(swarm.partitions) partitions, \(swarm.shards) shards, \
-                RF \(swarm.replicationFactor), \
-                faults \(swarm.faults.map { "\($0)" }.joined(separator: " ")), \
-                operations \(swarm.operations.map { "\($0)" }.joined(separator: " "))
-                """
-        )
-    }
-}
-
-/// The outcome of one seed's run.
-package struct SimulationResult: Sendable {
-    package var seed: UInt64
-    package var options: SimulationOptions
-    /// Violated guarantees. Empty if the run passed.
-    package var failures: [String]
-    package var sometimes: SometimesCounts
-    /// Equal for two runs of the seed.
-    package var traceHash: UInt64
-    package var events: UInt64
-    package var records: Int
-    package var acknowledged: Int
-    package var virtualTime: Interval
-    /// Nodes that a liveness run left broken, and whether changes of membership were in progress then.
-    package var abandoned: Int
-    package var wasChanging: Bool
-    /// Empty unless tracing is on.
-    package var trace: [String]
-    /// The parameters drawn from the seed.
-    package var shape: String
-
-    package var isGood: Bool { failures.isEmpty }
-
-    /// What to print about a failed seed: what broke, and how to reproduce it.
-    package var report: String {
-        """
-        seed \(seed) (\(shape)):
-        \(failures.joined(separator: "\n"))
-        replay: \(options.replayCommand(seed: seed))
-        """
+    /// Clients and faults rest until a node falls asleep. Then a fault wakes it.
+    private func rest() {
+        postponed = []
+        func isAnyAsleep() -> Bool { clusters.flatMap(\.nodes).contains { $0.brokers.first?.isAsleep == true } }
+        for _ in 0..<60 where !isAnyAsleep() { run(for: .milliseconds(50)) }
+        run(for: random.milliseconds(0...400))
+        let wasAsleep = isAnyAsleep()
+        if random.pick(clusters).injectFault(), wasAsleep { sometimes.note(.faultWhileAsleep) }
+        run(for: random.milliseconds(0...400))
+        for body in postponed.take() ?? [] { after(random.milliseconds(0...20), body) }
     }
 }

@@ -6,151 +6,144 @@ import Primitives
 import Raft
 import Rooms
 
-/// The shape of one run, drawn from its seed: cluster, limits, timers, which faults and operations take part.
+/// The shape of one cluster and its workload, drawn from the seed: sizes, limits and timers. The draws do not depend on
+/// the scenario's features and faults, so that a scenario keeps its shape while it shrinks.
 struct Swarm {
+    static let bestEffortRoom = "be:a"
+
     var nodes: Int
     /// Nodes that may join later.
-    var spares = 0
+    var spares: Int
     var partitions: Int
     /// Partitions of Redis keys, numbered after the room partitions.
-    var keyPartitions = 0
+    var keyPartitions: Int { broker.keyPartitions }
     var allPartitions: Int { partitions + keyPartitions }
     /// Shard counts that nodes cycle through, moving to the next on a restart.
     var shards: [Int]
     var replicationFactor: Int
-    var namespaces: NamespaceTable
-    var rooms: [String]
+    /// The feature level of the binaries with which the cluster is founded.
+    var firstLevel: UInt16
+    /// The scenario's repeated faults, as far as this cluster can suffer them.
     var faults: [Fault]
-    var operations: [Operation]
     /// The typical time between faults.
     var faultSpacing: Interval
     var faultPhase: Interval
     var tick: Interval
     var latency: Interval
     var syncTime: Interval
-    var publishers: Int
-    var subscribers: Int
-    var publishSpacing: Interval
-    var payload: Int
-    var log = LogSettings()
+    var log: LogSettings
     /// Nodes, partitions and seeds are filled in per node.
     var broker: BrokerSettings
-
     /// A majority of the clocks is correct at all times, so TTLs are accurate despite clock jumps.
     var agreesOnTime: Bool
 
-    init(random: inout Xoshiro256, options: SimulationOptions, standbyOf primary: Swarm?) {
-        nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
-        let needsThree = options.isLiveness || options.planted != nil || options.changesLog || options.rollsBack
-        if needsThree { nodes = max(nodes, 3) }
-        partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
-        if options.hasStandby { partitions = primary?.partitions ?? min(partitions, 4) }
-        let isSharded = partitions > 1 && random.chance(1, in: 4)
-        // Draw from a copy of the generator, so that the rest of the seed's run is unaffected.
-        var aside = random
-        shards = isSharded || aside.chance(1, in: 6) ? (0..<5).map { _ in aside.pick([1, 2, 2, 3, 3, 8, 70]) } : [1]
-        replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
-        if needsThree { replicationFactor = 3 }
-        namespaces = primary?.namespaces ?? Swarm.drawNamespaces(&random)
-        rooms = primary?.rooms ?? Swarm.drawRooms(&random)
+    /// The stored rooms.
+    var rooms: [String]
+    var publishers: Int
+    var subscribers: Int
+    var kinds: [Publisher.Kind]
+    var habits: [Habit]
+    var publishSpacing: Interval
+    var payload: Int
 
-        faults = Fault.allCases.filter { $0 != .rollBack && $0 != .cloneDisk && random.chance(1, in: 2) }
-        operations = Operation.allCases.filter { _ in random.chance(2, in: 3) }
-        if nodes == 1 { faults.removeAll { $0.isBetweenNodes } }
-        if replicationFactor < 3 || nodes < 3 { faults.removeAll { $0 == .bitFlip } }
+    /// What clients do now and then.
+    enum Habit: CaseIterable { case resubscribe, readSlowly, restartProducer }
+
+    init(_ scenario: Scenario, standbyOf primary: Swarm? = nil) {
+        var random = Xoshiro256(seed: SplitMix64.mix(primary == nil ? scenario.seed : ~scenario.seed) &+ 1)
+        nodes = random.pick([1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7])
+        replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
+        if scenario.faults.contains(where: Swarm.needingMajority.contains) {
+            (nodes, replicationFactor) = (max(nodes, 3), 3)
+        }
+        spares = random.pick([1, 1, 2, 3]) * (scenario.has(.join) ? 1 : 0)
+        partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
+        shards = (0..<5).map { _ in random.pick([1, 2, 2, 3, 3, 8, 70]) }
+        if random.chance(2, in: 3) { shards = [1] }
+        if scenario.has(.standby) {
+            (partitions, shards) = (primary?.partitions ?? min(partitions, 4), shards.map { min($0, 3) })
+        }
+        let oldest = scenario.has(.standby) ? FeatureLevel.standby : FeatureLevel.initial
+        firstLevel = max(oldest, UInt16(random.pick(1...Int(FeatureLevel.newest) - 1)))
+        // Either region may be upgraded first.
+        if !scenario.has(.upgrade) || primary?.firstLevel ?? 0 == oldest && random.chance(1, in: 3) {
+            firstLevel = FeatureLevel.newest
+        }
+
+        faults = scenario.faults.filter(\.isRepeated)
+        if nodes == 1 { faults.removeAll(where: \.isBetweenNodes) }
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
-        // A one-hour jump exceeds the lifetime of idempotency keys, so these runs cannot guarantee deduplication.
-        if faults.contains(.clockJump), !agreesOnTime {
-            operations.removeAll { $0 == .keyedPublish }
-            // Also, messages that one owner reported as expired could reappear under an owner whose clock is behind.
-            rooms.removeAll { $0.hasPrefix("short:") }
+        if !agreesOnTime, scenario.has(.standby) { faults.removeAll { $0 == .clockJump } }
+        faultSpacing = .milliseconds(random.pick([150, 300, 600, 900]))
+        faultPhase = .milliseconds(random.pick([3000, 4000, 6000]))
+        // A clone takes 4 s to conclude that its original is running, and a switch-over needs all groups of both
+        // clusters to work at the same time.
+        if scenario.has(.clonedDisk) || scenario.has(.standby) {
+            (faultSpacing, faultPhase) = (faultSpacing * 2, faultPhase + .seconds(2))
         }
-        if !operations.contains(where: { $0.rawValue <= Operation.stampedPublish.rawValue }) {
-            operations.append(.stampedPublish)
-        }
-        switch options.planted {
-        case .skipFsync: Swarm.add([.powerCut, .blackout], to: &faults)
-        case .countOldTerm: Swarm.add([.leaderChurn, .slowLink, .oneWay, .kill], to: &faults)
-        case .forgetProducers:
-            Swarm.add([.kill, .leaderChurn], to: &faults)
-            Swarm.add([.stampedPublish], to: &operations)
-        case .serveBeforeNoop:
-            Swarm.add([.leaderChurn, .kill, .slowLink, .pause], to: &faults)
-            Swarm.add([.readHead], to: &operations)
-        case .ignoreDamage: Swarm.add([.bitFlip, .kill], to: &faults)
-        case .trustOldDisk, .trustCopy, .readAheadOfLog, .stampOnArrival, .ignoreReplay, nil: break
-        }
-        // No node may leave between an image and its use.
-        if options.rollsBack {
-            faults = [.rollBack, .rollBack, .cloneDisk, .kill, .pause, .isolate, .split, .slowLink]
-            // With other faults, a clone's original would rarely stay up long enough for the clone to be refused.
-            if random.chance(1, in: 4) { faults = [.cloneDisk, .slowLink] }
-        }
-        if options.planted == nil, faults.contains(.join) { spares = random.pick([1, 1, 2, 3]) }
-        faultSpacing = random.pick([.milliseconds(150), .milliseconds(300), .milliseconds(600)])
-        // A clone takes 4 s to conclude that its original is running.
-        let phases: [UInt64] = options.rollsBack ? [4000, 8000] : [3000, 4000, 6000]
-        faultPhase = options.faultPhase ?? .milliseconds(random.pick(phases))
         tick = random.pick([.milliseconds(10), .milliseconds(20)])
         latency = random.pick([.microseconds(100), .microseconds(500), .milliseconds(2), .milliseconds(5)])
         syncTime = random.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])
-        publishers = random.pick(2...7)
-        subscribers = random.pick(1...6)
+        log = Swarm.drawLog(&random)
+
+        let namespaces = Swarm.drawNamespaces(&random)
+        rooms = Swarm.drawRooms(&random)
+        (publishers, subscribers) = (random.pick(2...7), random.pick(1...6))
+        kinds = [.plain, .keyed, .stamped].filter { _ in random.chance(2, in: 3) }
+        habits = Habit.allCases.filter { _ in random.chance(2, in: 3) }
         publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = random.pick([8, 40, 300])
-        log = Swarm.drawLog(&random)
-        broker = Swarm.drawBroker(&random, from: Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces))
-        if operations.contains(.keys) { keyPartitions = 1 }
-        broker.keyPartitions = keyPartitions
-        broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
-        broker.waiterLease = random.pick([.milliseconds(300), .milliseconds(1500)])
-        if options.planted == nil, random.chance(1, in: 3) { broker.keyAck = .owner }
-        broker.controlInterval = random.pick([.milliseconds(40), .milliseconds(200)])
-        broker.replaceAfter = random.pick([.milliseconds(700), Simulation.longAway])
-        broker.takeNameAfter = .milliseconds(300)
-        broker.parallelSyncs = random.pick([1, 2, 8])
-        broker.transferRate = random.pick([20_000, 1 << 20, 64 << 20])
-        broker.catchUpEntries = random.pick([0, 4, 64])
-        // Evict only keys with a TTL. The keys whose histories are checked have none.
-        if random.chance(1, in: 3) {
-            let policy: KeyspaceConfiguration.MemoryPolicy = random.pick([
-                .volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL,
-            ])
-            broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: policy)
+
+        let defaults = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
+        broker = Swarm.drawBroker(&random, from: defaults)
+        drawKeys(&random, scenario)
+        if scenario.has(.standby) { drawRegion(&random, primary) }
+        if scenario.has(.lifecycle) { broker.lifecycleRoom = LifecycleCheck.room }
+        if !keepsTime {
+            // A one-hour jump exceeds the lifetime of idempotency keys, so these runs cannot guarantee deduplication.
+            kinds.removeAll { $0 == .keyed }
+            // Also, messages that one owner reported as expired could reappear under an owner whose clock is behind.
+            rooms.removeAll { $0.hasPrefix("short:") }
         }
-        // With long leases, promises are still open when elections begin.
-        broker.leasePromise = .milliseconds(random.pick([20, 20, 100, 250]))
-        // Depending on this argument count, all commands, most writes or no commands count as slow.
-        broker.slowElements = random.pick([2, 3, 20_000, 20_000])
-        broker.longApplyBytes = random.pick([1, 200, 2048])
-        broker.pendingBytes = aside.pick([4 << 10, 64 << 20, 64 << 20])
-        broker.link = LinkLimits(capacity: aside.pick([2 << 10, 64 << 20, 64 << 20]))
-        broker.link.smallPayload = 1
-        if options.hasLocks { prepareForLocks(&random) }
-        if options.hasStandby { prepareForRegions(&random, isStandby: primary != nil) }
-        if let count = options.productionNodes { useProductionSettings(nodes: count) }
+        if kinds.isEmpty { kinds = [.stamped] }
     }
 
-    private mutating func useProductionSettings(nodes count: Int) {
-        (nodes, spares, shards, replicationFactor, agreesOnTime) = (count, 0, [1], 3, true)
+    /// A cluster of this size with the default settings, and one room.
+    init(productionNodes count: Int, seed: UInt64) {
+        self.init(Scenario(seed: seed, only: []))
+        (nodes, shards, replicationFactor, agreesOnTime) = (count, [1], 3, true)
         // About ten for each node, as `cluster.partitions` advises.
-        (partitions, keyPartitions) = (1, 0)
+        partitions = 1
         while partitions < 8 * count { partitions *= 2 }
-        (faults, operations, rooms) = ([], [.stampedPublish, .subscribe], ["room-0"])
+        (habits, rooms) = ([], ["room-0"])
         (tick, latency, syncTime) = (.milliseconds(20), .microseconds(500), .milliseconds(1))
         (publishSpacing, payload, log) = (.milliseconds(10), 128, LogSettings())
         // Simulated disks are in memory.
         log.walFileSize = 256 << 10
-        broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
+        broker = Swarm.defaultBroker(nodes, partitions, replicationFactor, broker.hub.namespaces)
         broker.keyPartitions = 0
     }
 
-    private mutating func prepareForRegions(_ random: inout Xoshiro256, isStandby: Bool) {
-        (keyPartitions, broker.keyPartitions) = (1, 1)
-        shards = shards.map { min($0, 3) }
-        // A switch-over needs all groups of both clusters to work at the same time.
-        faultSpacing = faultSpacing * random.pick([1, 2, 4])
-        (broker.region.startsAsStandby, broker.region.address) = (isStandby, isStandby ? "west" : "east")
+    private mutating func drawKeys(_ random: inout Xoshiro256, _ scenario: Scenario) {
+        broker.keyPartitions = [Feature.keys, .scripts, .mirrors, .locks].contains(where: scenario.has) ? 1 : 0
+        if scenario.has(.mirrors) { broker.mirrors = [MirrorSettings(prefix: [], room: MirrorCheck.room)] }
+        broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
+        broker.waiterLease = random.pick([.milliseconds(300), .milliseconds(1500)])
+        if random.chance(1, in: 3) { broker.keyAck = .owner }
+        // Evict only keys with a TTL. The keys whose histories are checked have none, except for locks.
+        let policies: [KeyspaceConfiguration.MemoryPolicy] = [.volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL]
+        if random.chance(1, in: 3) { broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: random.pick(policies)) }
+        // Depending on this argument count, all commands, most writes or no commands count as slow.
+        broker.slowElements = random.pick([2, 3, 20_000, 20_000])
+        guard scenario.has(.locks) else { return }
+        (broker.keyAck, broker.keyMemory) = (.quorum, MemoryLimit())
+        broker.slowElements = LockClient.slowArguments
+        // Leaves a log to replay.
+        (broker.snapshotEntries, broker.snapshotBytes, broker.cleanup) = (1000, 64 << 20, .seconds(3))
+    }
+
+    private mutating func drawRegion(_ random: inout Xoshiro256, _ primary: Swarm?) {
+        broker.region.address = primary == nil ? "east" : "west"
         broker.region.retainedBytes = random.pick([0, 5000, 1 << 30, 1 << 30])
         broker.region.batchBytes = random.pick([1000, 256 << 10])
         broker.region.windowBytes = random.pick([4000, 8 << 20])
@@ -159,21 +152,30 @@ struct Swarm {
         broker.region.silenceLimit = .seconds(1)
         broker.region.streamTimeout = .milliseconds(random.pick([1200, 5000]))
         broker.region.switchOverTimeout = .milliseconds(random.pick([2000, 4000]))
+        guard let primary else { return }
+        broker.region.startsAsStandby = true
+        (rooms, faultPhase, broker.hub.namespaces) = (primary.rooms, primary.faultPhase, primary.broker.hub.namespaces)
+        (broker.keyAck, broker.keyMemory) = (primary.broker.keyAck, primary.broker.keyMemory)
+        broker.hub.requestTimeout = primary.broker.hub.requestTimeout
     }
 
+    /// These are only survived by a majority that they have spared.
+    private static let needingMajority: [Fault] = [.bitFlip, .restoredDisk, .clonedDisk, .permanent, .changedLog]
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
-    /// No fault makes owners disagree on the time by more than a few milliseconds.
-    var keepsExactTime: Bool { faults.allSatisfy { Swarm.timelyFaults.contains($0) } }
 
-    private mutating func prepareForLocks(_ random: inout Xoshiro256) {
-        (keyPartitions, broker.keyPartitions) = (1, 1)
-        (broker.keyAck, broker.keyMemory) = (.quorum, MemoryLimit())
-        broker.slowElements = LockClient.slowArguments
-        // Leaves a log to replay.
-        (broker.snapshotEntries, broker.snapshotBytes, broker.cleanup) = (1000, 64 << 20, .seconds(3))
-        guard random.chance(2, in: 3) else { return }
-        faults = Swarm.timelyFaults.filter { nodes > 1 || !$0.isBetweenNodes }
-        faultSpacing = .milliseconds(900)
+    /// No fault makes owners disagree on the time by more than a few milliseconds.
+    var keepsExactTime: Bool { faults.allSatisfy(Swarm.timelyFaults.contains) }
+    /// The log's time is right, give or take a network delay.
+    var keepsTime: Bool { agreesOnTime || !faults.contains(.clockJump) }
+    var restoresDisks: Bool { faults.contains(.restoredDisk) || faults.contains(.clonedDisk) }
+
+    var partitionIDs: [PartitionID] { (0..<UInt32(allPartitions)).map { PartitionID($0) } }
+
+    func partition(of room: RoomName) -> PartitionID { broker.hub.map.partition(of: room) }
+
+    var shape: String {
+        "\(nodes) + \(spares) nodes, \(partitions) partitions, \(shards) shards, RF \(replicationFactor), "
+            + "level \(firstLevel)"
     }
 
     /// Only its expiring messages keep the room alive, so it can be deleted and recreated with a new epoch.
@@ -181,10 +183,6 @@ struct Swarm {
 
     /// Such a room is only published to and read, so that it really gets deleted.
     func isLonely(_ room: String) -> Bool { mayEnd(room) && room.utf8.last! % 2 == 0 }
-
-    private static func add<T: Equatable>(_ wanted: [T], to list: inout [T]) {
-        for value in wanted where !list.contains(value) { list.append(value) }
-    }
 
     private static func drawNamespaces(_ random: inout Xoshiro256) -> NamespaceTable {
         NamespaceTable([
@@ -276,16 +274,18 @@ struct Swarm {
         settings.cleanup = .milliseconds(random.pick([100, 500, 3000]))
         settings.sweepBytes = random.pick([300, 5000, 8 << 20])
         settings.moveBytes = random.pick([1, 300, 128 << 10])
+        settings.controlInterval = random.pick([.milliseconds(40), .milliseconds(200)])
+        settings.replaceAfter = random.pick([.milliseconds(700), SimulatedCluster.longAway])
+        settings.takeNameAfter = .milliseconds(300)
+        settings.parallelSyncs = random.pick([1, 2, 8])
+        settings.transferRate = random.pick([20_000, 1 << 20, 64 << 20])
+        settings.catchUpEntries = random.pick([0, 4, 64])
+        // With long leases, promises are still open when elections begin.
+        settings.leasePromise = .milliseconds(random.pick([20, 20, 100, 250]))
+        settings.longApplyBytes = random.pick([1, 200, 2048])
+        settings.pendingBytes = random.pick([4 << 10, 64 << 20, 64 << 20])
+        settings.link = LinkLimits(capacity: random.pick([2 << 10, 64 << 20, 64 << 20]))
+        settings.link.smallPayload = 1
         return settings
-    }
-}
-
-extension Fault {
-    /// Needs a second node.
-    var isBetweenNodes: Bool {
-        switch self {
-        case .split, .isolate, .oneWay, .blackhole, .reset, .slowLink, .swizzle, .leaderChurn, .resign: true
-        default: false
-        }
     }
 }

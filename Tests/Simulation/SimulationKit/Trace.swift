@@ -1,24 +1,23 @@
 import Primitives
 
-/// A hash of a run's events and, optionally, their text. Two runs of a seed must have the same hash.
-struct Trace {
+/// A hash of a run's events and, optionally, their text. Two runs of a scenario must have the same hash.
+final class Trace {
     private(set) var hash: UInt64 = 0
     private(set) var events: UInt64 = 0
-    let isKept: Bool
-    private(set) var lines: [String] = []
+    private let output: ((String) -> Void)?
 
-    init(isKept: Bool) { self.isKept = isKept }
+    init(output: ((String) -> Void)?) { self.output = output }
 
-    mutating func note(_ a: UInt64, _ b: UInt64 = 0, _ c: UInt64 = 0) {
+    func note(_ a: UInt64, _ b: UInt64 = 0, _ c: UInt64 = 0) {
         events += 1
         hash = SplitMix64.mix(hash ^ SplitMix64.mix(a &+ 0x9e37 &* SplitMix64.mix(b &+ 0x79b9 &* c)))
     }
 
-    mutating func line(_ time: Instant, _ text: () -> String) {
-        guard isKept else { return }
+    func line(_ time: Instant, _ text: () -> String) {
+        guard let output else { return }
         let microseconds = time.nanoseconds / 1000
         let digits = String(microseconds % 1_000_000)
         let padding = String(repeating: "0", count: 6 - digits.count)
-        lines.append("\(microseconds / 1_000_000).\(padding)\(digits) \(text())")
+        output("\(microseconds / 1_000_000).\(padding)\(digits) \(text())")
     }
 }

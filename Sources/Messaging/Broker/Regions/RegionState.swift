@@ -24,7 +24,7 @@ package struct RegionState: Equatable, Sendable {
     /// This generation began with a forced promotion.
     package var wasForced = false
     /// This standby has data that its primary lacks. It keeps them, and copies nothing more.
-    var hasConflict = false
+    package var hasConflict = false
     /// The standby's revision when it last asked for a hand-over.
     var peerRevision: UInt64 = 0
     /// The revision of the primary's records that this cluster has copied in this generation.

@@ -5,12 +5,11 @@ import Raft
 /// Polls readiness like a load balancer. A node must not be ready before its Redis keys reflect every entry that was
 /// committed when it started.
 final class ReadinessProbe: Client {
-    /// By node.
-    private var starts: [Int: (life: UInt32, committed: LogIndex)] = [:]
+    private var starts: [ObjectIdentifier: (life: UInt32, committed: LogIndex)] = [:]
 
     override func begin() {
         guard simulation.isFaultPhase else { return }
-        for node in simulation.nodes where node.isRunning { probe(node) }
+        for node in simulation.clusters.flatMap(\.nodes) where node.isRunning { probe(node) }
         after(.milliseconds(10)) { [unowned self] in begin() }
     }
 
@@ -18,8 +17,8 @@ final class ReadinessProbe: Client {
         let group = GroupID(partition: PartitionID(UInt32(simulation.swarm.partitions)))
         var isReady: Bool { node.brokers.allSatisfy { $0.status().readiness == .ready } }
         guard let raft = node.brokers.lazy.compactMap({ $0.raftNode(group) }).first else { return }
-        guard let start = starts[node.index], start.life == node.life else {
-            starts[node.index] = (node.life, isReady ? 0 : raft.commitIndex)
+        guard let start = starts[ObjectIdentifier(node)], start.life == node.life else {
+            starts[ObjectIdentifier(node)] = (node.life, isReady ? 0 : raft.commitIndex)
             return
         }
         if raft.appliedIndex < min(start.committed, raft.commitIndex), !raft.isFaulty, isReady {

@@ -1,6 +1,7 @@
 /// Coverage events: situations that some runs must reach, or the simulation proves less than it seems to. Each run
 /// counts them, and the tests assert that each occurs for at least one seed.
 package enum Sometimes: String, CaseIterable, Sendable {
+    case faultInjected = "fault injected"
     case ownerChanged = "owner changed"
     case ownerChangedInFlight = "owner changed with publishes in flight"
     case leadershipReturned = "leadership went back to the preferred owner"
@@ -89,11 +90,25 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case caughtUp = "a node whose disk went back in time caught up"
     case copyRefused = "a process on a cloned disk was refused"
     case copyTookOver = "a process on a cloned disk took the place of its original"
+    case conflictReported = "a standby reported that the primary lacks data"
+    case nodeAbandoned = "a node stayed broken"
+    case abandonedWhileChanging = "a node stayed broken during a change of membership"
+    case continuedEpoch = "a position from before a loss was still valid"
+    case firstMessageHeard = "a Redis subscriber got the first messages of a room"
+    case presenceExact = "presence found exact"
+    case tablesExact = "a client's table found exact"
+    case mirrorExact = "the mirror found to have the keys"
+    case scheduleReleased = "scheduled message published"
+    case keyAnswered = "command on a key answered"
+    case lockTaken = "lock taken"
+    case webhookDelivered = "webhook delivered"
+    case revokedUserClosed = "connection of a revoked user closed"
+    case backupRestored = "backup restored and compared"
 }
 
 /// How often each coverage event occurred.
-package struct SometimesCounts: Equatable, Sendable {
-    package private(set) var counts = [Int](repeating: 0, count: Sometimes.allCases.count)
+package struct SometimesCounts: Codable, Sendable {
+    private var counts = [Int](repeating: 0, count: Sometimes.allCases.count)
 
     package init() {}
 
@@ -109,7 +124,6 @@ package struct SometimesCounts: Equatable, Sendable {
     /// What never happened.
     package var missing: [Sometimes] { Sometimes.allCases.filter { self[$0] == 0 } }
 
-    private static func slot(_ event: Sometimes) -> Int {
-        Sometimes.allCases.firstIndex(of: event) ?? 0
-    }
+    /// The case's place. Searching `allCases` would compare strings.
+    private static func slot(_ event: Sometimes) -> Int { Int(unsafeBitCast(event, to: UInt8.self)) }
 }

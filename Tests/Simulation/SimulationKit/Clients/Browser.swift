@@ -32,7 +32,6 @@ final class Browser: Client, StreamClient {
     private(set) var last: UInt64?
     /// The gap announced since the subscribe request.
     private var gap: (from: UInt64, to: UInt64)?
-    private var isStopped = false
     private var slowUntil = Instant.zero
 
     init(_ simulation: Simulation, room: String, isStuck: Bool = false) {
@@ -43,8 +42,17 @@ final class Browser: Client, StreamClient {
     }
 
     override func begin() { step() }
-    override func windDown() { isStopped = true }
     var isSubscribed: Bool { phase == .subscribed }
+    override var state: String {
+        "browser in \(room), \(phase) at \(last ?? 0) of \(simulation.primary.lastOffset(of: room))"
+    }
+
+    override func check(in cluster: SimulatedCluster) {
+        guard !isStuck else { return }
+        simulation.wait(.seconds(60), "browser \(number) reaches the head") {
+            isSubscribed && last ?? 0 >= cluster.lastOffset(of: room)
+        }
+    }
 
     private var random: Xoshiro256 {
         get { simulation.browserRandom }
@@ -52,12 +60,12 @@ final class Browser: Client, StreamClient {
     }
 
     private func step() {
-        guard !isStuck || !isStopped else { return leave() }
+        guard !isStuck || !isStopped else { return moveAway() }
         if phase == .away {
             dial()
-        } else if !isStopped, simulation.swarm.operations.contains(.resubscribe), random.chance(1, in: 20) {
-            leave()
-        } else if !isStopped, simulation.swarm.operations.contains(.slowSubscriber), random.chance(1, in: 10) {
+        } else if !isStopped, simulation.swarm.habits.contains(.resubscribe), random.chance(1, in: 20) {
+            moveAway()
+        } else if !isStopped, simulation.swarm.habits.contains(.readSlowly), random.chance(1, in: 10) {
             slowUntil = simulation.now + random.milliseconds(20...400)
         } else if !isStopped, let connection, random.chance(1, in: 40) {
             drain(connection)
@@ -67,11 +75,11 @@ final class Browser: Client, StreamClient {
 
     /// Briefly drains the node's clients.
     private func drain(_ connection: Connection) {
-        simulation.atEdge(of: connection, after: .zero) {
+        connection.atEdge(after: .zero) {
             $0.browsers.retire()
             _ = $0.browsers.move(.max)
         }
-        simulation.atEdge(of: connection, after: random.milliseconds(5...100)) { $0.browsers.serve() }
+        connection.atEdge(after: random.milliseconds(5...100)) { $0.browsers.serve() }
     }
 
     var readingPause: Interval {
@@ -89,7 +97,7 @@ final class Browser: Client, StreamClient {
         response = HTTPResponseParser()
         frames = FrameParser(role: .client, maxMessageSize: 1 << 20)
         rest = []
-        simulation.atEdge(of: connection, after: random.microseconds(20...1500)) {
+        connection.atEdge(after: random.microseconds(20...1500)) {
             made.accepted(by: $0.browsers.accept(made, isShort: false, isLast: false))
         }
         var request: [UInt8] = []
@@ -101,11 +109,11 @@ final class Browser: Client, StreamClient {
         )
         made.submit(request)
         say(#"{"id":1,"connect":{}}"#)
-        after(.seconds(3)) { [unowned self] in if stream === made, phase != .subscribed { leave() } }
+        after(.seconds(3)) { [unowned self] in if stream === made, phase != .subscribed { moveAway() } }
     }
 
     /// Disconnects, with or without a close frame.
-    private func leave() {
+    override func moveAway() {
         guard let stream else { return }
         let made = stream.connection
         if random.chance(1, in: 2) {
@@ -115,7 +123,7 @@ final class Browser: Client, StreamClient {
         }
         ended(stream)
         made.leave()
-        simulation.atEdge(of: made, after: random.milliseconds(1...300)) { _ in stream.peerIsGone() }
+        made.atEdge(after: random.milliseconds(1...300)) { _ in stream.peerIsGone() }
     }
 
     override func disconnected(_ connection: Connection) {
@@ -149,7 +157,7 @@ final class Browser: Client, StreamClient {
                 return
             }
             // The node is draining or shutting down.
-            guard head.status == .switchingProtocols else { return leave() }
+            guard head.status == .switchingProtocols else { return moveAway() }
             do throws(ClientHandshakeError) {
                 _ = try ClientHandshake.check(head, key: key, sha1: SimulatedLoop.digest)
             } catch {
@@ -178,7 +186,7 @@ final class Browser: Client, StreamClient {
                 return simulation.fail("browser \(number) got invalid JSON")
             }
             for message in messages where stream != nil { handle(message) }
-        case .close: leave()
+        case .close: moveAway()
         case .binary, .ping, .pong: simulation.fail("browser \(number) got a frame of kind \(event.kind)")
         }
     }
@@ -190,7 +198,8 @@ final class Browser: Client, StreamClient {
             phase = .subscribing
             subscribe()
         case .reply(_, .success(let reply)): if phase == .subscribing { subscribed(reply) }
-        case .reply(_, .failure): leave()
+        case .reply(_, .failure): moveAway()
+        case .push(_, .unsubscribe) where isStuck: moveAway()
         case .push where isStuck: break
         case .push(_, .publication(let publication)): take(publication)
         case .push(_, .gap(let from, let to, _)):
@@ -205,7 +214,8 @@ final class Browser: Client, StreamClient {
         }
     }
 
-    private var mayEnd: Bool { simulation.swarm.mayEnd(room.description) }
+    /// The epoch of a room without messages can change under the subscribers of a standby.
+    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || simulation.regions != nil && last ?? 0 == 0 }
 
     private func subscribe() {
         gap = nil
@@ -256,7 +266,9 @@ final class Browser: Client, StreamClient {
             return simulation.fail("browser \(number) at \(last) of \(room) got message \(publication.offset)")
         }
         self.last = publication.offset
-        note(.receive, publication.offset, message: messageNumber(json: publication.data))
+        let message = messageNumber(json: publication.data)
+        note(.receive, publication.offset, message: message)
+        simulation.messages.observe(message, in: room, at: Position(epoch: epoch, offset: publication.offset))
     }
 
     private func note(_ kind: RecordKind, _ offset: UInt64, message: UInt64) {

@@ -27,14 +27,12 @@ final class KeyClient: Client {
         var asked: Instant
         /// When the write was confirmed.
         var begun: Instant?
-
-        /// Clocks may be off by half of the longest network delay, and a log whose time is ahead converges only slowly.
-        static let tolerance = Interval.milliseconds(700)
+        /// The client leaves the key alone until it must be gone.
+        var isPatient: Bool
     }
 
     private var role: Role
     private var pending: (command: UInt64, row: Int?, ticket: UInt64?)?
-    private var isStopped = false
     private var asked = 0
     private let most: Int
     private var lease: Lease?
@@ -51,7 +49,7 @@ final class KeyClient: Client {
             }
         if simulation.swarm.broker.keyMemory.bytes > 0, simulation.clientRandom.chance(1, in: 3) { role = .filler }
         let keepsKeys = simulation.swarm.broker.keyAck == .quorum && simulation.swarm.broker.keyMemory.bytes == 0
-        if simulation.swarm.agreesOnTime, keepsKeys, simulation.clientRandom.chance(1, in: 4) { role = .leaser }
+        if simulation.swarm.keepsTime, keepsKeys, simulation.clientRandom.chance(1, in: 3) { role = .leaser }
         most = simulation.clientRandom.pick(10...40) * (role.isLeaser ? 5 : 1)
         super.init(simulation)
     }
@@ -65,7 +63,7 @@ final class KeyClient: Client {
     }
 
     override var isIdle: Bool { isStopped && pending == nil }
-    override var state: String { "\(role), waits for \(pending.map { "\($0)" } ?? "nothing")" }
+    override var state: String { pending.map { "\(role), waits for \($0)" } ?? "" }
 
     private func leave() {
         if let ticket = pending?.ticket {
@@ -79,7 +77,8 @@ final class KeyClient: Client {
         guard !isStopped else { return }
         if simulation.clientRandom.chance(1, in: 15), pending == nil { disconnect(isAbrupt: true) }
         if pending?.ticket != nil, simulation.clientRandom.chance(1, in: 40) { leave() }
-        if pending == nil, asked < most { ask() }
+        let isWaiting = lease.map { $0.isPatient && simulation.now <= end(of: $0) ?? .zero } ?? false
+        if pending == nil, asked < most, !isWaiting { ask() }
         after(simulation.clientRandom.around(simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in
             step()
         }
@@ -99,25 +98,25 @@ final class KeyClient: Client {
                 let value = simulation.nextMessage
                 simulation.nextMessage += 1
                 line = ["SET", key, String(value)]
-                row = simulation.note(key, .set(value), of: self)
+                row = simulation.keys.begin(.set(value), on: key, by: self)
             } else {
                 line = ["GET", key]
                 isReadOnly = simulation.clientRandom.chance(3, in: 4)
-                row = simulation.note(key, .get, of: self)
+                row = simulation.keys.begin(.get, on: key, by: self)
             }
         case .counter(let key):
             if simulation.clientRandom.chance(3, in: 4) {
                 line = ["INCR", key]
-                row = simulation.note(key, .increment, of: self)
+                row = simulation.keys.begin(.increment, on: key, by: self)
             } else {
                 line = ["GET", key]
                 isReadOnly = true
-                row = simulation.note(key, .get, of: self)
+                row = simulation.keys.begin(.get, on: key, by: self)
             }
         case .pusher:
             let value = simulation.nextMessage
             simulation.nextMessage += 1
-            simulation.pushed.insert(value)
+            simulation.keys.push(value)
             line = ["RPUSH", "list", String(value)]
         case .popper:
             line = ["BLPOP", "list", simulation.clientRandom.chance(1, in: 2) ? "0" : "0.3"]
@@ -133,9 +132,10 @@ final class KeyClient: Client {
                 line = ["GET", lease.key]
                 isReadOnly = simulation.clientRandom.chance(3, in: 4)
             } else {
-                let life = simulation.clientRandom.pick(800...2500)
+                let life = simulation.clientRandom.pick(20...500) + (isAlone ? 0 : 2 * Int(tolerance.milliseconds))
                 let key = "lease\(number)-\(command)"
-                lease = Lease(key: key, life: .milliseconds(UInt64(life)), asked: simulation.now)
+                let isPatient = simulation.clientRandom.chance(1, in: 2)
+                lease = Lease(key: key, life: .milliseconds(UInt64(life)), asked: simulation.now, isPatient: isPatient)
                 line = ["SET", key, "1", "PX", String(life)]
             }
         }
@@ -148,6 +148,8 @@ final class KeyClient: Client {
             if waits {
                 batch.ticket = broker.nextTicket()
                 if pending?.command == command { pending?.ticket = batch.ticket }
+            } else if isReadOnly, let outcome = broker.read(keyPartition: 0, batch: batch.encoded()) {
+                return keys(command, .success(outcome))
             } else if !isReadOnly, let outcome = broker.write(keyPartition: 0, batch: batch.encoded()) {
                 return keys(command, .success(outcome))
             }
@@ -193,7 +195,7 @@ final class KeyClient: Client {
             // The command definitely did not run, so forget it.
             pending = nil
             forgetLease()
-            if let row = asked.row { simulation.keyOperations[row].operation.action = .get }
+            if let row = asked.row { simulation.keys.cancel(row) }
         }
     }
 
@@ -214,18 +216,24 @@ final class KeyClient: Client {
             return
         }
         if case .popper = role {
-            if text.hasPrefix("*2"), lines.count > 4, let value = UInt64(lines[4]) { simulation.pop(value) }
+            if text.hasPrefix("*2"), lines.count > 4, let value = UInt64(lines[4]) { simulation.keys.pop(value) }
             return
         }
         if case .leaser = role { checkLease(text) }
         guard let row else { return }
-        simulation.keyOperations[row].operation.returned = simulation.now
         var value: UInt64?
         if text.hasPrefix(":") { value = UInt64(lines[0].dropFirst()) }
         if text.hasPrefix("$-1") { value = 0 }
         if text.hasPrefix("$"), lines.count > 1, !text.hasPrefix("$-1") { value = UInt64(lines[1]) }
-        simulation.keyOperations[row].operation.result = value
+        simulation.keys.finish(row, result: value, over: connection)
     }
+
+    private var isAlone: Bool { simulation.clusters.flatMap(\.nodes).count == 1 }
+
+    /// Clocks may be off by half of the longest network delay, and a log whose time is ahead converges only slowly.
+    private var tolerance: Interval { .milliseconds(isAlone ? 5 : 700) }
+
+    private func end(of lease: Lease) -> Instant? { lease.begun.map { $0 + lease.life + lease.life / 3 + tolerance } }
 
     private func checkLease(_ reply: String) {
         guard let lease else { return }
@@ -233,99 +241,17 @@ final class KeyClient: Client {
             self.lease?.begun = simulation.now
             return
         }
+        guard connection?.isToPrimary == true, !simulation.mayHaveLostWrites else { return self.lease = nil }
         if reply.hasPrefix("$-1") {
-            if simulation.now + Lease.tolerance < lease.asked + lease.life {
+            if simulation.now + tolerance < lease.asked + lease.life {
                 simulation.fail(
                     "\(lease.key) of \(lease.life.milliseconds) ms was gone after \(simulation.now - lease.asked)"
                 )
             }
             simulation.sometimes.note(.leaseEnded)
             self.lease = nil
-        } else if lookedAt > begun + lease.life + Interval(nanoseconds: lease.life.nanoseconds / 3) + Lease.tolerance {
+        } else if let end = end(of: lease), lookedAt > end {
             simulation.fail("\(lease.key) of \(lease.life.milliseconds) ms was there after \(lookedAt - begun)")
-        }
-    }
-}
-
-extension Simulation {
-    /// Records a number that a client popped from the list.
-    func pop(_ value: UInt64) {
-        if !pushed.contains(value) { fail("\(value) was popped and never pushed") }
-        if !popped.insert(value).inserted { poppedTwice.insert(value) }
-    }
-
-    /// Notes a command on a key for the history, and returns its row.
-    func note(_ key: String, _ action: KeyHistory.Action, of client: Client) -> Int {
-        keyOperations.append(
-            (
-                key,
-                KeyHistory.Operation(
-                    client: client.number,
-                    action: action,
-                    invoked: now,
-                    returned: .distantFuture,
-                    result: nil
-                )
-            )
-        )
-        return keyOperations.count - 1
-    }
-
-    /// Notes whether an owner that replies before replicating has lost, or will lose, writes that it acknowledged.
-    func noteKeysAhead(_ node: SimulatedNode, isDying: Bool) {
-        for broker in node.brokers
-        where broker.counters.keyEntriesUnconfirmed > 0 || (isDying && broker.keyEntriesAhead > 0) {
-            mayLackKeys = true
-        }
-    }
-
-    /// Checks that every key's history is linearizable. If an owner was lost with writes that it had acknowledged
-    /// early, checks only that every value read was written at some point.
-    func checkKeys() {
-        for node in nodes {
-            noteKeysAhead(node, isDying: node.isAbandoned)
-            for broker in node.brokers where broker.status().keys.uses.evicted > 0 { sometimes.note(.keyEvicted) }
-        }
-        if swarm.keyPartitions > 0, swarm.broker.keyAck == .owner {
-            sometimes.note(mayLackKeys ? .keyAnsweredEarly : .keyKeptEarly)
-        }
-        guard !mayLackKeys else { return checkLossyKeys() }
-        for value in poppedTwice.sorted() { fail("\(value) was popped twice") }
-        var histories: [KeyHistory] = []
-        for (key, operation) in keyOperations {
-            if let row = histories.firstIndex(where: { $0.key == key }) {
-                histories[row].operations.append(operation)
-            } else {
-                histories.append(KeyHistory(key: key, operations: [operation]))
-            }
-        }
-        for history in histories {
-            sometimes.note(.keyHistoryJudged)
-            if let violation = history.violation() { fail(violation) }
-        }
-    }
-}
-
-extension Simulation {
-    private func checkLossyKeys() {
-        var written: [String: Set<UInt64>] = [:]
-        var increments: [String: UInt64] = [:]
-        for (key, operation) in keyOperations {
-            switch operation.action {
-            case .set(let value): written[key, default: []].insert(value)
-            case .increment: increments[key, default: 0] += 1
-            case .get, .lock, .renew: break
-            }
-        }
-        for (key, operation) in keyOperations {
-            guard let result = operation.result, result != 0 else { continue }
-            switch operation.action {
-            case .set, .lock, .renew: break
-            case .increment where result > increments[key] ?? 0: fail("\(key) was counted to \(result)")
-            case .get where result > increments[key] ?? 0 && written[key]?.contains(result) != true:
-                fail("\(key) was read as \(result), which nobody wrote")
-            case .increment, .get: break
-            }
         }
     }
 }

@@ -26,7 +26,6 @@ final class LockClient: Client {
     private let role: Role
     private var pending: (command: UInt64, row: Int?)?
     private var holdsLock = false
-    private var isStopped = false
 
     init(_ simulation: Simulation, _ role: Role) {
         self.role = role
@@ -34,9 +33,8 @@ final class LockClient: Client {
     }
 
     override func begin() { ask() }
-    override func windDown() { isStopped = true }
     override var isIdle: Bool { isStopped && pending == nil }
-    override var state: String { "\(role) of locks, waits for \(pending.map { "\($0)" } ?? "nothing")" }
+    override var state: String { pending.map { "\(role) of locks, waits for \($0)" } ?? "" }
 
     private func askLater() {
         pending = nil
@@ -71,7 +69,7 @@ final class LockClient: Client {
 
     private func send(_ lines: [[String]], _ key: String, _ action: KeyHistory.Action?) {
         let command = command()
-        pending = (command, action.map { simulation.note(key, $0, of: self) })
+        pending = (command, action.map { simulation.keys.begin($0, on: key, by: self) })
         let calls = lines.map { line in (database: 0, arguments: line.map { Array($0.utf8) }) }
         var batch = KeyBatch(kind: .commands)
         batch.items = [.transaction(watches: [], commands: calls)]
@@ -102,8 +100,7 @@ final class LockClient: Client {
         guard let row = asked.row else { return }
         switch result {
         case .success(.replied(let bytes)): answered(row, String(decoding: bytes, as: UTF8.self))
-        // The command definitely did not run. Turn it into an unanswered read, which the checker ignores.
-        case .failure(let error) where error.isDefinite: simulation.keyOperations[row].operation.action = .get
+        case .failure(let error) where error.isDefinite: simulation.keys.cancel(row)
         case .success, .failure: break
         }
     }
@@ -112,15 +109,18 @@ final class LockClient: Client {
         let values = reply.split(separator: "\r\n").compactMap { line -> UInt64? in
             line == "+OK" ? 1 : line == "$-1" ? 0 : UInt64(line.drop { $0 == ":" })
         }
-        var operation = simulation.keyOperations[row].operation
+        let operation = simulation.keys[row]
         guard values.count >= (operation.action == .get ? 1 : 2) else {
             return simulation.fail("client \(number): \(reply)")
         }
-        (operation.returned, operation.result) = (simulation.now, values[0])
         holdsLock = values[0] == 1
-        if operation.action != .get, simulation.swarm.keepsExactTime {
-            operation.keptUntil = max(operation.invoked, Instant(nanoseconds: values[1])) + LockClient.shortestLife
+        var keptUntil = Instant.zero
+        if operation.action != .get {
+            if holdsLock { simulation.sometimes.note(.lockTaken) }
+            if simulation.clusters.allSatisfy(\.swarm.keepsExactTime) {
+                keptUntil = max(operation.invoked, Instant(nanoseconds: values[1])) + LockClient.shortestLife
+            }
         }
-        simulation.keyOperations[row].operation = operation
+        simulation.keys.finish(row, result: values[0], keptUntil: keptUntil, over: connection)
     }
 }

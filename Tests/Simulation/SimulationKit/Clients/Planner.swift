@@ -18,14 +18,10 @@ final class Planner: Client {
     private static let firstNumber: UInt64 = 1 << 40
 
     private var fates: [UInt64: Fate] = [:]
-    private var published: Set<UInt64> = []
     /// The message that each request is about.
     private var requests: [UInt64: UInt64] = [:]
-    private var isStopped = false
 
     override func begin() { step() }
-    override func windDown() { isStopped = true }
-    override func disconnected(_ connection: Connection) { if self.connection === connection { self.connection = nil } }
 
     private func step() {
         guard !isStopped else { return }
@@ -54,27 +50,23 @@ final class Planner: Client {
     override func published(_ command: UInt64, _ result: Result<PublishOutcome, RequestError>) {
         guard let message = requests.removeValue(forKey: command) else { return }
         switch result {
-        // What could not be cancelled has been published, perhaps in this very turn, which the oracle has not seen yet.
+        // What could not be cancelled has been published.
         case .success(.scheduled), .success(.removed(0)): fates[message] = .promised
-        case .success(.removed):
-            fates[message] = .cancelled
-            if published.contains(message) { simulation.fail("message \(message) was published and cancelled") }
+        case .success(.removed): fates[message] = .cancelled
         default: break
         }
     }
 
-    /// The log has committed the publication of a scheduled message.
-    func released(_ message: UInt64) {
-        if !published.insert(message).inserted { simulation.fail("scheduled message \(message) was published twice") }
-        if case .cancelled = fates[message] { simulation.fail("message \(message) was cancelled and published") }
+    override func check(in cluster: SimulatedCluster) {
+        guard !simulation.mayHaveLostWrites else { return }
+        simulation.wait(.seconds(20), "scheduled messages are published") {
+            let published = Set(simulation.messages.messages(of: Planner.room))
+            return fates.allSatisfy { $0.value != .promised || published.contains($0.key) }
+        }
+        var seen: Set<UInt64> = []
+        for message in simulation.messages.messages(of: Planner.room) {
+            if !seen.insert(message).inserted { simulation.fail("scheduled message \(message) was published twice") }
+            if fates[message] == .cancelled { simulation.fail("message \(message) was cancelled and published") }
+        }
     }
-
-    /// Every message that was promised has been published.
-    var isServed: Bool {
-        fates.allSatisfy { if case .promised = $0.value { published.contains($0.key) } else { true } }
-    }
-}
-
-extension Simulation {
-    var planner: Planner? { clients.lazy.compactMap { $0 as? Planner }.first }
 }

@@ -41,7 +41,6 @@ final class Publisher: Client {
     /// The newest producer generation with a confirmed append.
     private var confirmedEpoch: UInt64 = 0
     private let window: Int
-    private var isStopped = false
     private let isOrdered: Bool
     private let most: Int?
     private var created = 0
@@ -53,9 +52,9 @@ final class Publisher: Client {
         self.room = RoomName(room)
         roomNumber = simulation.history.rooms.number(of: room)
         window = simulation.clientRandom.pick([1, 1, 3, 5])
-        partition = PartitionID(self.room.slot * UInt32(simulation.swarm.partitions) / HashSlot.count)
+        partition = simulation.swarm.partition(of: self.room)
         // A gateway's stream is forgotten after ten minutes of log time, and a clock that jumps an hour is past that.
-        isOrdered = !simulation.swarm.faults.contains(.clockJump) || simulation.swarm.agreesOnTime
+        isOrdered = simulation.swarm.keepsTime
         super.init(simulation)
     }
 
@@ -63,14 +62,15 @@ final class Publisher: Client {
         partition == self.partition && open.contains { $0.command != nil }
     }
 
+    private var ownerChanges: Int { simulation.clusters[0].oracle.ownerChanges[Int(partition.rawValue)] }
+
     override func begin() { step() }
 
-    override func windDown() { isStopped = true }
 
     override var isIdle: Bool { isStopped && open.isEmpty }
 
     override var state: String {
-        "\(kind) \(room) "
+        open.isEmpty ? "" : "\(kind) \(room) "
             + open.map { "#\($0.number) \($0.epoch):\($0.sequence) x\($0.attempts)" }.joined(separator: ", ")
     }
 
@@ -79,7 +79,7 @@ final class Publisher: Client {
 
     private func step() {
         guard !isStopped || !open.isEmpty else { return }
-        if !isStopped, simulation.swarm.operations.contains(.producerRestart), kind == .stamped,
+        if !isStopped, simulation.swarm.habits.contains(.restartProducer), kind == .stamped,
             simulation.clientRandom.chance(1, in: 200)
         {
             restartProducer()
@@ -99,7 +99,7 @@ final class Publisher: Client {
     private func create() {
         var message = Message(
             number: simulation.nextMessage,
-            ownerChanges: simulation.oracle.ownerChanges[Int(partition.rawValue)]
+            ownerChanges: ownerChanges
         )
         simulation.nextMessage += 1
         if kind == .stamped, epoch > 1, confirmedEpoch == epoch, simulation.clientRandom.chance(1, in: 20) {
@@ -203,19 +203,19 @@ final class Publisher: Client {
         let message = open[row]
         if kind == .stamped {
             confirmedEpoch = max(confirmedEpoch, message.epoch)
-            if message.epoch < confirmedEpoch, message.sequence == 1_000_000 {
+            if message.epoch < confirmedEpoch, message.sequence == 1_000_000, !simulation.mayHaveLostWrites {
                 simulation.fail("an old generation of producer \(number) was not fenced")
             }
         }
         if kind != .bestEffort {
-            simulation.oracle.acknowledge(message.number, room, position, simulation: simulation)
+            simulation.messages.acknowledge(message.number, in: room, at: position)
         }
         if isDuplicate {
             simulation.sometimes.note(.duplicateAnswered)
             if message.attempts == 1, isOrdered {
                 simulation.fail("message \(message.number) is reported as a duplicate but has no original")
             }
-            if simulation.oracle.ownerChanges[Int(partition.rawValue)] > message.ownerChanges {
+            if ownerChanges > message.ownerChanges {
                 simulation.sometimes.note(.duplicateAcrossFailover)
             }
         }
@@ -227,6 +227,8 @@ final class Publisher: Client {
         let sequence = open[row].sequence
         end(row, .fail)
         if sequence == 0 { simulation.fail("sequence 0 of a producer was refused as out of order") }
+        // The missing messages were acknowledged, so the producer no longer has them.
+        if row == 0, simulation.mayHaveLostWrites { restartProducer() }
     }
 
     /// Records the attempt. A message with an unknown outcome stays open if it is safe to retry.

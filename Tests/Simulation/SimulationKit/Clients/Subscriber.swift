@@ -19,14 +19,13 @@ final class Subscriber: Client {
     let isStored: Bool
     private let startsAtBeginning: Bool
     private var phase = Phase.away
-    private var isStopped = false
     private var epoch: UInt64 = 0
     /// The last offset received; nil before its first subscription.
-    private(set) var last: UInt64?
+    private var last: UInt64?
     private var acknowledged: UInt64 = 0
     /// The messages delivered to a consumer so far, by offset.
     private var handed: [UInt64: UInt64] = [:]
-    private var lastNode: Int?
+    private weak var lastNode: SimulatedNode?
     private var asked: (invoked: Instant, isRecovering: Bool) = (.zero, false)
     /// The queue of the connection is full: nothing is taken until it is writable again.
     private var isFull = false
@@ -43,16 +42,16 @@ final class Subscriber: Client {
     }
 
     override func begin() { step() }
-    /// Subscribers keep running to the end, but stop disconnecting.
-    override func windDown() { isStopped = true }
-    var isSubscribed: Bool { phase == .subscribed }
+    override var state: String {
+        "subscriber of \(room), \(phase) at \(last ?? 0) of \(simulation.primary.lastOffset(of: room))"
+    }
 
     private func step() {
         switch phase {
         case .away: subscribe()
         case .asking: break
         case .subscribed:
-            if !isStopped, simulation.swarm.operations.contains(.resubscribe), simulation.clientRandom.chance(1, in: 15)
+            if !isStopped, simulation.swarm.habits.contains(.resubscribe), simulation.clientRandom.chance(1, in: 15)
             {
                 leave()
             } else if isConsumer {
@@ -143,11 +142,25 @@ final class Subscriber: Client {
         )
     }
 
-    /// Acknowledges everything received. The cursor must reach the returned offset.
-    func acknowledgeAll() -> UInt64? {
-        guard isConsumer, phase == .subscribed, let last else { return nil }
-        if last > acknowledged { acknowledge(last) }
-        return acknowledged
+    /// A subscriber reaches the head of its room. A consumer also acknowledges everything, each offset once, and its
+    /// cursor must reach that offset on every replica. Acknowledgements lost in a handover are resent to the next owner.
+    override func check(in cluster: SimulatedCluster) {
+        guard isStored else { return }
+        let (partition, name) = (cluster.swarm.partition(of: room), Array("c\(number)".utf8))
+        // With a window of one, every message takes a round trip.
+        let limit = Interval.seconds(60) + .milliseconds(40) * cluster.lastOffset(of: room)
+        simulation.wait(limit, "subscriber \(number) reaches the head") {
+            guard phase == .subscribed, let last, let head = cluster.head(of: room), last + 1 >= head.next else {
+                return false
+            }
+            if isConsumer, last > acknowledged { acknowledge(last) }
+            // A consumer that never acknowledged anything need not have a cursor.
+            return !isConsumer || acknowledged == 0
+                || cluster.replicas(of: partition).allSatisfy { node in
+                    // Messages deleted by retention are announced as a gap, which is not acknowledged.
+                    max(node.state(of: partition)?.cursor(name, in: room) ?? 0, head.first - 1) == acknowledged
+                }
+        }
     }
 
     override func disconnected(_ connection: Connection) {
@@ -157,11 +170,14 @@ final class Subscriber: Client {
     }
 
     override func resubscribe() {
-        if !mayEnd { simulation.fail("the history of \(room) was reset") }
+        // Consumers are sent away from a cluster that stops taking writes.
+        let isSentAway = isConsumer && simulation.regions != nil
+        if !mayEnd, !isSentAway { simulation.fail("the history of \(room) was reset") }
         phase = .away
     }
 
-    private var mayEnd: Bool { simulation.swarm.mayEnd(room.description) }
+    /// The epoch of a room without messages can change under the subscribers of a standby.
+    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || simulation.regions != nil && last ?? 0 == 0 }
 
     // MARK: Receiving
 
@@ -186,11 +202,14 @@ final class Subscriber: Client {
         } else if asked.isRecovering {
             if answer.recovered {
                 simulation.sometimes.note(.resumed)
-                if let lastNode, lastNode != connection?.node { simulation.sometimes.note(.resumedElsewhere) }
+                if let lastNode, lastNode !== connection?.node { simulation.sometimes.note(.resumedElsewhere) }
             }
             // Any change of position must be announced as a gap.
             if let gap = answer.gap {
                 set(gap.to, answer.epoch)
+            } else if epoch != answer.epoch, mayEnd, answer.offset == before {
+                simulation.sometimes.note(.continuedEpoch)
+                set(answer.offset, answer.epoch)
             } else if epoch != answer.epoch {
                 simulation.fail("session \(number) resumed in another epoch of \(room)")
             } else if answer.offset != before {
@@ -210,7 +229,7 @@ final class Subscriber: Client {
         } else if before == nil {
             // The server stores the starting position as the cursor.
             record(cursorRecord(.acknowledge, answer, offset: answer.offset, returned: .distantFuture, .info))
-        } else {
+        } else if !mayEnd {
             simulation.fail("consumer \(number) of \(room) was reset, it had acknowledged \(acknowledged)")
         }
         let start = answer.gap.map { $0.from - 1 } ?? answer.offset
@@ -296,7 +315,7 @@ final class Subscriber: Client {
         guard phase == .subscribed, name == room else { return nil }
         if isFull, isStored, !publications.isEmpty { return (last ?? 0) + 1 }
         for publication in publications {
-            if isStored, simulation.isFaultPhase, simulation.swarm.operations.contains(.slowSubscriber),
+            if isStored, simulation.isFaultPhase, simulation.swarm.habits.contains(.readSlowly),
                 simulation.clientRandom.chance(1, in: 40)
             {
                 isFull = true
@@ -319,7 +338,12 @@ final class Subscriber: Client {
         let message = messageNumber(publication.body)
         if !isStored { simulation.sometimes.note(.bestEffortDelivered) }
         recordReceive(publication.offset, message)
-        if isStored { last = publication.offset }
+        guard isStored else { return }
+        if publication.offset != (last ?? 0) + 1 {
+            simulation.fail("subscriber \(number) at \(last ?? 0) of \(room) got message \(publication.offset)")
+        }
+        simulation.messages.observe(message, in: room, at: Position(epoch: epoch, offset: publication.offset))
+        last = publication.offset
         if isConsumer { handed[publication.offset] = message }
     }
 

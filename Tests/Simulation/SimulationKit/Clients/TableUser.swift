@@ -9,17 +9,25 @@ final class TableUser: Client {
     static let room = RoomName("table")
 
     /// The offset of each key's publication. Nil until it is subscribed.
-    private(set) var picture: [[UInt8]: UInt64]?
+    private var picture: [[UInt8]: UInt64]?
     private var rows: [[UInt8]: UInt64] = [:]
     /// The position of the first page.
     private var position: Position?
-    private var isStopped = false
 
     override func begin() { step() }
-    override func windDown() { isStopped = true }
-    override func disconnected(_ connection: Connection) { if self.connection === connection { self.connection = nil } }
     override func resubscribe() { disconnect(isAbrupt: false) }
-    override func gap(_ gap: Gap) { simulation.fail("table user \(number) has a gap") }
+    override func gap(_ gap: Gap) {
+        if !simulation.mayHaveLostWrites { simulation.fail("table user \(number) has a gap") }
+        disconnect(isAbrupt: false)
+    }
+
+    override func check(in cluster: SimulatedCluster) {
+        guard cluster.isUpgraded else { return }
+        simulation.wait(.seconds(90), "the table of client \(number) is what the log says") {
+            connection != nil && picture != nil && picture == simulation.messages.tables.agreed(TableUser.room, in: cluster)
+        }
+        simulation.sometimes.note(.tablesExact)
+    }
 
     private func step() {
         if connection == nil, connect() != nil {
@@ -57,7 +65,7 @@ final class TableUser: Client {
             return disconnect(isAbrupt: false)
         }
         position = position ?? page.position
-        for row in page.publications { TableCheck.apply(row, to: &rows) }
+        for row in page.publications { TableModel.apply(row, to: &rows) }
         if let next = page.next { return read(after: next) }
         let options = SubscribeOptions(recover: position, timeout: .endless)
         request { $0.hub.subscribe(RequestToken(session: $1, command: 0), room: TableUser.room, options: options) }
@@ -74,7 +82,7 @@ final class TableUser: Client {
 
     override func receive(_ room: RoomName, _ publications: [Publication]) -> UInt64? {
         guard picture != nil else { return nil }
-        for publication in publications { TableCheck.apply(publication, to: &rows) }
+        for publication in publications { TableModel.apply(publication, to: &rows) }
         picture = rows
         return nil
     }

@@ -8,13 +8,12 @@ import Rooms
 final class Visitor: Client {
     let room: RoomName
     /// The id of its present connection.
-    private(set) var name: [UInt8] = []
+    private var name: [UInt8] = []
     /// Its view of the member list. Nil until it has fetched the list.
-    private(set) var picture: Set<[UInt8]>?
+    private var picture: Set<[UInt8]>?
     /// The members that it has seen join but not leave.
-    private(set) var greeted: Set<[UInt8]> = []
+    private var greeted: Set<[UInt8]> = []
     private var isAsking = false
-    private var isStopped = false
 
     init(_ simulation: Simulation, room: String) {
         self.room = RoomName(room)
@@ -22,12 +21,11 @@ final class Visitor: Client {
     }
 
     override func begin() { step() }
-    override func windDown() { isStopped = true }
 
     private func step() {
         if connection == nil {
             arrive()
-        } else if !isStopped, simulation.clientRandom.chance(1, in: 5 * UInt64(number)) {
+        } else if !isStopped, simulation.clientRandom.chance(1, in: 10 + 10 * UInt64(number % 8)) {
             disconnect(isAbrupt: simulation.clientRandom.chance(1, in: 2))
         } else if picture == nil, !isAsking {
             isAsking = true
@@ -44,7 +42,7 @@ final class Visitor: Client {
         let member = PresenceMember(
             client: name[...],
             user: [],
-            since: simulation.wall(simulation.nodes[connection.node])
+            since: connection.node.wall
         )
         request { [room] broker, session in
             let options = SubscribeOptions(timeout: .endless)
@@ -53,7 +51,6 @@ final class Visitor: Client {
         }
     }
 
-    override func disconnected(_ connection: Connection) { if self.connection === connection { self.connection = nil } }
     override func resubscribe() { disconnect(isAbrupt: false) }
 
     func take(_ answer: Result<PresencePage, PresenceError>) {
@@ -75,15 +72,15 @@ final class Visitor: Client {
             }
         }
     }
-}
 
-extension Simulation {
-    /// Every visitor knows exactly who is in its room, and has seen the leave of everybody else whose join it has seen.
-    var presenceIsExact: Bool {
-        let visitors = clients.compactMap { $0 as? Visitor }
-        return visitors.allSatisfy { visitor in
-            let present = Set(visitors.filter { $0.room == visitor.room }.map(\.name))
-            return visitor.connection != nil && visitor.picture == present && visitor.greeted.isSubset(of: present)
+    /// The visitor knows exactly who is in its room, and has seen the leave of everybody else whose join it has seen.
+    override func check(in cluster: SimulatedCluster) {
+        guard cluster.isUpgraded else { return }
+        let visitors = simulation.clients.compactMap { $0 as? Visitor }.filter { $0.room == room }
+        simulation.wait(.seconds(10), "presence is exact for visitor \(number)") {
+            let present = Set(visitors.map(\.name))
+            return connection != nil && picture == present && greeted.isSubset(of: present)
         }
+        simulation.sometimes.note(.presenceExact)
     }
 }

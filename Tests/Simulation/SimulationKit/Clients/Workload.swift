@@ -1,62 +1,55 @@
 import Primitives
+import Rooms
 
-/// The workload.
-extension Simulation {
-    /// Makes the clients that the seed's operations ask for. A new kind of client is added here.
-    func makeClients() {
-        if options.restoresMajority { return addPlainPublishers() }
-        let operations = swarm.operations
-        var kinds: [Publisher.Kind] = []
-        if operations.contains(.plainPublish) { kinds.append(.plain) }
-        if operations.contains(.keyedPublish) { kinds.append(.keyed) }
-        if operations.contains(.stampedPublish) { kinds.append(.stamped) }
-        let stored = swarm.rooms.filter { !$0.hasPrefix("be:") }
-        for _ in 0..<swarm.publishers {
-            let (kind, room) = (clientRandom.pick(kinds), clientRandom.pick(stored))
+/// The clients that a scenario's features ask for. A new kind of client is added here.
+enum Workload {
+    static func clients(of simulation: Simulation) -> [Client] {
+        let swarm = simulation.swarm
+        var clients = (0..<swarm.publishers).map { _ -> Client in
+            let room = simulation.clientRandom.pick(swarm.rooms)
             // A room that remembers idempotency keys or producers is not deleted.
-            let isPlain = swarm.isLonely(room) || swarm.mayEnd(room) && clientRandom.chance(2, in: 3)
-            clients.append(Publisher(self, isPlain ? .plain : kind, room: room))
+            let isPlain = swarm.isLonely(room) || swarm.mayEnd(room) && simulation.clientRandom.chance(2, in: 3)
+            return Publisher(simulation, isPlain ? .plain : simulation.clientRandom.pick(swarm.kinds), room: room)
         }
-        if operations.contains(.subscribe) {
-            for _ in 0..<swarm.subscribers {
-                let isConsumer = operations.contains(.consume) && clientRandom.chance(1, in: 3)
-                let room = clientRandom.pick(stored.filter { !swarm.isLonely($0) })
-                clients.append(Subscriber(self, room: room, isConsumer: isConsumer && !swarm.mayEnd(room)))
-            }
+        for feature in Feature.allCases where simulation.scenario.has(feature) {
+            clients += self.clients(for: feature, simulation)
         }
-        if operations.contains(.subscribe) {
-            for _ in 0..<2 {
-                clients.append(Browser(self, room: browserRandom.pick(stored.filter { !swarm.isLonely($0) })))
-            }
-        }
-        if operations.contains(.bestEffort) {
-            clients.append(Publisher(self, .bestEffort, room: "be:a"))
-            for _ in 0..<2 { clients.append(Subscriber(self, room: "be:a", isConsumer: false)) }
-        }
-        if operations.contains(.readHead) || operations.contains(.readHistory) {
-            for _ in 0..<2 { clients.append(Reader(self, rooms: stored)) }
-        }
-        if operations.contains(.keys) {
-            for _ in 0...swarm.subscribers { clients.append(KeyClient(self)) }
-            for role in RedisClient.Role.allCases where redisRandom.chance(1, in: 2) {
-                for _ in 0..<2 { clients.append(RedisClient(self, role)) }
-            }
-        }
-        if options.hasPresence {
-            let rooms = ["be:hall", clientRandom.pick(stored.filter { !swarm.isLonely($0) })]
-            for number in 0..<8 { clients.append(Visitor(self, room: rooms[number % 2])) }
-        }
-        if options.hasLocks {
-            for role in [LockClient.Role.slow, .holder, .holder, .watcher] { clients.append(LockClient(self, role)) }
-            clients.append(ReadinessProbe(self))
-        }
-        if options.hasSchedule { clients.append(Planner(self)) }
-        if options.hasTables {
-            for _ in 0..<3 { clients.append(TableUser(self)) }
-            clients.append(Browser(self, room: stored[0], isStuck: true))
-        }
-        for client in clients {
-            after(clientRandom.microseconds(0...50_000)) { client.begin() }
+        return clients
+    }
+
+    private static func clients(for feature: Feature, _ simulation: Simulation) -> [Client] {
+        let swarm = simulation.swarm
+        func room() -> String { simulation.clientRandom.pick(swarm.rooms.filter { !swarm.isLonely($0) }) }
+        func lastingRoom() -> String { simulation.clientRandom.pick(swarm.rooms.filter { !swarm.mayEnd($0) }) }
+        func times(_ count: Int, _ make: () -> Client) -> [Client] { (0..<count).map { _ in make() } }
+        switch feature {
+        case .subscribers:
+            return times(swarm.subscribers) { Subscriber(simulation, room: room(), isConsumer: false) }
+                + times(2) { Browser(simulation, room: room()) } + times(2) { ChannelListener(simulation) }
+        case .consumers: return times(2) { Subscriber(simulation, room: lastingRoom(), isConsumer: true) }
+        case .readers: return times(2) { Reader(simulation, rooms: swarm.rooms) }
+        case .bestEffort:
+            return [Publisher(simulation, .bestEffort, room: Swarm.bestEffortRoom)]
+                + times(2) { Subscriber(simulation, room: Swarm.bestEffortRoom, isConsumer: false) }
+        case .presence: return ["be:hall", room()].flatMap { name in times(4) { Visitor(simulation, room: name) } }
+        case .tables: return times(3) { TableUser(simulation) }
+        case .lifecycle:
+            let browsers = [Browser(simulation, room: room()), Browser(simulation, room: "room-0", isStuck: true)]
+            return browsers + [LifecycleCheck(simulation)]
+        case .schedules: return [Planner(simulation)]
+        case .webhooks: return []
+        case .revocations: return []
+        case .keys:
+            let roles = RedisClient.Role.allCases.filter { _ in simulation.redisRandom.chance(1, in: 2) }
+            return times(swarm.subscribers + 1) { KeyClient(simulation) }
+                + roles.flatMap { role in times(2) { RedisClient(simulation, role) } }
+        case .scripts:
+            return [.pipeline, .pipeline, .transaction].map { RedisClient(simulation, $0, usesScripts: true) }
+        case .mirrors: return times(2) { KeyClient(simulation) } + [MirrorCheck(simulation)]
+        case .locks:
+            return [.slow, .holder, .holder, .watcher].map { LockClient(simulation, $0) } + [ReadinessProbe(simulation)]
+        case .backups: return []
+        case .standby, .upgrade, .idle: return []
         }
     }
 }

@@ -33,18 +33,18 @@ final class Clone {
 }
 
 /// Two processes with one identity, and how their peers respond.
-extension Simulation {
+extension SimulatedCluster {
     /// Takes a disk image, or starts a process from the last image. The original may be running, cut off or down.
     func cloneDisk() {
         let node = nodes[fragileNode]
         guard let image = node.image else { return takeImage(of: node) }
         guard clone == nil, let control = latestControl, control.featureLevel >= FeatureLevel.doubtfulVotes,
-            mayRollBack(node)
+            mayRollBack(node, to: image)
         else { return }
         node.image = nil
         node.wasCloned = true
         var directory = image.directory
-        if options.planted != .trustCopy { directory.copyElsewhere() }
+        directory.copyElsewhere()
         let verdict = directory.open(hasLogHoles: false)
         let others = control.members.filter { $0.id != node.id }
         let search = ClusterSearch(
@@ -61,12 +61,12 @@ extension Simulation {
         )
         let made = Clone(of: node, image, directory, search)
         clone = made
-        trace.line(now) { "a clone of node \(node.id) starts" }
+        log { "a clone of node \(node.id) starts" }
         step(made)
     }
 
     private func step(_ clone: Clone) {
-        guard self.clone === clone, failures.isEmpty else { return }
+        guard self.clone === clone, simulation.failures.isEmpty else { return }
         for peer in nodes where peer !== clone.node && !peer.isOutside {
             if let life = clone.links[peer.index], life != peer.life {
                 clone.links[peer.index] = nil
@@ -78,7 +78,7 @@ extension Simulation {
         case .wait: after(.milliseconds(20)) { [unowned self] in step(clone) }
         case .enter: takeOver(clone)
         case .refuse(let reason):
-            trace.line(now) { "the clone of node \(clone.node.id) is refused: \(reason)" }
+            log { "the clone of node \(clone.node.id) is refused: \(reason)" }
             sometimes.note(.copyRefused)
             self.clone = nil
         case .found: fail("a clone of node \(clone.node.id) founds a cluster")
@@ -119,7 +119,7 @@ extension Simulation {
         node.doubt()
         node.directory.adopt()
         sometimes.note(.copyTookOver)
-        trace.line(now) { "a clone of node \(node.id) takes its place" }
+        log { "a clone of node \(node.id) takes its place" }
         start(node)
     }
 

@@ -2,69 +2,68 @@ import Broker
 import Primitives
 import Rooms
 
-/// Most or all machines are restored from last night's images, which were taken one after the other.
-extension Simulation {
-    private var storedRooms: [String] { Set(swarm.rooms).sorted().filter { !$0.hasPrefix("be:") } }
+/// Most or all machines of a cluster are restored from last night's images, which were taken one after the other while
+/// clients were at work. Acknowledged messages may be lost then, but only with a report and a new epoch.
+struct MajorityRestore {
+    private let cluster: SimulatedCluster
+    private var simulation: Simulation { cluster.simulation }
 
-    /// Adds a publisher for each stored room. They use no idempotency keys, because a retry would be published again if
-    /// the first attempt was lost in the restore.
-    func addPlainPublishers(most: Int? = nil) {
-        for room in storedRooms {
-            let publisher = Publisher(self, .plain, room: room, most: most)
-            clients.append(publisher)
-            publisher.begin()
-        }
-    }
+    init(of cluster: SimulatedCluster) { self.cluster = cluster }
 
-    /// The history checker then finds what is lost within an epoch, and positions that have two messages.
-    func rollBackMajority() -> Bool {
-        var members = nodes.filter { $0.isRunning && latestControl?.member($0.id) != nil }
-        faultRandom.shuffle(&members)
-        let count = faultRandom.pick([members.count / 2 + 1, members.count])
-        let restored = members.prefix(count)
-        addPlainPublishers()
+    func run() {
+        for cluster in simulation.clusters { cluster.heal(isFinal: false) }
+        // The operator has not changed members or roles since the images were taken.
+        guard simulation.regions?.converge() != false, awaitHealth("before the images") else { return }
+        var members = cluster.nodes.filter { !$0.isOutside }
+        cluster.faultRandom.shuffle(&members)
+        let restored = members.prefix(cluster.faultRandom.pick([members.count / 2 + 1, members.count]))
         for node in restored {
-            run(until: now + faultRandom.milliseconds(1...200))
-            takeImage(of: node)
+            simulation.run(for: cluster.faultRandom.milliseconds(1...200))
+            cluster.takeImage(of: node)
         }
-        for client in clients { client.windDown() }
-        guard publishToAll("before the restore") else { return false }
+        // Then whole terms are lost.
+        if cluster.faultRandom.chance(1, in: 2) {
+            for node in members { cluster.die(node, .kill) }
+            guard awaitHealth("after the images") else { return }
+        }
+        simulation.run(for: cluster.faultRandom.milliseconds(1...500))
 
-        let before = storedRooms.filter { !swarm.mayEnd($0) }.map { (room: RoomName($0), head: head(RoomName($0))) }
-        reportedLosses = []
-        for node in restored { crash(node, .kill) }
-        oracle.isRetired = true
+        let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
+        let heads = rooms.map { cluster.head(of: $0) }
+        for node in restored { cluster.crash(node, .kill) }
+        (simulation.mayHaveLostWrites, cluster.reportedLosses, cluster.newestControl) = (true, [], nil)
+        simulation.sometimes.note(.faultInjected)
+        simulation.regions?.cutLink()
+        cluster.oracle.allowRewind()
         for node in restored {
-            guard let image = node.image else { preconditionFailure("a member of a quiet cluster has an image") }
+            guard let image = node.image else { return cluster.fail("node \(node.id) has no image") }
             node.restore(image)
             node.directory.overwriteFiles()
-            restart(node, after: faultRandom.milliseconds(20...1500))
+            cluster.restart(node, after: cluster.faultRandom.milliseconds(20...1500))
         }
-        guard wait(.seconds(120), "the restored cluster is quiet", { isQuiet }) else { return false }
-        run(until: now + swarm.broker.ownersInterval * 2)
-        for (room, former) in before { judge(room, former) }
-        return publishToAll("after the restore")
+        // The first leaders do not last.
+        if cluster.swarm.faults.contains(.leaderChurn) { cluster.churn(until: cluster.now + .seconds(3)) }
+        simulation.run(for: .seconds(3))
+        guard awaitHealth("after the restore"), cluster.region.role == .primary else { return }
+        simulation.run(for: cluster.swarm.broker.ownersInterval * 2)
+        for case (let room, let former?) in zip(rooms, heads) { judge(room, former) }
     }
 
-    private func publishToAll(_ when: String) -> Bool {
-        addPlainPublishers(most: 3)
-        return wait(.seconds(120), "the cluster is quiet \(when)") { isQuiet && clients.allSatisfy(\.isIdle) }
+    private func awaitHealth(_ when: String) -> Bool {
+        simulation.wait(.seconds(120), "the cluster is healthy \(when)") {
+            cluster.isServed && cluster.isPlaced && cluster.isUpgraded
+                && cluster.nodes.allSatisfy { $0.isOutside || !$0.isInDoubt && !$0.isUnaware }
+        }
     }
 
-    private func partition(of room: RoomName) -> PartitionID {
-        PartitionID(room.slot * UInt32(swarm.partitions) / HashSlot.count)
-    }
-
-    private func head(_ room: RoomName) -> RoomHead? {
-        let id = partition(of: room)
-        return owner(of: Int(id.rawValue))?.broker(of: GroupID(partition: id)).partitionState(id)?.head(of: room)
-    }
-
-    private func judge(_ room: RoomName, _ former: RoomHead?) {
-        guard let former, let head = head(room) else { return fail("\(room) has no owner in a quiet cluster") }
-        guard head.next < former.next else { return sometimes.note(.lossAverted) }
-        sometimes.note(.lossReported)
-        if head.epoch == former.epoch { fail("\(room) is back at \(head.next) from \(former.next), in its epoch") }
-        if !reportedLosses.contains(partition(of: room)) { fail("\(room) has lost messages, but no loss was reported") }
+    /// A room that has kept its epoch must have kept its messages, which the ledger checks.
+    private func judge(_ room: RoomName, _ former: RoomHead) {
+        guard former.next > 1, let head = cluster.head(of: room) else { return }
+        guard head.epoch != former.epoch else { return simulation.sometimes.note(.lossAverted) }
+        simulation.sometimes.note(.lossReported)
+        // A leader that dies before it has committed new epochs takes its report with it.
+        if !cluster.reportedLosses.contains(cluster.swarm.partition(of: room)), !cluster.scenario.has(.leaderChurn) {
+            cluster.fail("\(room) has a new epoch, but no loss was reported")
+        }
     }
 }

@@ -3,32 +3,30 @@ import Primitives
 import Raft
 
 /// A replica whose log differs from the others', although all checksums are right.
-extension Simulation {
+extension SimulatedCluster {
     /// Alters a log on one node's disk, and waits until it matches the other replicas again. The node may be the owner.
     func changeLog() -> Bool {
         guard latestControl?.featureLevel ?? 1 >= FeatureLevel.replicaComparison else { return true }
-        func length(_ partition: Int) -> UInt64 {
+        func length(_ partition: PartitionID) -> UInt64 {
             // Entries that any replica has dropped are not compared.
-            let group = GroupID(partition: PartitionID(UInt32(partition)))
-            let rafts = replicas(of: partition).map { nodes[Int($0.rawValue) - 1].broker(of: group).raftNode(group) }
-            return rafts.map { $0.map { $0.lastIndex + 1 - $0.firstIndex } ?? 0 }.min() ?? 0
+            replicas(of: partition).map { $0.raft(of: partition).map { $0.lastIndex + 1 - $0.firstIndex } ?? 0 }.min() ?? 0
         }
-        guard let partition = (0..<swarm.allPartitions).max(by: { length($0) < length($1) }), length(partition) > 0
-        else { return true }
+        // It takes two replicas to outvote a third.
+        let partitions = swarm.partitionIDs.filter { replicas(of: $0).count >= 3 }
+        guard let partition = partitions.max(by: { length($0) < length($1) }), length(partition) > 0 else { return true }
         let members = replicas(of: partition)
         // Prefer an already damaged node, because two bad replicas could form a majority.
-        let victim = members.first { nodes[Int($0.rawValue) - 1].wasTampered } ?? faultRandom.pick(members)
-        let group = GroupID(partition: PartitionID(UInt32(partition)))
-        changedLog = (victim, group)
-        trace.line(now) { "changed \(victim)'s log of partition \(partition)" }
-        let isOver = wait(.seconds(120), "the changed log is replaced") { [unowned self] in
+        let victim = members.first(where: \.wasTampered) ?? faultRandom.pick(members)
+        changedLog = (victim.id, GroupID(partition: partition))
+        log { "changed \(victim.id)'s log of partition \(partition)" }
+        let isOver = simulation.wait(.seconds(120), "the changed log is replaced") { [unowned self] in
             guard changedLog != nil else { return true }
             // Everything in it may have expired instead.
-            guard let raft = nodes[Int(victim.rawValue) - 1].broker(of: group).raftNode(group) else { return false }
+            guard let raft = victim.raft(of: partition) else { return false }
             return raft.firstIndex > raft.lastIndex
         }
         changedLog = nil
-        return isOver && wait(.seconds(60), "the cluster is quiet after that") { [unowned self] in isQuiet }
+        return isOver && simulation.wait(.seconds(60), "the cluster is quiet after that") { [unowned self] in isQuiet }
     }
 
     func asChanged(_ entries: [Entry], of group: GroupID, at node: SimulatedNode) -> [Entry] {

@@ -5,25 +5,18 @@ import Primitives
 import Raft
 
 /// The nemesis: injects temporary faults, which may overlap.
-extension Simulation {
+extension SimulatedCluster {
     func scheduleFault() {
-        guard !swarm.faults.isEmpty else { return }
-        after(faultRandom.around(swarm.faultSpacing) + .milliseconds(1)) { [unowned self] in
-            guard isFaultPhase else { return }
-            inject(faultRandom.pick(swarm.faults))
-            scheduleFault()
+        simulation.afterRest(faultRandom.around(swarm.faultSpacing) + .milliseconds(1)) { [unowned self] in
+            if simulation.isFaultPhase, injectFault() { scheduleFault() }
         }
     }
 
-    /// Lets a cluster without clients fall asleep, and wakes it with a fault. Clients would keep it awake.
-    func injectWhileAsleep() {
-        guard firstLevel >= FeatureLevel.quiescence, !swarm.faults.isEmpty else { return }
-        func isAnyAsleep() -> Bool { nodes.contains { $0.brokers.first?.isAsleep == true } }
-        for _ in 0..<60 where !isAnyAsleep() { run(until: now + .milliseconds(50)) }
-        run(until: now + faultRandom.milliseconds(0...400))
-        if isAnyAsleep() { sometimes.note(.faultWhileAsleep) }
+    /// Returns false if the cluster has no faults.
+    func injectFault() -> Bool {
+        guard !swarm.faults.isEmpty else { return false }
         inject(faultRandom.pick(swarm.faults))
-        run(until: now + faultRandom.milliseconds(0...400))
+        return true
     }
 
     /// Registers how to heal a fault, and heals it after `interval` at the latest.
@@ -46,9 +39,10 @@ extension Simulation {
 
     private func someNode() -> SimulatedNode { faultRandom.pick(nodes.filter { !$0.isOutside }) }
 
-    func inject(_ fault: Fault) {
-        trace.note(20, now.nanoseconds, UInt64(fault.rawValue))
-        trace.line(now) { "fault \(fault)" }
+    private func inject(_ fault: Fault) {
+        trace.note(20, now.nanoseconds)
+        sometimes.note(.faultInjected)
+        log { "fault \(fault)" }
         switch fault {
         case .kill: die(someNode(), .kill)
         case .powerCut: die(someNode(), .powerCut)
@@ -84,7 +78,7 @@ extension Simulation {
             } else {
                 cutBetween(others, [node], both: false)
             }
-        case .blackhole:
+        case .blockedLink:
             let (a, b) = somePair()
             cutBetween([a], [b], both: faultRandom.chance(1, in: 2))
         case .reset:
@@ -130,8 +124,10 @@ extension Simulation {
         case .leave: leave()
         case .rearrange: rearrange()
         case .resign: resign(someNode())
-        case .rollBack: rollBack()
-        case .cloneDisk: cloneDisk()
+        case .restoredDisk: rollBack()
+        case .clonedDisk: cloneDisk()
+        case .regionLink, .forcedPromotion, .restoredMajority, .permanent, .changedLog:
+            preconditionFailure("\(fault) is not repeated")
         }
     }
 
@@ -191,14 +187,12 @@ extension Simulation {
 
     /// Clogs some nodes one after the other and lets them go in another order (FoundationDB's swizzle).
     private func swizzle() {
-        var chosen = nodes.indices.filter { _ in faultRandom.chance(1, in: 2) }
-        for node in chosen {
+        for node in nodes.indices where faultRandom.chance(1, in: 2) {
             after(faultRandom.milliseconds(0...300)) { [unowned self] in
-                guard isFaultPhase else { return }
+                guard simulation.isFaultPhase else { return }
                 cutBetween([node], nodes.indices.filter { $0 != node }, both: faultRandom.chance(1, in: 2))
             }
         }
-        chosen.removeAll()
     }
 
     /// Flips some bits on the one disk that may be corrupted.
@@ -216,12 +210,18 @@ extension Simulation {
             let count = node.disk.bytes(of: file)?.count ?? 1
             let byte = Int(faultRandom.below(UInt64(count)))
             node.disk.flipBit(of: file, byte: byte, bit: Int(faultRandom.below(8)))
-            trace.line(now) { "node \(node.id): bit flipped in \(file) at \(byte)" }
+            log { "node \(node.id): bit flipped in \(file) at \(byte)" }
         }
         if faultRandom.chance(2, in: 3) { die(node, .kill) }
     }
 
     /// Disrupts leaders right after their election, when Raft's subtle rules matter.
+    func churn(until end: Instant) {
+        guard now < end else { return }
+        churn()
+        after(faultRandom.milliseconds(5...100)) { [unowned self] in churn(until: end) }
+    }
+
     private func churn() {
         for node in nodes where node.isRunning && !node.isPaused {
             guard faultRandom.chance(1, in: 2) else { continue }
@@ -240,7 +240,7 @@ extension Simulation {
         // Strike again during the next election.
         if faultRandom.chance(2, in: 3) {
             after(faultRandom.milliseconds(30...400)) { [unowned self] in
-                if isFaultPhase { churn() }
+                if simulation.isFaultPhase { churn() }
             }
         }
     }

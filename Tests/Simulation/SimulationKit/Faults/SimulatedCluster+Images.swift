@@ -14,10 +14,11 @@ struct DiskImage {
     /// The node's `life` at that time, and the last record that it had written.
     let life: UInt32
     let written: UInt64
+    let members: [NodeID]
 }
 
 /// Disk rollbacks: a node loses everything that it acknowledged after its image was taken.
-extension Simulation {
+extension SimulatedCluster {
     func takeImage(of node: SimulatedNode) {
         guard node.isRunning, !node.isInDoubt, !node.isUnaware, let store = node.store else { return }
         node.image = DiskImage(
@@ -27,7 +28,8 @@ extension Simulation {
             history: node.history,
             watermarks: node.savedWatermarks,
             life: node.life,
-            written: store.progress.written
+            written: store.progress.written,
+            members: node.brokers[0].control.members.map(\.id)
         )
     }
 
@@ -40,20 +42,27 @@ extension Simulation {
         guard latestControl?.featureLevel ?? 1 >= FeatureLevel.doubtfulVotes else { return }
         faultRandom.shuffle(&order)
         var left = faultRandom.pick([1, 2, 3])
-        for node in order where left > 0 && mayRollBack(node) {
+        for node in order where left > 0 {
+            guard let image = node.image, mayRollBack(node, to: image) else { continue }
             left -= 1
-            rollBack(node)
+            rollBack(node, to: image)
         }
     }
 
     /// Each group has to keep a majority that has lost nothing. Otherwise, acknowledged entries may legitimately be
     /// lost and rooms begin new epochs, and the oracle allows neither.
-    func mayRollBack(_ node: SimulatedNode) -> Bool {
+    func mayRollBack(_ node: SimulatedNode, to image: DiskImage) -> Bool {
+        // A node cannot come back as it was before its peers changed.
+        guard latestControl?.members.map(\.id) == image.members else {
+            node.image = nil
+            return false
+        }
         // A node that has not noticed its rollback yet depends on the watermarks that all its peers store.
         guard !nodes.contains(where: \.isUnaware), let control = latestControl, let table = control.placement,
             let genesis = control.genesis
         else { return false }
-        let unsound = nodes.filter { $0 === node || $0.isInDoubt || $0.wasCloned }.map(\.id)
+        var unsound = nodes.filter { $0 === node || $0.isInDoubt || $0.wasCloned }.map(\.id)
+        if swarm.faults.contains(.bitFlip) { unsound.append(nodes[fragileNode].id) }
         // Partitions move while a node is away, and have their former voters until that is done.
         var majorities = table.replicas + oracle.voters(of: .control, from: swarm.broker.controlVoters)
         for (row, first) in genesis.replicas.enumerated() {
@@ -64,17 +73,12 @@ extension Simulation {
         }
     }
 
-    private func rollBack(_ node: SimulatedNode) {
-        guard let image = node.image else { return }
-        let (starts, isBlockwise) = (node.starts, clone == nil && isKnownBeyond(image, node))
+    private func rollBack(_ node: SimulatedNode, to image: DiskImage) {
+        let isBlockwise = clone == nil && isKnownBeyond(image, node)
         if nodes.contains(where: { $0 !== node && $0.isInDoubt }) { sometimes.note(.severalTurnedBack) }
         crash(node, .kill)
         node.restore(image)
-        if options.planted == .trustOldDisk {
-            node.starts = starts
-            node.doubt()
-            node.directory.adopt()
-        } else if isBlockwise {
+        if isBlockwise {
             // Nothing on the disk shows it, and the node is not told.
             node.isUnaware = true
             if faultRandom.chance(1, in: 2) { node.directory.reboot() }
@@ -82,7 +86,7 @@ extension Simulation {
             node.directory.overwriteFiles()
         }
         sometimes.note(.turnedBack)
-        trace.line(now) { "node \(node.id): the disk is restored from an image, block by block: \(node.isUnaware)" }
+        log { "node \(node.id): the disk is restored from an image, block by block: \(node.isUnaware)" }
         restart(node, after: faultRandom.milliseconds(20...1500))
     }
 
@@ -90,7 +94,7 @@ extension Simulation {
     /// restore that leaves no sign on the disk.
     private func isKnownBeyond(_ image: DiskImage, _ node: SimulatedNode) -> Bool {
         nodes.allSatisfy { peer in
-            guard peer !== node else { return true }
+            guard peer !== node, !peer.isOutside else { return true }
             guard let mark = PeerWatermarks(decoding: peer.savedWatermarks)[node.id] else { return false }
             return (UInt32(truncatingIfNeeded: mark.incarnation), mark.record) > (image.life, image.written)
         }

@@ -3,14 +3,14 @@ import Placement
 import Primitives
 import Raft
 
-/// Liveness mode: faults heal only in a connected core, and all other nodes stay broken. Self-healing faults alone
+/// `Fault.permanent`: faults heal only in a connected core, and all other nodes stay broken. Self-healing faults alone
 /// cannot reveal a livelock (TigerBeetle, "Simulation testing for liveness"). No more membership changes are requested,
 /// but those in progress must complete, and nodes outside the core must be replaced.
-extension Simulation {
+extension SimulatedCluster {
     /// Picks a random core that has an undamaged majority of every voter set that any group may need.
-    func chooseCore() {
+    func chooseCore() -> [Int] {
         // Until the cluster has agreed on its first placement, it needs every node.
-        guard let genesis = latestControl?.genesis else { return }
+        guard let genesis = latestControl?.genesis else { return Array(nodes.indices) }
         var lists = oracle.voters(of: .control, from: swarm.broker.controlVoters)
         for partition in 0..<swarm.allPartitions {
             let id = PartitionID(UInt32(partition))
@@ -18,11 +18,11 @@ extension Simulation {
         }
         // Voter sets that contain a removed node are obsolete: its removal waited for that.
         lists += votersToCome
-        lists.removeAll { $0.contains { nodes[Int($0.rawValue) - 1].isOutside } }
+        lists.removeAll { $0.contains { node($0).isOutside } }
         // A damaged replica does not vote.
         func isEnough(_ chosen: [Int]) -> Bool {
             lists.allSatisfy { voters in
-                voters.count { chosen.contains(Int($0.rawValue) - 1) && !nodes[Int($0.rawValue) - 1].wasTampered }
+                voters.count { chosen.contains(Int($0.rawValue) - 1) && !node($0).wasTampered }
                     > voters.count / 2
             }
         }
@@ -33,8 +33,8 @@ extension Simulation {
             let rest = chosen.filter { $0 != index }
             if isEnough(rest), faultRandom.chance(3, in: 4) { chosen = rest }
         }
-        core = chosen
-        wasChanging = latestControl.map(isPlaced) != true
+        if chosen.count < order.count, !isPlaced { sometimes.note(.abandonedWhileChanging) }
+        return chosen
     }
 
     /// The future voters of changes that may advance before the failures are detected, because all new voters are
@@ -62,6 +62,7 @@ extension Simulation {
     /// Leaves a node broken for good.
     func abandon(_ node: SimulatedNode) {
         node.isAbandoned = true
+        sometimes.note(.nodeAbandoned)
         let others = nodes.indices.filter { $0 != node.index }
         switch faultRandom.below(4) {
         case 0:
@@ -83,27 +84,5 @@ extension Simulation {
                 drop(node.index, other, tellFirst: .zero, tellSecond: .zero)
             }
         }
-    }
-
-    /// Every partition has an owner in the core, and so has the control group.
-    var isServedInCore: Bool {
-        let running = core.map { nodes[$0] }.filter { !$0.isOutside }
-        guard running.allSatisfy({ $0.isRunning && $0.brokers.allSatisfy { $0.placement != nil } }),
-            running.contains(where: { $0.brokers[0].raftNode(.control)?.role == .leader })
-        else { return false }
-        return (0..<swarm.allPartitions).allSatisfy { owner(of: $0) != nil }
-    }
-
-    /// Checks that every room accepts a publish from any node of the core, and delivers it throughout the core.
-    func publishInCore() -> Bool {
-        let rooms = Set(swarm.rooms).sorted().filter { !$0.hasPrefix("be:") }
-        var publishers: [Publisher] = []
-        for room in rooms {
-            let publisher = Publisher(self, .stamped, room: room, most: 3)
-            clients.append(publisher)
-            publishers.append(publisher)
-            publisher.begin()
-        }
-        return wait(.seconds(60), "every partition accepts a publish", { publishers.allSatisfy(\.isIdle) })
     }
 }

@@ -5,7 +5,7 @@ import Primitives
 import Raft
 
 /// Nodes that join and leave a running cluster.
-extension Simulation {
+extension SimulatedCluster {
     /// The newest control state that any node has applied.
     var latestControl: ControlState? {
         for node in nodes where node.isRunning {
@@ -24,28 +24,13 @@ extension Simulation {
         .map { ClusterNode(id: $0.id, name: "n\($0.id)") }
     }
 
-    /// Most clusters start on the current version, and the rest on an earlier release.
-    static func firstLevel(_ seed: UInt64, _ options: SimulationOptions) -> UInt16 {
-        let newest = FeatureLevel.newest
-        guard !options.changesLog, !options.rollsBack, !options.restoresMajority else { return newest }
-        // Each region draws for itself, so either may be upgraded first.
-        if options.hasStandby {
-            return options.planted == nil && SplitMix64.mix(~seed) % 3 == 0 ? FeatureLevel.standby : newest
-        }
-        // The assertions of later levels would crash the process before the checker finds a planted bug.
-        guard options.planted == nil else { return options.hasLocks ? newest : 1 }
-        var random = Xoshiro256(seed: SplitMix64.mix(~seed))
-        return random.chance(1, in: 4) ? UInt16(random.pick(1...Int(newest) - 1)) : newest
-    }
-
     /// Schedules a rolling upgrade to the current version.
     func scheduleUpgrade() {
-        guard options.planted == nil else { return }
         let old = nodes.filter { $0.supportedLevel < FeatureLevel.newest }
         for (place, node) in old.enumerated() {
             let time = swarm.faultPhase.nanoseconds / 2 * UInt64(place + 1) / UInt64(old.count)
             after(Interval(nanoseconds: time)) { [unowned self] in
-                trace.line(now) { "node \(node.id) is upgraded" }
+                log { "node \(node.id) is upgraded" }
                 node.supportedLevel = FeatureLevel.newest
                 guard node.isRunning else { return }
                 crash(node, .kill)
@@ -86,9 +71,9 @@ extension Simulation {
 
     /// Sends an operator's request to a random node, and ignores the reply.
     func request(_ request: ControlRequest) {
-        let able = nodes.filter { $0.isRunning && !$0.isPaused }
+        let able = nodes.filter { $0.isRunning && !$0.isPaused && !$0.isAbandoned }
         guard !able.isEmpty else { return }
-        trace.line(now) { "operator: \(request)" }
+        log { "operator: \(request)" }
         let node = faultRandom.pick(able)
         node.brokers[0].requestControl(1, request)
         drain(node)
@@ -103,7 +88,7 @@ extension Simulation {
             return false
         }
         guard node.hasBelonged, !node.isOutside else { return false }
-        trace.line(now) { "node \(node.id) is removed" }
+        log { "node \(node.id) is removed" }
         sometimes.note(.nodeLeft)
         node.isOutside = true
         crash(node, .kill)
@@ -112,23 +97,23 @@ extension Simulation {
 
     /// All membership changes are complete: the placement table covers every remaining member, each group matches the
     /// table, no node has leftover replicas, and leaving nodes are gone.
-    func isPlaced(_ control: ControlState) -> Bool {
-        guard let table = control.placement else { return false }
+    var isPlaced: Bool {
+        guard let control = latestControl, let table = control.placement else { return false }
         let staying = control.members.filter { !$0.isLeaving }
         let (lost, live) = (staying.filter { isAbandoned($0.id) }, staying.filter { !isAbandoned($0.id) })
         let isPlanned = live.allSatisfy { member in
             control.plannedFor.contains { $0.id == member.id && $0.weight == member.weight }
         }
         // A lost node is eventually replaced, if enough nodes remain for all replicas.
-        let isReplaced = swarm.broker.replaceAfter < Simulation.longAway && live.count >= control.replicationFactor
+        let isReplaced = swarm.broker.replaceAfter < SimulatedCluster.longAway && live.count >= control.replicationFactor
         let isPossible = control.plannedFor.allSatisfy { planned in
             live.contains { $0.id == planned.id } || !isReplaced && lost.contains { $0.id == planned.id }
         }
         guard isPlanned, isPossible else { return false }
         var mustWait = false
         for (row, members) in table.replicas.enumerated() {
-            let group = GroupID(partition: PartitionID(UInt32(row)))
-            guard let membership = owner(of: row)?.broker(of: group).raftNode(group)?.membership else { return false }
+            let partition = PartitionID(UInt32(row))
+            guard let membership = owner(of: partition)?.raft(of: partition)?.membership else { return false }
             if members.contains(where: { isAbandoned($0) && !membership.voters.contains($0) }) {
                 // The group keeps its current voters while it waits for a node that will never return.
                 guard !isReplaced, !membership.isJoint else { return false }
@@ -137,7 +122,7 @@ extension Simulation {
             }
             guard membership == Membership(voters: members) else { return false }
             for node in nodes where node.isRunning && !node.isAbandoned {
-                let raft = node.broker(of: group).raftNode(group)
+                let raft = node.raft(of: partition)
                 guard (raft != nil) == members.contains(node.id), raft == nil || raft?.membership == membership else {
                     return false
                 }
@@ -148,7 +133,7 @@ extension Simulation {
         return mustWait || control.members.allSatisfy { !$0.isLeaving || isAbandoned($0.id) }
     }
 
-    private func isAbandoned(_ id: NodeID) -> Bool { nodes[Int(id.rawValue) - 1].isAbandoned }
+    private func isAbandoned(_ id: NodeID) -> Bool { node(id).isAbandoned }
 
     /// Longer than any run, so that absent nodes are never replaced.
     static let longAway = Interval.seconds(600)

@@ -5,7 +5,7 @@ import Primitives
 
 /// How a starting process finds its cluster, and learns from others that its disk was rolled back. The decisions are
 /// those of `DirectoryVerdict`, `ClusterSearch`, `StartHistory` and `PeerWatermarks`.
-extension Simulation {
+extension SimulatedCluster {
     /// The node has opened its log. Its brokers start when the search ends.
     func search(_ node: SimulatedNode, _ recovery: Recovery, _ verdict: DirectoryVerdict) {
         let founders = nodes.filter { !$0.isSpare }
@@ -30,7 +30,7 @@ extension Simulation {
     }
 
     private func keepSearching(_ node: SimulatedNode, life: UInt32) {
-        guard node.life == life, node.bootstrap != nil, failures.isEmpty else { return }
+        guard node.life == life, node.bootstrap != nil, simulation.failures.isEmpty else { return }
         after(.milliseconds(20)) { [unowned self] in
             if node.life == life { stepSearch(node) }
             keepSearching(node, life: life)
@@ -107,13 +107,13 @@ extension Simulation {
 
     /// Describes the loss that the peer's watermark reveals on the node's disk, if any.
     func lack(of node: SimulatedNode, knownBy peer: SimulatedNode) -> String? {
-        guard options.planted != .trustOldDisk, let known = peer.watermarks[node.id] else { return nil }
+        guard let known = peer.watermarks[node.id] else { return nil }
         return node.history.compare(known).map { "\(DuplicateCheck.wentBack): \($0)" }
     }
 
     /// If a node learns of a rollback after its brokers have started, it exits and restarts in doubt.
     func refused(_ node: SimulatedNode, _ reason: String) {
-        trace.line(now) { "node \(node.id) is refused: \(reason)" }
+        log { "node \(node.id) is refused: \(reason)" }
         guard reason.hasPrefix(DuplicateCheck.wentBack) else { return }
         checkReportedLoss(reason, at: node)
         node.doubt()
@@ -123,7 +123,7 @@ extension Simulation {
     }
 
     private func checkReportedLoss(_ loss: String, at node: SimulatedNode) {
-        trace.line(now) { "node \(node.id) learns: \(loss)" }
+        log { "node \(node.id) learns: \(loss)" }
         if !node.isUnaware, !node.isInDoubt, !node.wasCloned {
             fail("node \(node.id) is told of a loss, and nobody restored or copied its disk: \(loss)")
         }

@@ -7,9 +7,9 @@ import Raft
 import Rooms
 
 /// What the mesh does with frames and connections.
-extension Simulation {
+extension SimulatedCluster {
     func send(_ message: PeerMessage, from node: SimulatedNode, to id: NodeID) {
-        if case .raft(let group, let raft) = message { oracle.observe(raft, of: group, from: node, simulation: self) }
+        if case .raft(let group, let raft) = message { oracle.observe(raft, of: group, from: node) }
         let to = Int(id.rawValue) - 1
         let pair = network.pairs[network.pair(node.index, to)]
         guard pair.isConnected, network.believesUp[network.link(node.index, to)] else { return }
@@ -23,11 +23,8 @@ extension Simulation {
         let arrival = max(network.directions[row][lane].lastArrival, now + delay + .microseconds(20))
         network.directions[row][lane].lastArrival = arrival
         network.directions[row][lane].frames.append((arrival, writer.bytes, message.appendGroup))
-        trace.line(now) { "\(node.id) -> \(id) \(Simulation.summary(message))" }
-        queue.push(
-            .node(to, life: nodes[to].life, .deliver(from: node.index, epoch: pair.epoch, lane)),
-            at: arrival
-        )
+        log { "\(node.id) -> \(id) \(SimulatedCluster.summary(message))" }
+        schedule(nodes[to], .deliver(from: node.index, epoch: pair.epoch, lane), after: arrival - now)
     }
 
     /// Chooses the lane like a real mesh link, except that even the smallest bulk message uses the bulk lane.
@@ -56,7 +53,7 @@ extension Simulation {
             return fail("a frame from \(from + 1) to \(node.id) cannot be decoded: \(error)")
         }
         trace.note(5, now.nanoseconds, UInt64(CRC32C.checksum(first.bytes)) << 16 | UInt64(from << 8 | node.index))
-        trace.line(now) { "\(node.id) <- \(from + 1) \(Simulation.summary(message))" }
+        log { "\(node.id) <- \(from + 1) \(SimulatedCluster.summary(message))" }
         let id = nodes[from].id
         let map = node.brokers[0].settings.hub.map
         if let partition = message.partition {
@@ -87,7 +84,7 @@ extension Simulation {
             }
             network.pairs[pair].isConnected = true
             network.pairs[pair].epoch += 1
-            trace.line(now) { "link \(a + 1)-\(b + 1) up" }
+            log { "link \(a + 1)-\(b + 1) up" }
             for (x, y) in [(a, b), (b, a)] {
                 let row = network.link(x, y)
                 network.believesUp[row] = true
@@ -104,7 +101,7 @@ extension Simulation {
         guard network.pairs[pair].isConnected else { return }
         network.pairs[pair].isConnected = false
         network.pairs[pair].epoch += 1
-        trace.line(now) { "link \(a + 1)-\(b + 1) down" }
+        log { "link \(a + 1)-\(b + 1) down" }
         for (x, y, delay) in [(a, b, tellFirst), (b, a, tellSecond)] {
             let row = network.link(x, y)
             if !network.directions[row].isEmpty { sometimes.note(.linkReset) }
@@ -137,7 +134,7 @@ extension Simulation {
             for index in network.directions[row][lane].frames.indices {
                 let arrival = max(network.directions[row][lane].frames[index].arrival, now)
                 network.directions[row][lane].frames[index].arrival = arrival
-                queue.push(.node(b, life: nodes[b].life, .deliver(from: a, epoch: epoch, lane)), at: arrival)
+                schedule(nodes[b], .deliver(from: a, epoch: epoch, lane), after: arrival - now)
             }
         }
     }

@@ -12,12 +12,7 @@ import Rooms
 import Sessions
 
 /// A node's lifecycle: startup, events and crashes.
-extension Simulation {
-    func wall(_ node: SimulatedNode) -> UInt64 {
-        let milliseconds = Int64(1_700_000_000_000) + Int64(now.nanoseconds / 1_000_000) + node.wallOffset
-        return UInt64(milliseconds)
-    }
-
+extension SimulatedCluster {
     /// Starts the node's process from what its disk holds.
     func start(_ node: SimulatedNode) {
         guard !node.isRunning, node.bootstrap == nil, !node.isOutside, !node.isAbandoned else { return }
@@ -44,7 +39,7 @@ extension Simulation {
             return fail("node \(node.id) cannot open its log: \(error)")
         }
         noteRecovery(node, recovery.report)
-        oracle.checkRecovery(node, recovery, simulation: self)
+        oracle.checkRecovery(node, recovery)
         let verdict = node.directory.open(hasLogHoles: recovery.hasHoles)
         if verdict.record.doubt == .all { node.history.distrust() }
         node.watermarks = PeerWatermarks(decoding: node.savedWatermarks)
@@ -56,11 +51,7 @@ extension Simulation {
         var restored: [(GroupID, RestoredReplica)] = []
         node.faultyGroups = []
         for (group, replica) in recovery.replicas {
-            var replica = replica
-            if replica.isFaulty {
-                node.faultyGroups.append(group)
-                if options.planted == .ignoreDamage { replica.isFaulty = false }
-            }
+            if replica.isFaulty { node.faultyGroups.append(group) }
             if replica.snapshot != nil { sometimes.note(.restartedFromSnapshot) }
             restored.append((group, replica))
         }
@@ -72,7 +63,6 @@ extension Simulation {
             settings.node = node.id
             settings.hub.shard = shard
             settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards, hasMesh: true)
-            if options.hasTables { TableCheck.configure(&settings) }
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
             if node.isSpare {
                 settings.nodes = [ClusterNode(id: node.id, name: "n\(node.id)")]
@@ -90,7 +80,7 @@ extension Simulation {
             }
             if node.isInDoubt {
                 settings.agreedFeatureLevel = latestControl?.featureLevel ?? 1
-                settings.doubt = options.planted == .trustOldDisk ? .none : node.directory.doubt
+                settings.doubt = node.directory.doubt
                 settings.hasLostRecords = settings.doubt == .all
             }
             // To a lease, this is the same as a clock that runs up to 5 % faster or slower than the true time.
@@ -98,7 +88,7 @@ extension Simulation {
             settings.leasePromise = Interval(nanoseconds: settings.leasePromise.nanoseconds / 100 * speed)
             do {
                 node.brokers.append(
-                    try Broker(settings: settings, restored: restored, now: now, wall: wall(node))
+                    try Broker(settings: settings, restored: restored, now: now, wall: node.wall)
                 )
             } catch {
                 return fail("node \(node.id) cannot begin from its log: \(error)")
@@ -107,7 +97,7 @@ extension Simulation {
         let backlog = (commands: SimulatedCount(), bytes: SimulatedCount())
         for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
         openGateway(node)
-        trace.line(now) { "node \(node.id) started" }
+        log { "node \(node.id) started" }
         schedule(node, .tick, after: networkRandom.microseconds(1...10_000))
         schedule(node, .flush, after: diskRandom.microseconds(1...50_000))
         for peer in nodes where peer !== node {
@@ -134,20 +124,20 @@ extension Simulation {
         configuration.pingTimeout = .seconds(2)
         configuration.slowTimeout = .seconds(2)
         configuration.closeTimeout = .milliseconds(200)
-        if options.hasTables { TableCheck.configure(&configuration) }
+        if scenario.has(.lifecycle) { LifecycleCheck.configure(&configuration) }
         let actions = RESPActions(
             save: { _, done in done(.done) },
             process: { ProcessStatistics() },
             persistence: { RESPPersistence(lastSave: 0) },
             digest: { $0 }
         )
-        let redis = RESPNode(settings: RESPSettings(), actions: actions, now: now, wall: wall(node))
+        let redis = RESPNode(settings: RESPSettings(), actions: actions, now: now, wall: node.wall)
         for (shard, broker) in node.brokers.enumerated() {
             configuration.shard = shard
             let seed = SplitMix64.mix(~seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
-            let loop = SimulatedLoop(self, node, shard: shard, seed: seed)
+            let loop = SimulatedLoop(node, shard: shard, seed: seed)
             node.loops.append(loop)
-            let log = SimulatedDirectLog(self, node, seed: ~seed)
+            let log = SimulatedDirectLog(node, seed: ~seed)
             broker.directLog = log
             node.edges.append(
                 ShardEdges(
@@ -163,9 +153,9 @@ extension Simulation {
     private func noteRecovery(_ node: SimulatedNode, _ report: RecoveryReport) {
         if let torn = report.tornTail {
             sometimes.note(.tornTailCut)
-            trace.line(now) { "node \(node.id): \(torn)" }
+            log { "node \(node.id): \(torn)" }
         }
-        for damage in report.damages { trace.line(now) { "node \(node.id): \(damage)" } }
+        for damage in report.damages { log { "node \(node.id): \(damage)" } }
         if !report.damages.isEmpty, !node.wasTampered {
             fail("node \(node.id) reports damage that was not injected: \(report.damages)")
         }
@@ -182,11 +172,11 @@ extension Simulation {
 
     func crash(_ node: SimulatedNode, _ death: Death, isSilent: Bool = false) {
         guard node.isRunning || node.store != nil else { return }
-        oracle.examine(node, simulation: self)
-        trace.line(now) { "node \(node.id) dies: \(death)" }
+        oracle.examine(node)
+        log { "node \(node.id) dies: \(death)" }
         let connections = node.connections
         noteCounters(node)
-        noteKeysAhead(node, isDying: true)
+        simulation.keys.noteKeysAhead(node, isDying: true)
         node.die()
         switch death {
         case .kill: node.disk.crash(keeping: .everything)
@@ -198,7 +188,7 @@ extension Simulation {
             }
         }
         for connection in connections {
-            after(clientRandom.microseconds(100...20_000)) { connection.breakOff() }
+            after(simulation.clientRandom.microseconds(100...20_000)) { connection.breakOff() }
         }
         for peer in nodes where peer !== node {
             network.believesUp[network.link(node.index, peer.index)] = false
@@ -227,24 +217,29 @@ extension Simulation {
 
     func pause(_ node: SimulatedNode) {
         guard node.isRunning, !node.isPaused else { return }
-        trace.line(now) { "node \(node.id) paused" }
+        log { "node \(node.id) paused" }
         node.isPaused = true
     }
 
     func resume(_ node: SimulatedNode) {
         guard node.isPaused else { return }
         node.isPaused = false
-        trace.line(now) { "node \(node.id) resumed with \(node.deferred.count) events" }
+        log { "node \(node.id) resumed with \(node.deferred.count) events" }
         if oracle.leadsStaleGroup(node) { sometimes.note(.staleLeaderResumed) }
-        let events = node.deferred
-        node.deferred = []
-        for event in events { queue.push(.node(node.index, life: node.life, event), at: now) }
+        var events = exchange(&node.deferred, with: [])
+        // The pause may have begun between reading the clock and reading the sockets.
+        if faultRandom.chance(1, in: 2) {
+            for case .request(let connection, let body) in events { connection.handle(body) }
+            events.removeAll { if case .request = $0 { true } else { false } }
+            drain(node)
+        }
+        for event in events { schedule(node, event, after: .zero) }
     }
 
     // MARK: Events
 
     func handle(_ event: NodeEvent, at node: SimulatedNode) {
-        for broker in node.brokers { broker.advance(now: now, wall: wall(node)) }
+        for broker in node.brokers { broker.advance(now: now, wall: node.wall) }
         switch event {
         case .tick:
             trace.note(2, now.nanoseconds, UInt64(node.index))
@@ -265,13 +260,13 @@ extension Simulation {
             }
             exchangeWatermarks(node)
             for edge in node.edges {
-                edge.browsers.tick(now: now, wall: wall(node))
-                edge.redis.tick(now: now, wall: wall(node))
+                edge.browsers.tick(now: now, wall: node.wall)
+                edge.redis.tick(now: now, wall: node.wall)
             }
             drain(node)
             guard node.isRunning else { return }
-            oracle.examine(node, simulation: self)
-            oracle.sample(node, simulation: self)
+            oracle.examine(node)
+            oracle.sample(node)
             schedule(node, .tick, after: swarm.tick + networkRandom.microseconds(0...500))
             return
         case .deliver(let from, let epoch, let lane): deliver(from, epoch, lane, to: node)
@@ -288,7 +283,7 @@ extension Simulation {
             node.isWriting = false
         case .work: work(node)
         case .flush: flush(node)
-        case .request(let connection, let body): request(connection, body, at: node)
+        case .request(let connection, let body): connection.handle(body)
         case .edge(let shard, let body): body(node.edges[shard])
         case .close(let connection):
             if let session = connection.session { node.brokers[connection.shard].hub.closeSession(session) }
@@ -299,17 +294,19 @@ extension Simulation {
     /// Lets the node's brokers settle and carries out everything that they ask for.
     func drain(_ node: SimulatedNode) {
         for broker in node.brokers { broker.resumeApplying() }
-        var isBusy = true
-        while isBusy, node.isRunning, failures.isEmpty {
-            isBusy = false
+        var (isBusy, turns) = (true, 0)
+        while isBusy, node.isRunning, simulation.failures.isEmpty {
+            (isBusy, turns) = (false, turns + 1)
+            if turns > 10_000 { return fail("node \(node.id) is never done with one event: a livelock") }
             for shard in node.brokers.indices {
                 let broker = node.brokers[shard]
                 broker.settle()
+                if broker.isCutShort { return fail("node \(node.id) is never done with one turn: a livelock") }
                 guard !broker.outbox.isEmpty else { continue }
                 isBusy = true
                 let box = broker.outbox
                 broker.outbox = Outbox()
-                onOutbox?(box, node, shard)
+                simulation.regions?.carry(box, from: node, shard: shard)
                 for event in box.events { note(event, at: node) }
                 for decision in box.decisions { execute(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }
@@ -318,7 +315,7 @@ extension Simulation {
                     if case .request(.publish) = message { sometimes.note(.shardCrossed) }
                     node.shardMail.append((to, message))
                 }
-                for directive in box.edge { edge(directive, shard: shard, at: node) }
+                for directive in box.edge { ClientDispatch(node, shard: shard).deliver(directive) }
                 if !box.edge.isEmpty {
                     node.edges[shard].browsers.handle(box.edge)
                     node.edges[shard].redis.handle(box.edge)
@@ -354,9 +351,9 @@ extension Simulation {
     }
 
     private func note(_ event: BrokerEvent, at node: SimulatedNode) {
-        trace.line(now) { "node \(node.id): \(event)" }
+        log { "node \(node.id): \(event)" }
         switch event {
-        case .becameOwner(let partition, let term, _): oracle.becameOwner(node, partition, term, simulation: self)
+        case .becameOwner(let partition, let term, _): oracle.becameOwner(node, partition, term)
         case .snapshotInstalled(let group, _):
             sometimes.note(.snapshotInstalled)
             if let row = node.faultyGroups.firstIndex(of: group) {

@@ -7,17 +7,17 @@ import Primitives
 import Rooms
 
 /// The shell around the real log: a writer that commits in groups, and a queue for everything that may take long.
-extension Simulation {
+extension SimulatedCluster {
     func store(_ request: StorageRequest, shard: Int, at node: SimulatedNode) {
         switch request {
         case .append(let ticket, let items, _):
             for item in items {
-                oracle.handedOut(item, node, simulation: self)
-                trace.line(now) { "node \(node.id) ticket \(ticket): \(Simulation.summary(item))" }
+                oracle.handedOut(item, node)
+                log { "node \(node.id) ticket \(ticket): \(SimulatedCluster.summary(item))" }
             }
             node.appends.append(SimulatedNode.Append(shard: shard, ticket: ticket, items: items))
         case .free(let garbage): garbage.free()
-        case .runSlowCommand where options.hasLocks:
+        case .runSlowCommand where scenario.has(.locks):
             // It has a thread of its own, so other jobs do not wait for it.
             let job = SimulatedNode.Job(shard: shard, request: request)
             schedule(node, .edge(shard: shard) { [unowned self] _ in execute(job, node) }, after: LockClient.slowTime)
@@ -82,7 +82,7 @@ extension Simulation {
     /// Retries the queued appends until there is space.
     private func diskIsFull(_ node: SimulatedNode) {
         sometimes.note(.diskFull)
-        trace.line(now) { "node \(node.id): disk full" }
+        log { "node \(node.id): disk full" }
         if !node.isDiskFull {
             node.isDiskFull = true
             for broker in node.brokers { broker.onDisk(.full) }
@@ -93,16 +93,14 @@ extension Simulation {
 
     func finishWrite(_ node: SimulatedNode) {
         guard let store = node.store else { return }
-        if options.planted != .skipFsync {
-            do throws(StorageError) {
-                try store.sync()
-            } catch {
-                guard case .full = error else { return storageFailed(error, node, "sync") }
-                sometimes.note(.syncFoundDiskFull)
-                node.appends.prepend(contentsOf: node.writing)
-                node.writing = []
-                return diskIsFull(node)
-            }
+        do throws(StorageError) {
+            try store.sync()
+        } catch {
+            guard case .full = error else { return storageFailed(error, node, "sync") }
+            sometimes.note(.syncFoundDiskFull)
+            node.appends.prepend(contentsOf: node.writing)
+            node.writing = []
+            return diskIsFull(node)
         }
         trace.note(6, now.nanoseconds, UInt64(node.index))
         let batch = node.writing
@@ -110,10 +108,10 @@ extension Simulation {
         node.isWriting = false
         for append in batch {
             for item in append.items { oracle.becameDurable(item, node) }
-            trace.line(now) { "node \(node.id) ticket \(append.ticket) durable" }
+            log { "node \(node.id) ticket \(append.ticket) durable" }
             node.brokers[append.shard].onDurable(ticket: append.ticket)
         }
-        if node.appends.isEmpty, options.planted != .skipFsync {
+        if node.appends.isEmpty {
             do throws(StorageError) { try store.noteDurable() } catch {
                 if case .full = error { return }
                 storageFailed(error, node, "mark")
@@ -123,7 +121,7 @@ extension Simulation {
 
     /// After a fatal storage error, the process exits, as a real one does.
     private func storageFailed(_ error: StorageError, _ node: SimulatedNode, _ doing: String) {
-        trace.line(now) { "node \(node.id): \(doing): \(error)" }
+        log { "node \(node.id): \(doing): \(error)" }
         switch error {
         case .poisoned, .disk, .full:
             guard node.disk.faults.powerOffAt != nil || node.disk.faults.failSyncAfter != nil || node.isSyncBroken
@@ -155,7 +153,7 @@ extension Simulation {
     func work(_ node: SimulatedNode) {
         guard let job = node.jobs.popFirst() else { return }
         trace.note(7, now.nanoseconds, UInt64(node.index))
-        trace.line(now) { "node \(node.id) job \("\(job.request)".prefix(100))" }
+        log { "node \(node.id) job \("\(job.request)".prefix(100))" }
         execute(job, node)
         if node.jobs.isEmpty {
             node.isWorking = false
@@ -171,7 +169,7 @@ extension Simulation {
             do throws(StorageError) {
                 let entries = try read()
                 sometimes.note(.readFromDisk)
-                oracle.check(entries, of: group, at: node, simulation: self)
+                oracle.check(entries, of: group, at: node)
                 func cachedBytes() -> Int { group.partition.flatMap(broker.partitionState)?.tailBytes ?? 0 }
                 let before = cachedBytes()
                 broker.onEntriesRead(token: token, asChanged(entries, of: group, at: node))
@@ -211,7 +209,7 @@ extension Simulation {
                 }
                 sometimes.note(.snapshotSaved)
                 // Its entries may be dropped now: the last chance to see them.
-                oracle.examine(node, simulation: self)
+                oracle.examine(node)
                 broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: bytes)
             } catch {
                 guard case .full = error else { return storageFailed(error, node, "snapshot") }
@@ -225,7 +223,7 @@ extension Simulation {
             broker.onStateDecoded(group: group, index: index, decode())
         case .installSnapshot(let group, let descriptor, let state, let entries):
             do throws(StorageError) {
-                oracle.check(entries, of: group, at: node, simulation: self)
+                oracle.check(entries, of: group, at: node)
                 try store.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries)
                 oracle.installed(group, descriptor.index, node)
                 logWasReplaced(group, at: node)

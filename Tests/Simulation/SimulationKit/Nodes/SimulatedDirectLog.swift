@@ -6,23 +6,21 @@ import Primitives
 /// The log for a broker's synchronous writes. It is only sometimes available, like the real one, which requires a turn
 /// with a single input.
 final class SimulatedDirectLog: DirectLog {
-    private unowned let simulation: Simulation
     private unowned let node: SimulatedNode
     private var random: Xoshiro256
 
-    init(_ simulation: Simulation, _ node: SimulatedNode, seed: UInt64) {
-        self.simulation = simulation
+    init(_ node: SimulatedNode, seed: UInt64) {
         self.node = node
         random = Xoshiro256(seed: seed)
     }
 
-    var now: Instant { simulation.now }
+    var now: Instant { node.cluster.now }
 
     func timeIfFree() -> (now: Instant, wall: Timestamp)? {
         let faults = node.disk.faults
         let isHealthy = faults.powerOffAt == nil && faults.failSyncAfter == nil && faults.capacity == nil
         guard node.appends.isEmpty, !node.isWriting, isHealthy, random.chance(2, in: 3) else { return nil }
-        return (simulation.now, simulation.wall(node))
+        return (now, node.wall)
     }
 
     func write(_ entry: Entry, of group: GroupID) -> Bool {
@@ -31,13 +29,13 @@ final class SimulatedDirectLog: DirectLog {
             try store.append(entry, of: group, hardState: nil)
             try store.sync()
         } catch {
-            simulation.fail("node \(node.id): \(error), but no disk fault was injected")
+            node.cluster.fail("node \(node.id): \(error), but no disk fault was injected")
             return false
         }
         let item = StorageRequest.Item(group: group, entries: [entry])
-        simulation.oracle.handedOut(item, node, simulation: simulation)
-        simulation.oracle.becameDurable(item, node)
-        simulation.sometimes.note(.writtenAtOnce)
+        node.cluster.oracle.handedOut(item, node)
+        node.cluster.oracle.becameDurable(item, node)
+        node.cluster.sometimes.note(.writtenAtOnce)
         return true
     }
 }

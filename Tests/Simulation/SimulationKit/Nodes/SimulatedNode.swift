@@ -6,6 +6,8 @@ import LogStorage
 import PeerProtocol
 import Primitives
 import RESPServer
+import Raft
+import Rooms
 import Sessions
 
 /// The connections of a shard: browsers, and clients of Redis.
@@ -17,6 +19,7 @@ struct ShardEdges {
 
 /// One node: a process that comes and goes, and a disk that stays.
 final class SimulatedNode {
+    unowned let cluster: SimulatedCluster
     let index: Int
     let id: NodeID
     let disk = SimulatedDisk()
@@ -42,12 +45,12 @@ final class SimulatedNode {
     var savedWatermarks: [UInt8] = []
     var nextWatermark = Instant.zero
     /// The highest feature level that its binary supports.
-    var supportedLevel = FeatureLevel.newest
+    var supportedLevel: UInt16
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
     /// Milliseconds that the wall clock is off.
     var wallOffset: Int64 = 0
-    /// The node must stay as it is: liveness runs leave it broken.
+    /// `Fault.permanent` has left it broken.
     var isAbandoned = false
     /// The node is not a founder, and may join later.
     let isSpare: Bool
@@ -105,9 +108,11 @@ final class SimulatedNode {
     /// Messages between shards.
     var shardMail: Deque<(to: Int, message: ShardMessage)> = []
 
-    init(index: Int, isSpare: Bool) {
+    init(of cluster: SimulatedCluster, index: Int) {
+        self.cluster = cluster
         self.index = index
-        self.isSpare = isSpare
+        isSpare = index >= cluster.swarm.nodes
+        supportedLevel = isSpare ? FeatureLevel.newest : cluster.swarm.firstLevel
         isOutside = isSpare
         id = NodeID(UInt64(index + 1))
         // A mounted disk; the node makes its data directory on it.
@@ -123,6 +128,8 @@ final class SimulatedNode {
 
     var name: String { "n\(id)" }
 
+    var wall: Timestamp { UInt64(1_700_000_000_000 + Int64(cluster.now.nanoseconds / 1_000_000) + wallOffset) }
+
     var process: DuplicateCheck.Process {
         DuplicateCheck.Process(name: name, node: id, incarnation: starts << 32 | UInt64(life))
     }
@@ -130,6 +137,15 @@ final class SimulatedNode {
     func broker(of group: GroupID) -> Broker {
         guard let partition = group.partition else { return brokers[0] }
         return brokers[brokers[0].settings.hub.map.shard(of: partition)]
+    }
+
+    func raft(of partition: PartitionID) -> RaftNode? {
+        let group = GroupID(partition: partition)
+        return isRunning ? broker(of: group).raftNode(group) : nil
+    }
+
+    func state(of partition: PartitionID) -> PartitionState? {
+        isRunning ? broker(of: GroupID(partition: partition)).partitionState(partition) : nil
     }
 
     /// Replaces the disk with an image. The process must be down.

@@ -113,7 +113,7 @@ final class SimulatedStream: ByteStreamOutput {
 
     func resumeReading() {
         isPaused = false
-        simulation.atEdge(of: connection, after: .zero) { [self] _ in offer() }
+        connection.atEdge(after: .zero) { [self] _ in offer() }
     }
 
     func close() { end(.local) }
@@ -122,7 +122,7 @@ final class SimulatedStream: ByteStreamOutput {
         flush()
         isFinishing = true
         input = []
-        simulation.atEdge(of: connection, after: linger) { [self] _ in end(.local) }
+        connection.atEdge(after: linger) { [self] _ in end(.local) }
     }
 
     private func end(_ reason: StreamCloseReason) {
@@ -151,7 +151,7 @@ final class SimulatedStream: ByteStreamOutput {
             let bytes = sent
             sent = []
             let hasEnded = isClosed || isFinishing && unsent.isEmpty
-            simulation.atEdge(of: connection, after: .microseconds(50)) { [self] _ in spaceFreed() }
+            connection.atEdge(after: .microseconds(50)) { [self] _ in spaceFreed() }
             client.receive(bytes, from: self)
             if hasEnded { client.ended(self) }
         }
@@ -159,7 +159,7 @@ final class SimulatedStream: ByteStreamOutput {
 
     /// Sends bytes to the server.
     func submit(_ bytes: [UInt8]) {
-        simulation.atEdge(of: connection, after: simulation.browserRandom.microseconds(20...1500)) { [self] _ in
+        connection.atEdge(after: simulation.browserRandom.microseconds(20...1500)) { [self] _ in
             receive(bytes)
         }
     }
@@ -167,26 +167,24 @@ final class SimulatedStream: ByteStreamOutput {
 
 /// A shard's thread in virtual time, as its connections see it.
 final class SimulatedLoop: EdgeLoop, RESPLoop {
-    private unowned let simulation: Simulation
     private unowned let node: SimulatedNode
     private let shard: Int
     private var random: Xoshiro256
     var isFlushDue = false
 
-    init(_ simulation: Simulation, _ node: SimulatedNode, shard: Int, seed: UInt64) {
-        self.simulation = simulation
+    init(_ node: SimulatedNode, shard: Int, seed: UInt64) {
         self.node = node
         self.shard = shard
         random = Xoshiro256(seed: seed)
     }
 
-    var now: Instant { simulation.now }
-    var wall: Timestamp { simulation.wall(node) }
+    var now: Instant { node.cluster.now }
+    var wall: Timestamp { node.wall }
     /// The simulation settles brokers after every event.
     func needsSettling() {}
     func needsFlush() { isFlushDue = true }
     func execute(_ body: @escaping @Sendable () -> Void) {
-        simulation.schedule(node, .edge(shard: shard) { _ in body() }, after: .microseconds(20))
+        node.cluster.schedule(node, .edge(shard: shard) { _ in body() }, after: .microseconds(20))
     }
 
     func randomNumber() -> UInt64 { random.next() }
@@ -199,14 +197,5 @@ final class SimulatedLoop: EdgeLoop, RESPLoop {
             for byte in bytes { hash = SplitMix64.mix(hash ^ UInt64(byte) ^ UInt64(place) << 32) }
             return UInt8(truncatingIfNeeded: hash)
         }
-    }
-}
-
-extension Simulation {
-    /// Schedules an event on the connection's shard, preserving order. It is dropped if the node's process has exited
-    /// by then.
-    func atEdge(of connection: Connection, after delay: Interval, _ body: @escaping (ShardEdges) -> Void) {
-        let arrival = connection.arrival(after: delay, now: now)
-        queue.push(.node(connection.node, life: connection.life, .edge(shard: connection.shard, body)), at: arrival)
     }
 }
