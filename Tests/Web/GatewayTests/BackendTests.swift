@@ -1,3 +1,4 @@
+import Access
 import EventLoops
 import Foundation
 import Gateway
@@ -185,6 +186,64 @@ struct BackendTests {
         other.say(#"{"id":1,"connect":{"data":"away"}}"#)
         #expect(other.text()?.contains("answered 308") == true)
         #expect(lines.all.last?.contains("example.invalid") == true)
+        await node.stop()
+    }
+
+    @Test("a redirect to another port is not followed, and a loop is given up after five")
+    func redirectLimits() async throws {
+        let other = try HookServer { _ in HookServer.response(#"{"result":{"user":"ann"}}"#) }
+        let elsewhere = "http://127.0.0.1:\(other.port)/connect"
+        let backend = try HookServer { request in
+            let to = request.contains("away") ? elsewhere : "/connect"
+            return HookServer.response("", status: "307 Moved", headers: "Location: \(to)\r\n")
+        }
+        let node = try await start(backend)
+        for (data, requests) in [("away", 1), ("loop", 7)] {
+            let reply = try open(node).ask(#"{"id":1,"connect":{"data":"\#(data)"}}"#, id: 1)
+            #expect(reply.contains("answered 307"))
+            #expect(backend.received.count == requests)
+        }
+        #expect(other.received.isEmpty)
+        await node.stop()
+    }
+
+    @Test("a webhook that is redirected to a page has not been delivered")
+    func redirectedWebhook() async throws {
+        let receiver = try HookServer { request in
+            let status = request.hasPrefix("POST") ? "302 Found" : "200 OK"
+            return HookServer.response("", status: status, headers: "Location: /login\r\n")
+        }
+        let (node, lines) = (try await TestNode.start(), lines)
+        let url = try #require(HTTPURL("http://127.0.0.1:\(receiver.port)/events"))
+        await node.onLoop { _, shard in
+            let settings = Webhook.Settings(name: "shop", keys: [[1]], timeout: .seconds(30))
+            guard let webhook = try? Webhook(url, settings, on: shard.loop) else { return lines.add("no webhook") }
+            webhook.send([]) { lines.add($0 == nil ? "delivered" : "failed") }
+        }
+        _ = await node.eventually { _, _ in !lines.all.isEmpty }
+        #expect(lines.all == ["failed"])
+        #expect(receiver.received.count == 1)
+        await node.stop()
+    }
+
+    @Test(
+        "when a reused connection closes without an answer, only a hook without effects is asked again",
+        arguments: zip([Hook.rpc, .publish, .subscribe], [1, 1, 2])
+    )
+    func repeats(_ kind: Hook, times: Int) async throws {
+        let backend = try HookServer { $0.contains("dies") ? "" : "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}" }
+        let node = try await TestNode.start()
+        let url = try #require(HTTPURL("http://127.0.0.1:\(backend.port)/"))
+        await node.onLoop { _, shard in
+            guard let hook = try? HTTPHook(kind, url, apiKey: "", timeout: .seconds(30), on: shard.loop) else { return }
+            // The command `rpc` can drive a hook of any kind.
+            shard.edge.backends.use(hook, forRoutingKey: "")
+        }
+        let client = try RawClient(port: node.port)
+        _ = client.connect()
+        for method in ["stays", "dies"] { _ = client.ask(#"{"id":2,"rpc":{"method":"\#(method)"}}"#, id: 2) }
+        let arrivals = backend.received.count { $0.contains("dies") }
+        #expect(arrivals == times)
         await node.stop()
     }
 

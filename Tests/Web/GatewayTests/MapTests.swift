@@ -104,6 +104,26 @@ struct MapTests {
         await node.stop()
     }
 
+    @Test("where keys are users, nobody sets another's row: neither a user, nor a guest, nor a call without API key")
+    func userKey() async throws {
+        var (tokens, rooms) = (NamedTokens(), GatewayNamespace())
+        tokens.add("ann", user: "ann")
+        rooms.table = TableRules(clientKey: .user)
+        rooms.prefix = Array("u".utf8)
+        let node = try await TestNode.start { ($0.tokens, $0.namespaces) = (tokens, [rooms]) }
+        let fields = #""channel":"u","key":"bob","data":1"#
+        let codes = try ["?token=ann", ""].map {
+            value("code", in: try connect(node, $0).ask(#"{"id":2,"publish":{"type":1,\#(fields)}}"#, id: 2))
+        }
+        #expect(codes == ["", "103"])
+        #expect(try StreamClient(node, "/api/map_publish", body: "{\(fields)}").status == 403)
+        let keys = await node.onLoop { broker, _ in
+            broker.rooms[broker.index(of: RoomName("u"))].log.compactMap { MessageBody.key(of: $0.body) }
+        }
+        #expect(keys == [ArraySlice("ann".utf8)])
+        await node.stop()
+    }
+
     @Test("members are a table by connection or by user, with their presence data", arguments: [2, 3])
     func members(type: Int) async throws {
         let node = try await start()

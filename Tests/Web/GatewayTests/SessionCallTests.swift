@@ -157,6 +157,22 @@ struct SessionCallTests {
         await node.stop()
     }
 
+    @Test("an API key with prefixes neither lists nor changes connections, and reports on no other room")
+    func limitedKey() async throws {
+        let node = try await start()
+        let key = BackendKey(secret: Array("k".utf8), prefixes: [Array("shop:".utf8)])
+        await node.onLoop { _, shard in shard.edge.apiKeys = [key] }
+        let calls = [
+            ("connections", "{}"), ("channels", "{}"), ("info", "{}"), ("report", #"{"channel":"a"}"#),
+            ("refresh", #"{"user":"ann","expire_at":1}"#),
+        ]
+        for (method, body) in calls {
+            let answer = try call(node, method, body)
+            #expect(answer.contains("outside the prefixes"), "\(method)")
+        }
+        await node.stop()
+    }
+
     @Test("an invalid call is refused with the name of the field")
     func mistakes() async throws {
         let node = try await start()

@@ -1,3 +1,5 @@
+import Access
+import ClientProtocol
 import Primitives
 import Rooms
 import Testing
@@ -66,9 +68,16 @@ import WebSocket
         }
     }
 
+    /// Serves all hooks, and answers when the test says so.
+    private final class Backend: BackendHook {
+        var calls: [(HookBackends.Answer) -> Void] = []
+        func call(_ request: HookRequest, _ done: @escaping (HookBackends.Answer) -> Void) { calls.append(done) }
+    }
+
     private struct Node {
         let loop = Loop()
         let broker = FakeBroker()
+        let backend = Backend()
         let edge: ClientEdge
         let stream: Stream
 
@@ -77,7 +86,41 @@ import WebSocket
             change(&configuration)
             edge = ClientEdge(configuration: configuration, loop: loop, broker: broker)
             stream = Stream(highWater: highWater)
+            for endpoint in configuration.hookEndpoints { edge.backends.use(backend, for: endpoint) }
             stream.handler = edge.accept(stream, isShort: false, isLast: false)
+        }
+
+        var lastText: String { String(decoding: stream.last, as: UTF8.self) }
+
+        func say(_ text: String) {
+            stream.receive(SessionTests.frame(.text, text))
+            settle()
+        }
+
+        func readStream(with header: String) {
+            stream.receive(Array("GET /streams/a?live=sse HTTP/1.1\r\nHost: test\r\n\(header)\r\n\r\n".utf8))
+            settle()
+        }
+
+        func answerHook(_ answer: HookBackends.Answer) throws {
+            try #require(backend.calls.count == 1)
+            backend.calls.removeLast()(answer)
+            settle()
+        }
+
+        /// A backend's call about connections.
+        func call(_ method: ServerMethod, _ body: String) throws {
+            let call = try SessionCall(method, Array(body.utf8)[...])
+            _ = edge.execute(try #require(call))
+            settle()
+        }
+
+        func run(seconds: Int) {
+            for _ in 0..<2 * seconds {
+                loop.now = loop.now + .milliseconds(500)
+                edge.tick(now: loop.now, wall: loop.wall)
+                settle()
+            }
         }
 
         /// Delivers what the broker has answered, and ends the turn.
@@ -362,10 +405,6 @@ import WebSocket
             $0.broadcastRoom = ""
             (($0.pingInterval, $0.pingTimeout), $0.idleTimeout) = ((.seconds(86_400), .seconds(10)), .zero)
         }
-        func say(_ text: String) {
-            node.stream.receive(SessionTests.frame(.text, text))
-            node.settle()
-        }
         func pass(until second: UInt64) {
             node.loop.now = Instant(nanoseconds: second * 1_000_000_000)
             // After the loop has stalled, timeouts are suspended for a second.
@@ -376,18 +415,116 @@ import WebSocket
             node.settle()
         }
         node.stream.receive(SessionTests.upgrade)
-        say(#"{"id":1,"connect":{"token":"hour"}}"#)
-        say(#"{"id":2,"subscribe":{"channel":"$plan","token":"minute"}}"#)
+        node.say(#"{"id":1,"connect":{"token":"hour"}}"#)
+        node.say(#"{"id":2,"subscribe":{"channel":"$plan","token":"minute"}}"#)
         pass(until: 80)
-        #expect(!String(decoding: node.stream.last, as: UTF8.self).contains("unsubscribe"))
+        #expect(!node.lastText.contains("unsubscribe"))
         pass(until: 86)
-        #expect(String(decoding: node.stream.last, as: UTF8.self).contains(#""unsubscribe":{"code":2501,"#))
-        say(#"{"id":3,"refresh":{"token":"day"}}"#)
-        #expect(String(decoding: node.stream.last, as: UTF8.self).contains(#""expires":true,"ttl":863"#))
+        #expect(node.lastText.contains(#""unsubscribe":{"code":2501,"#))
+        node.say(#"{"id":3,"refresh":{"token":"day"}}"#)
+        #expect(node.lastText.contains(#""expires":true,"ttl":863"#))
         pass(until: 4000)
         #expect(!node.stream.isClosed)
         pass(until: 86_500)
         #expect(node.stream.isClosed && node.edge.metrics.closedByCode[3005] == 1)
+    }
+
+    /// When a `Node` starts, in seconds since 1970.
+    private static let start: Timestamp = 1_700_000_001
+
+    /// A node without heartbeats, on which the token "ann" is valid for this long.
+    private func node(tokenSeconds: Timestamp, _ change: (inout GatewayConfiguration) -> Void = { _ in }) -> Node {
+        var tokens = NamedTokens()
+        tokens.add("ann", user: "ann", end: SessionTests.start + tokenSeconds)
+        return Node {
+            ($0.tokens, $0.pingInterval, $0.idleTimeout) = (tokens, .seconds(86_400), .zero)
+            change(&$0)
+        }
+    }
+
+    private func consent(seconds: Timestamp, isExpired: Bool = false) -> HookBackends.Answer {
+        var result = HookResult()
+        (result.end, result.isExpired) = ((SessionTests.start + seconds) * 1000, isExpired)
+        return .success(result)
+    }
+
+    @Test("a live read of a stream ends with the earliest of its expiries", arguments: ["token", "hook", "backend"])
+    func streamExpiry(earliest: String) throws {
+        func seconds(_ source: String) -> Timestamp { source == earliest ? 5 : 40 }
+        var rooms = GatewayNamespace()
+        rooms.hooks.subscribe = HookEndpoint(.subscribe, "u")
+        let node = node(tokenSeconds: seconds("token")) { $0.namespaces = [rooms] }
+        node.readStream(with: "Authorization: Bearer ann")
+        try node.answerHook(consent(seconds: seconds("hook")))
+        try node.call(.refresh, #"{"user":"ann","expire_at":\#(SessionTests.start + seconds("backend"))}"#)
+        node.run(seconds: 4)
+        #expect(!node.stream.isClosed)
+        node.run(seconds: 2)
+        #expect(node.stream.isClosed)
+    }
+
+    @Test("a live read of a stream ends when a reload removes its API key, or takes the room from it")
+    func replacedKey() {
+        let secret = Array("key".utf8)
+        let reloads: [(key: BackendKey, endsRead: Bool)] = [
+            (BackendKey(secret: secret), false), (BackendKey(secret: [1]), true),
+            (BackendKey(secret: secret, prefixes: [Array("b".utf8)]), true),
+        ]
+        for (key, endsRead) in reloads {
+            let node = Node { $0.apiKey = secret }
+            node.readStream(with: "X-API-Key: key")
+            node.edge.apiKeys = [key]
+            node.broker.append(RoomName("a"), MessageBody(payload: Array("7".utf8)[...]).encoded()[...])
+            node.settle()
+            #expect(node.stream.isClosed == endsRead)
+        }
+    }
+
+    @Test("a subscription that a backend has made ends at its expire_at, without a grace period")
+    func givenSubscriptionExpiry() throws {
+        let node = node(tokenSeconds: 3600)
+        node.stream.receive(SessionTests.upgrade)
+        node.say(#"{"id":1,"connect":{"token":"ann"}}"#)
+        try node.call(.subscribe, #"{"user":"ann","channel":"$a","expire_at":\#(SessionTests.start + 5)}"#)
+        node.run(seconds: 4)
+        #expect(node.lastText.contains(#""channel":"$a","subscribe""#))
+        node.run(seconds: 2)
+        #expect(node.lastText.contains(#""unsubscribe":{"code":2501,"#))
+    }
+
+    /// A node whose refresh hook has given this answer about its client, 6 seconds after the start.
+    private func node(refreshedBy answer: HookBackends.Answer) throws -> Node {
+        let node = node(tokenSeconds: 5) { $0.refreshHook = HookEndpoint(.refresh, "u") }
+        node.stream.receive(SessionTests.upgrade)
+        node.say(#"{"id":1,"connect":{"token":"ann"}}"#)
+        node.run(seconds: 6)
+        try node.answerHook(answer)
+        return node
+    }
+
+    @Test("a connection ends unless the refresh hook names a time in the future")
+    func refusedRefresh() throws {
+        let cases: [(HookBackends.Answer, code: UInt16)] = [
+            (.success(HookResult()), 3005), (consent(seconds: 5), 3005), (consent(seconds: 66, isExpired: true), 3005),
+            (.failure(ConnectRefusal(.error(.permissionDenied), because: "")), 3005),
+            (.failure(ConnectRefusal(.disconnect(Disconnect(code: 4500, reason: "")), because: "")), 4500),
+        ]
+        for (answer, code) in cases {
+            let closes = try node(refreshedBy: answer).edge.metrics.closedByCode
+            #expect(closes[code] == 1, "\(answer)")
+        }
+    }
+
+    @Test("the refresh hook is asked again at the time that it has named, or a minute after an outage")
+    func repeatedRefresh() throws {
+        let outage = ConnectRefusal(.error(.internalError), because: "", isOutage: true)
+        for answer in [consent(seconds: 66), .failure(outage)] {
+            let node = try node(refreshedBy: answer)
+            node.run(seconds: 59)
+            #expect(node.backend.calls.isEmpty)
+            node.run(seconds: 2)
+            #expect(node.backend.calls.count == 1)
+        }
     }
 
     @Test("a client that does not read its HTTP responses is not read from either")

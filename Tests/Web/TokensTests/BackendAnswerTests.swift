@@ -15,6 +15,18 @@ import Tokens
         #expect(throws: ConnectRefusal.self) { try BackendAnswer.read(Array(#"{"error":"no"}"#.utf8), at: .rpc) }
     }
 
+    @Test("a member of a result is reported as unsupported if ignoring it would allow more than the backend meant")
+    func unsupportedMembers() throws {
+        let cases: [(Hook, name: String, value: String)] = [
+            (.subscribe, "server_tags_filter", #"{"key":"team","cmp":"eq","val":"a"}"#),
+            (.publish, "key_mode", #""if_new""#),
+        ]
+        for (hook, name, value) in cases {
+            let result = try BackendAnswer.read(Array(#"{"result":{"\#(name)":\#(value)}}"#.utf8), at: hook)
+            #expect(result.unsupported == [name])
+        }
+    }
+
     @Test func `the client joins the rooms of both subs and channels`() throws {
         let claims = try read(#"{"result":{"channels":["a","b"],"subs":{"b":{"cache_recover":true}}}}"#)
         #expect(claims.rooms == [RoomName("b"), RoomName("a")])

@@ -162,6 +162,21 @@ import Testing
         #expect(refusal(of: try token("{}", secret: "two"), by: set) == .signature)
     }
 
+    @Test("a key that names another algorithm or another use verifies no token")
+    func restrictedKeys() throws {
+        let secret = String(decoding: Base64.url.encode(Array("one".utf8)), as: UTF8.self)
+        let cases: [(String, TokenRefusal.Reason?)] = [
+            (#""alg":"HS256""#, nil), (#""alg":"HS512""#, .signature), (#""alg":"A256KW""#, .signature),
+            (#""use":"enc""#, .signature),
+        ]
+        let token = try token("{}", secret: "one")
+        for (member, reason) in cases {
+            let file = #"{"keys":[{"kty":"oct","k":"AQ"},{"kty":"oct","k":"\#(secret)",\#(member)}]}"#
+            let set = try keys(secret: "", file: file)
+            #expect(refusal(of: token, by: set) == reason, "\(member)")
+        }
+    }
+
     @Test("an unusable key is reported, and does not invalidate the set")
     func mixedSet() throws {
         let weak = #"{"kty":"RSA","kid":"weak","n":"wfHx8Q","e":"AQAB"}"#
@@ -354,6 +369,7 @@ import Testing
         let head = #""aud":"chat","iss":"shop""#
         let cases: [(String, TokenRefusal.Reason)] = [
             (#"{\#(head),"exp":1735689599}"#, .expired), (#"{\#(head),"nbf":1735689661}"#, .early),
+            (#"{\#(head),"exp":1735689600,"expire_at":0}"#, .expired), (#"{\#(head),"exp":1735689700000}"#, .malformed),
             (#"{"iss":"shop"}"#, .audience), (#"{"aud":["a"],"iss":"shop"}"#, .audience), (#"{"aud":"chat"}"#, .issuer),
             (#"{"aud":"chat","iss":"shopping"}"#, .issuer),
             (#"{\#(head),"exp":"soon"}"#, .malformed), (#"{\#(head),"sub":42}"#, .malformed),

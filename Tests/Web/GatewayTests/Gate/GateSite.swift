@@ -158,6 +158,13 @@ struct PusherTab {
         raw.say(#"{"event":"pusher:subscribe","data":{"channel":"\#(channel)","auth":"\#(auth)"\#(data)}}"#)
     }
 
+    /// Returns the answer. The signature is the one that a backend makes for `signed`.
+    func signIn(as user: Int, signedFor signed: Int) throws -> String {
+        let signature = try GateSite.secrets.signature(of: Array(#"\#(socketID)::user::{"id":\#(signed)}"#.utf8))
+        raw.say(#"{"event":"pusher:signin","data":{"auth":"k:\#(signature)","user_data":"{\"id\":\#(user)}"}}"#)
+        return next()
+    }
+
     func next() -> String { raw.text() ?? "" }
 
     func join(_ channel: String, as user: Int? = nil) throws {

@@ -78,6 +78,29 @@ struct GateTests {
         await site.node.stop()
     }
 
+    @Test(
+        "a hook's consent is not enough if a new token has dropped the client's role meanwhile",
+        arguments: ["subscribe", "publish"]
+    )
+    func droppedRole(_ command: String) async throws {
+        var tokens = NamedTokens()
+        tokens.add("editor", user: "ann", roles: ["editor"])
+        tokens.add("ann", user: "ann")
+        let site = try await hookedSite {
+            $0.tokens = tokens
+            $0.namespaces[0].subscribeRoles = ["editor"]
+            $0.namespaces[0].publishRoles = ["editor"]
+        }
+        let client = try site.sdk("editor")
+        client.say(#"{"id":2,"\#(command)":{"channel":"a","data":{}}}"#)
+        try await site.waitForHook()
+        _ = client.ask(#"{"id":3,"refresh":{"token":"ann"}}"#, id: 3)
+        try await site.answerHook()
+        let reply = client.text() ?? ""
+        #expect(reply.hasPrefix(#"{"id":2,"error":{"code":103,"#))
+        await site.node.stop()
+    }
+
     @Test("a hook's disconnect is temporary for HTTP clients if SDKs would reconnect", arguments: GateTests.reads)
     func hookDisconnects(_ line: String) async throws {
         let site = try await hookedSite()
@@ -98,6 +121,19 @@ struct GateTests {
         let site = try await GateSite(rules: { _ in }, { $0.hasAuthorizer = true })
         let client = try site.request("GET /sse?room=a")
         try await site.answerLogin(as: "ann", lasting: 0)
+        #expect(client.response().status == 403)
+        await site.node.stop()
+    }
+
+    @Test("the connect hook cannot admit a guest to a node that takes none")
+    func guestLogin() async throws {
+        let site = try await GateSite(rules: { _ in }, { ($0.hasAuthorizer, $0.allowsAnonymous) = (true, false) })
+        let client = try site.request("GET /sse?room=a")
+        try await site.answerLogin {
+            var claims = TokenClaims()
+            claims.isGuest = true
+            return .success(claims)
+        }
         #expect(client.response().status == 403)
         await site.node.stop()
     }
@@ -172,6 +208,26 @@ struct GateTests {
         }
         #expect(await site.node.onLoop { broker, _ in broker.operations.count } == (isProtected ? 5 : 10))
         #expect(try site.status("POST /streams/a", ann, body: "1") == 204)
+        await site.node.stop()
+    }
+
+    @Test("a batch that grows too large with the sender of each message is refused as a whole")
+    func expandedBatch() async throws {
+        let site = try await GateSite(rules: { _ in }, { $0.httpBody = 1000 })
+        let statuses = try [100, 10].map { try site.status("POST /streams/a", ann, body: "\(Array(0..<$0))") }
+        #expect(statuses == [413, 204])
+        #expect(await site.stored(in: "a") == 10)
+        await site.node.stop()
+    }
+
+    @Test("a stream leaves out messages that are past their time to live")
+    func staleMessages() async throws {
+        let site = try await GateSite()
+        await site.node.onLoop { broker, _ in broker.publishTimestampShift = 10_000 }
+        await site.node.publish("a", "1", timeToLive: 1000)
+        await site.node.publish("a", "2", timeToLive: 3_600_000)
+        let body = try site.request("GET /streams/a").response().body
+        #expect(body == "[2]")
         await site.node.stop()
     }
 

@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import EventLoops
 import Gateway
 import Primitives
 import Rooms
@@ -24,6 +25,66 @@ struct PusherGateTests {
         #expect(idle.next().contains("4100"))
         try await Task.sleep(for: .milliseconds(2))
         try PusherTab(site).join("presence-a", as: user)
+        await site.node.stop()
+    }
+
+    @Test("the HTTP API only takes a request with the app's key, and with the body that its signature covers")
+    func signedBody() async throws {
+        func digest(_ text: String) -> String {
+            "&body_md5=" + String(decoding: GateSite.secrets.md5(of: Array(text.utf8)) ?? [], as: UTF8.self)
+        }
+        let site = try await GateSite()
+        let body = #"{"name":"a","channel":"orders","data":"1"}"#
+        let requests = [("k", ""), ("k", digest("{}")), ("other", digest(body)), ("k", digest(body))]
+        var statuses: [Int] = []
+        for (key, digest) in requests {
+            let query = "auth_key=\(key)&auth_timestamp=\(WallClock.now() / 1000)\(digest)"
+            let signature = try GateSite.secrets.signature(of: Array("POST\n/apps/1/events\n\(query)".utf8))
+            statuses.append(try site.status("POST /apps/1/events?\(query)&auth_signature=\(signature)", body: body))
+        }
+        #expect(statuses == [401, 401, 401, 200])
+        #expect(await site.stored(in: "shop:orders") == 1)
+        await site.node.stop()
+    }
+
+    @Test("a user's channel needs a sign-in with that user's signature, after which the connection keeps its user")
+    func signIn() async throws {
+        let site = try await GateSite()
+        let tab = try PusherTab(site)
+        #expect(try tab.signIn(as: 7, signedFor: 8).contains("invalid signature"))
+        try tab.subscribe(to: "#server-to-user-7")
+        #expect(tab.next().contains("sign in as this user"))
+        #expect(try tab.signIn(as: 7, signedFor: 7).contains("signin_success"))
+        #expect(try tab.signIn(as: 8, signedFor: 8).contains("another user"))
+        try tab.join("#server-to-user-7")
+        await site.node.stop()
+    }
+
+    @Test("signing in does not lift the expiry of the login that has allowed a client's subscriptions")
+    func signInAfterLogin() async throws {
+        let site = try await GateSite(rules: { _ in }, { $0.hasAuthorizer = true })
+        let tab = try PusherTab(site)
+        try tab.subscribe(to: "orders")
+        try await site.answerLogin(as: "ann", lasting: 3_600_000)
+        #expect(tab.next().contains("subscription_succeeded"))
+        #expect(try tab.signIn(as: 7, signedFor: 7).contains("signin_success"))
+        let expiring = await site.node.onLoop { _, shard in
+            shard.edge.sessions.all { $0.expiry.nextDeadline < .distantFuture }.count
+        }
+        withExtendedLifetime(tab) { #expect(expiring == 1) }
+        await site.node.stop()
+    }
+
+    @Test("an app with client_events = false takes none")
+    func disabledClientEvents() async throws {
+        var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "shop:")
+        app.allowsClientEvents = false
+        let site = try await GateSite(rules: { _ in }, { $0.pusherApps = [PusherApp(app, signer: GateSite.secrets)] })
+        let tab = try PusherTab(site)
+        try tab.join("private-a")
+        tab.raw.say(#"{"event":"client-typing","channel":"private-a","data":1}"#)
+        tab.raw.say(#"{"event":"pusher:ping"}"#)
+        #expect(tab.next().contains("client_events = false"))
         await site.node.stop()
     }
 
