@@ -1,8 +1,9 @@
 import LocalRESP
 import Primitives
-import RESPServer
 import TestKit
 import Testing
+
+@testable import RESPServer
 
 @Suite("ACL users", .ownThread)
 struct AccessTests {
@@ -62,6 +63,13 @@ struct AccessTests {
         #expect(client("ACL DELUSER bob carl nobody") == ":2")
         #expect(client("ACL DELUSER default") == "-ERR The 'default' user cannot be removed")
         await server.stop()
+    }
+
+    @Test("a stored user with a rule that this version cannot read is disabled, unless the rule can be ignored safely")
+    func unknownRules() {
+        let rules = ["+nosuch", "-nosuch", "+@nosuch", "-@nosuch", "nosuch", "(~a"]
+        let usable = rules.filter { RedisUser(Array("ann".utf8), text: Array("on nopass +@all \($0)".utf8)).isOpen }
+        #expect(usable == ["+nosuch", "-nosuch", "+@nosuch"])
     }
 
     @Test("clients on every shard are disconnected when they lose their user or a subscribed channel")

@@ -33,6 +33,35 @@ import Testing
         }
     }
 
+    @Test("another user's idempotency key does not make a publish a duplicate")
+    func foreignKey() {
+        let scene = Scene()
+        scene.connect()
+        scene.core.receive(publish("r", 1, key: "k") { $0.author = Author(UserKey(rawValue: 700)) })
+        scene.open(epoch: 50, next: 2)
+        _ = scene.sent(.publisher)
+        scene.core.onReply(.publisher, text("50-0 800"))
+        #expect(scene.sent(.publisher) == ["SET chat_system:message:1:r:k~700 - 700 NX GET PX 300000"])
+        scene.core.onReply(.publisher, .null)
+        scene.core.onReply(.publisher, text("50-1"))
+        #expect(results(scene) == [.success(.appended(Position(epoch: 50, offset: 2)))])
+    }
+
+    @Test("a publish that is refused for its producer, a full backlog or its deadline never reaches the stream")
+    func refusedPublishes() {
+        let scene = Scene { $0.pendingPublishes = 1 }
+        scene.connect()
+        scene.core.receive(publish("r", 1) { $0.producer = ProducerStamp(id: [1], epoch: 1, sequence: 0) })
+        for number: UInt64 in [2, 3] { scene.core.receive(publish("r", number, deadline: scene.now + .seconds(1))) }
+        scene.step(900)
+        #expect(results(scene) == [.failure(.producersUnsupported), .failure(.busy)])
+        scene.step(200)
+        #expect(results(scene) == [.failure(.redisUnavailable)])
+        scene.open(epoch: 50, next: 1)
+        let appends = scene.sent(.publisher).filter { $0.hasPrefix("XADD") }
+        #expect(appends.isEmpty)
+    }
+
     private func acknowledge(_ offset: UInt64, at node: ModelNode, isUrgent: Bool = true) {
         let position = Position(epoch: node.head?.epoch ?? 0, offset: offset)
         let update = CursorUpdate(room: node.room, consumer: Array("c".utf8), position: position)
@@ -120,29 +149,44 @@ import Testing
         #expect(scene.pooled().contains { $0.1.first == "SET chat_system:node:n1 1000 PX 20000" })
     }
 
+    private func refresh(_ log: inout RevocationLog, from redis: ModelRedis, at now: Timestamp = 1000) {
+        var pass = log.startPass(at: now)
+        while let command = pass.nextPage { pass.take(redis.answer(command).elements ?? []) }
+        for repair in log.finish(pass, at: now) { #expect(redis.answer(repair).errorText == nil) }
+    }
+
     @Test("revocations are restored after Redis loses them, stay lifted once lifted, and expire")
     func revocations() throws {
         var redis = ModelRedis("h1")
-        func refresh(_ log: inout RevocationLog, at now: Timestamp = 1000) {
-            var pass = log.startPass(at: now)
-            while let command = pass.nextPage { pass.take(redis.answer(command).elements ?? []) }
-            for repair in log.finish(pass, at: now) { #expect(redis.answer(repair).errorText == nil) }
-        }
         let ann = Array("ann".utf8)
         var (first, second) = (RevocationLog(names), RevocationLog(names))
         _ = redis.answer(try #require(first.revoke(ann, for: .seconds(60), at: 1000)))
-        refresh(&first)
+        refresh(&first, from: redis)
         redis = ModelRedis("h2")
-        refresh(&first)
-        refresh(&second)
+        refresh(&first, from: redis)
+        refresh(&second, from: redis)
         #expect(second.times == [ann: 1000])
         _ = redis.answer(try #require(second.extend(ann, to: 5000)))
-        refresh(&second)
+        refresh(&second, from: redis)
         #expect(second.times == [ann: 5000])
         _ = redis.answer(try #require(second.revoke(ann, for: nil, at: 1000)))
-        refresh(&first)
+        refresh(&first, from: redis)
         #expect(first.times.isEmpty && redis("XLEN p:revocations") == .integer(1))
-        refresh(&first, at: 1_000_000)
+        #expect(first.extend(ann, to: 9000) == nil)
+        refresh(&first, from: redis, at: 1_000_000)
         #expect(redis("XLEN p:revocations") == .integer(0))
+    }
+
+    @Test("a revocation that is extended to a postdated token lasts as much longer")
+    func extendedRevocation() throws {
+        let (redis, ann) = (ModelRedis("h"), Array("ann".utf8))
+        var log = RevocationLog(names)
+        _ = redis.answer(try #require(log.revoke(ann, for: .seconds(1000), at: 1000)))
+        refresh(&log, from: redis)
+        _ = redis.answer(try #require(log.extend(ann, to: 900_000)))
+        refresh(&log, from: redis, at: 1_899_999)
+        #expect(log.times == [ann: 900_000])
+        refresh(&log, from: redis, at: 3_000_000)
+        #expect(log.times.isEmpty)
     }
 }

@@ -146,10 +146,15 @@ func body(_ text: String) -> ArraySlice<UInt8> { MessageBody(payload: Array(text
 func token(_ number: UInt64) -> RequestToken {
     RequestToken(session: SessionID(slot: 1, generation: 1), command: number)
 }
-func publish(_ room: String, _ number: UInt64, key: String = "", deadline: Instant = .distantFuture)
-    -> RoomRequest
-{
-    let command = PublishCommand(room: RoomName(room), idempotencyKey: Array(key.utf8)[...], body: body("\(number)"))
+func publish(
+    _ room: String,
+    _ number: UInt64,
+    key: String = "",
+    deadline: Instant = .distantFuture,
+    _ change: (inout PublishCommand) -> Void = { _ in }
+) -> RoomRequest {
+    var command = PublishCommand(room: RoomName(room), idempotencyKey: Array(key.utf8)[...], body: body("\(number)"))
+    change(&command)
     let bytes = command.encoded()[...]
     return .publish(hub: 1, token(number), partition, command: bytes, deadline: deadline, isCounted: false)
 }

@@ -88,6 +88,34 @@ extension Partition {
         #expect(try partition.texts == ["new"] && partition.stream == StreamStatus())
     }
 
+    @Test("use does not extend a fixed expiry")
+    func fixedExpiry() throws {
+        var partition = try Partition()
+        let end = partition.now + 10_000
+        try partition.write(.create, ["old"]) { $0.options.lifetime = .until(end) }
+        partition.now = end - 1
+        #expect(try partition.write(.append, ["late"]) == .applied)
+        partition.now = end
+        #expect(try partition.write(.append, ["too late"]) == .notFound)
+    }
+
+    @Test("a repeated producer or writer sequence appends nothing, until the stream is deleted and created again")
+    func sequences() throws {
+        var partition = try Partition()
+        let stamp = ProducerStamp(id: [1], epoch: 0, sequence: 0)
+        for text in ["first", "second"] {
+            try partition.write(.create)
+            let verdicts = [
+                try partition.write(.append, [text]) { ($0.producer, $0.writerSequence) = (stamp, [5]) },
+                try partition.write(.append, [text]) { $0.producer = stamp },
+                try partition.write(.append, [text]) { $0.writerSequence = [5] },
+            ]
+            #expect(verdicts == [.applied, .unchanged, .staleWriterSequence])
+            #expect(try partition.texts == [text])
+            try partition.write(.delete)
+        }
+    }
+
     @Test("an empty stream keeps its room for a day")
     func cleanup() throws {
         var partition = try Partition()

@@ -64,6 +64,21 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(partition.state.head(of: RoomName("r")).next == 22, "nothing but the new one was appended")
     }
 
+    @Test("a producer is remembered for a day after its last message, not its first")
+    func idleProducer() throws {
+        var partition = try Partition()
+        let steps: [(hours: UInt64, sequence: UInt64)] = [(0, 0), (20, 1), (23, 1), (2, 1)]
+        var outcomes: [PublishOutcome] = []
+        for (relay, step) in zip(UInt64(1)..., steps) {
+            partition.now += step.hours * 3_600_000
+            try partition.entry { $0.housekeeping() }
+            let producer = stamp("p", 1, step.sequence)
+            outcomes += try partition.publish("r", ["x"], producer: producer, relay: relay, sequence: 1)
+        }
+        let last = Position(epoch: partition.head("r").epoch, offset: 2)
+        #expect(outcomes.suffix(3) == [.appended(last), .duplicate(last), .unknownProducer])
+    }
+
     @Test("an idempotency key is remembered for its window and count, by log time")
     func keys() throws {
         var partition = try Partition(limits: RoomLimits(keysPerRoom: 3, keyWindow: 1000))

@@ -169,6 +169,17 @@ extension Partition {
         #expect(try partition.read("t", from: 1).map(\.1) == ["1", "5"])
     }
 
+    @Test("for conditions, an expired key is absent even before it is removed")
+    func expiredCondition() throws {
+        var partition = try Partition()
+        let a = Array("a".utf8)
+        try partition.set("a", "1", TableTerms(timeToLive: 100))
+        partition.now += 200
+        #expect(try partition.set("a", "2", TableTerms([.present(a)])) == .unmet(condition: 0))
+        try partition.set("a", "3", TableTerms([.absent(a)]))
+        #expect(try partition.rows() == ["a=3"])
+    }
+
     @Test("the removal of an expired key is published, unless the key has been set again in the meantime")
     func expiry() throws {
         var partition = try Partition(tail: 0)

@@ -174,6 +174,24 @@ import Testing
         load.check()
     }
 
+    @Test("a leaving node gets no partition and is not forgotten with those it has, and the last node cannot leave")
+    func refusedDepartures() throws {
+        let cluster = try MiniCluster(partitions: 1)
+        cluster.run(milliseconds: 1500)
+        let number = try #require(cluster.controlLeader)
+        func refusal(_ request: ControlRequest) -> String {
+            if case .refused(let reason)? = cluster.request(number, request) { reason } else { "" }
+        }
+        let leader = NodeID(UInt64(number))
+        for node in cluster.ids where node != leader {
+            #expect(cluster.request(number, .setLeaving(node, true)) == .accepted)
+            #expect(refusal(.forget(node)).contains("still has partitions"))
+            #expect(refusal(.move(PartitionID(0), node)).contains("cannot take the partition"))
+        }
+        #expect(refusal(.setLeaving(leader, true)).contains("the last node"))
+        #expect(refusal(.forget(leader)).contains("leads the control group"))
+    }
+
     @Test("a node that leaves while another is down does not take the majority with it")
     func leavingWhileOneIsDown() throws {
         let cluster = try MiniCluster(partitions: 8)

@@ -53,6 +53,26 @@ import Testing
         #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
     }
 
+    @Test("a cluster refuses what does not fit its role, and a fenced one keeps its data until it is told to follow")
+    func refusals() throws {
+        func refusal(_ request: RegionRequest, at cluster: MiniCluster) -> String {
+            if case .refused(let reason)? = cluster.request(1, .region(request)) { reason } else { "" }
+        }
+        let pair = try RegionPair(westNodes: 1)
+        #expect(refusal(.follow, at: pair.east).contains("only a former primary"))
+        #expect(refusal(.forcePromote, at: pair.east).contains("already the primary"))
+        #expect(refusal(.detach, at: pair.west).contains("only a primary"))
+        pair.cut()
+        try pair.east.publishNow("not copied")
+        pair.run(4000)
+        #expect(refusal(.promote, at: pair.west).contains("does not answer"))
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.heal()
+        pair.run(5000)
+        #expect(refusal(.promote, at: pair.east).contains("let it follow first"))
+        #expect(pair.east.broker(1).partitionState(PartitionID(0))?.head(of: RoomName("room")).next == 2)
+    }
+
     @Test("a standby that is detached right after it has stopped stays detached")
     func detached() throws {
         let pair = try RegionPair(westNodes: 1)

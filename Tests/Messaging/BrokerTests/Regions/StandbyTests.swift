@@ -68,6 +68,24 @@ import Testing
         #expect(pair.west.regionPartitions.allSatisfy { $0.lag < .seconds(1) && $0.lagBytes == 0 && !$0.isCopying })
     }
 
+    @Test("both regions report the lag of a standby that receives batches but has a backlog")
+    func backlog() throws {
+        // Each round trip carries two messages, while ten are published.
+        let pair = try RegionPair(westNodes: 1) { ($1.region.batchBytes, $1.region.windowBytes) = (1000, 1) }
+        pair.run(2000)
+        for _ in 0..<100 {
+            try pair.east.publishNow(String(repeating: "x", count: 500))
+            pair.run(10)
+        }
+        pair.run(1000)
+        for cluster in [pair.east, pair.west] {
+            let rooms = try #require(cluster.regionPartitions.first { $0.id == PartitionID(0) })
+            #expect(rooms.lag > .seconds(1))
+            #expect(rooms.lagBytes > 10_000)
+        }
+        #expect(!pair.west.texts().isEmpty)
+    }
+
     @Test("every write is copied once, through lost batches and failovers on both sides")
     func failovers() throws {
         let pair = try RegionPair(eastNodes: 3, westNodes: 3)

@@ -44,6 +44,22 @@ import Testing
         #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
     }
 
+    @Test("a consumer cannot acknowledge a message that it has not been sent, or one of another epoch")
+    func unseenMessages() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 1)
+        client.subscribe("jobs", SubscribeOptions(ackWindow: 1, consumer: Array("c".utf8)))
+        cluster.run(milliseconds: 200)
+        for text in ["1", "2"] { client.publish("jobs", text) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [client])
+        let epoch = try #require(try client.subscribed["jobs"]?.get()).epoch
+        let positions = [(epoch, 2), (epoch ^ 2, 1), (epoch, 1)].map { Position(epoch: $0, offset: $1) }
+        let hub = cluster.broker(1).hub
+        let counts = positions.map { try? hub.acknowledge(client.session, room: RoomName("jobs"), position: $0) }
+        #expect(counts == [nil, nil, 1])
+    }
+
     @Test("the highest offset that a client can name is beyond the room's end, like any other there")
     func highestOffset() throws {
         let cluster = try start()
