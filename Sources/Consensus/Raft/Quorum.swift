@@ -22,7 +22,9 @@ package enum Quorum {
             }
             values[hole] = value
         }
-        return values[values.count - (values.count / 2 + 1)]
+        let reached = values[values.count - (values.count / 2 + 1)]
+        assert(2 * values.count(where: { $0 >= reached }) > values.count, "more than half have reached the value")
+        return reached
     }
 
     package static func majorityValue(_ values: [UInt64]) -> UInt64 {

@@ -169,6 +169,8 @@ final class SessionRegistry {
             sessions.append(Session())
         }
         openSessions += 1
+        assert(subscriptionCount(of: slot) == 0, "a new session inherits no subscriptions")
+        assert(openSessions + freeSlots.count == sessions.count, "each slot has an open session or is free")
         sessions[Int(slot)].isOpen = true
         sessions[Int(slot)].generation &+= 1
         return session(slot)
@@ -245,6 +247,7 @@ final class SessionRegistry {
         let id: HubRoomID
         if let free = freeRooms.popLast() {
             id = free
+            assert(rooms[Int(free)].subscribers == 0, "a free slot has no subscribers")
             let needsTick = rooms[Int(free)].needsTick
             rooms[Int(free)] = room
             rooms[Int(free)].needsTick = needsTick
@@ -329,6 +332,10 @@ final class SessionRegistry {
         } else if count == Self.searchMax {
             indexes[slot] = nil
         }
+        assert(
+            indexes[slot]?.count ?? 0 == (count > Self.searchMax ? count : 0),
+            "an index has all of a session's rooms"
+        )
         return room
     }
 
@@ -351,6 +358,7 @@ final class SessionRegistry {
         guard rooms[Int(room)].subscribers == 0 else { return false }
         ids[rooms[Int(room)].name] = nil
         freeRooms.append(room)
+        assert(ids.count + freeRooms.count == rooms.count, "each slot has a room or is free")
         return true
     }
 
@@ -388,7 +396,9 @@ final class SessionRegistry {
                 guard let other = self.row(moved, subscription.room) else { preconditionFailure("not subscribed") }
                 sessions[Int(moved)][other].liveRow = Int32(hole)
             }
-        case .behind: rooms[room].behind.removeAll { $0 == slot }
+        case .behind:
+            assert(rooms[room].behind.contains(slot), "a subscription that is behind is in its room's list")
+            rooms[room].behind.removeAll { $0 == slot }
         }
         sessions[Int(slot)][row].mode = .starting
         sessions[Int(slot)][row].liveRow = -1

@@ -65,9 +65,14 @@ struct ApplyQueue: Sendable {
             ready.logReads.append(LogRead(peer: id, from: log.applying + 1, maxBytes: maxBytes))
             return
         }
-        assert(ready.committed.first?.index == log.applied + 1, "entries are applied in order, without gaps")
+        let first = ready.committed[0].index
+        invariant(first == log.applied + 1, "entries are applied without gaps", "entry \(first) after \(log.applied)")
         assert(ready.committed.last?.index == log.applying, "each entry is applied once")
-        assert(log.applying <= log.appliableEnd, "only committed, durable entries are applied")
+        invariant(
+            log.applying <= log.appliableEnd,
+            "only committed, durable entries are applied",
+            "entry \(log.applying), commit \(log.commit), durable \(log.stable)"
+        )
     }
 
     /// The log was replaced with this snapshot, which makes entries read from the old log useless.

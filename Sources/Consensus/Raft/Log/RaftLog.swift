@@ -59,11 +59,16 @@ package struct RaftLog: Sendable {
     @inline(__always)
     func assertInvariants() {
         assert(firstIndex >= 1 && firstIndex - 1 <= lastIndex, "the retained range is valid")
-        assert(applied <= applying, "only entries that were handed out are applied")
-        assert(applying <= commit, "only committed entries are handed out to be applied")
-        assert(commit <= lastIndex, "committed entries are in the log")
-        assert(stable <= handed, "only entries that storage has received are durable")
-        assert(handed <= lastIndex, "truncated entries do not count as written")
+        invariant(
+            applied <= applying && applying <= commit && commit <= lastIndex,
+            "only committed entries of the log are applied",
+            "applied \(applied), applying \(applying), commit \(commit), last \(lastIndex)"
+        )
+        invariant(
+            stable <= handed && handed <= lastIndex,
+            "only entries of the log that storage has received are durable",
+            "durable \(stable), handed over \(handed), last \(lastIndex)"
+        )
         assert(lastIndex - stable <= LogIndex(memory.count), "entries stay in memory until they are durable")
     }
 
@@ -151,7 +156,8 @@ package struct RaftLog: Sendable {
 
     /// Appends the entry `lastIndex + 1`.
     package mutating func append(_ entry: Entry) {
-        precondition(entry.index == lastIndex + 1, "entries must be contiguous")
+        invariant(entry.index == lastIndex + 1, "entries are contiguous", "entry \(entry.index), last \(lastIndex)")
+        assert(entry.term >= termStarts.last?.term ?? 0, "terms never decrease along the log")
         if termStarts.last?.term != entry.term {
             termStarts.append(TermStart(index: entry.index, term: entry.term))
         }
@@ -161,7 +167,11 @@ package struct RaftLog: Sendable {
 
     /// Appends an entry that is already durable, committed and applied. Nothing before it may be in flight.
     mutating func appendApplied(_ entry: Entry) {
-        assert(applied == lastIndex && stable == lastIndex, "earlier entries are in flight")
+        invariant(
+            applied == lastIndex && stable == lastIndex,
+            "an entry is applied directly only if none is in flight",
+            "applied \(applied), durable \(stable), last \(lastIndex)"
+        )
         append(entry)
         handed = lastIndex
         stable = lastIndex
@@ -172,7 +182,7 @@ package struct RaftLog: Sendable {
 
     /// Removes all entries above `index`, which must not be below the commit index.
     package mutating func truncate(after index: LogIndex) {
-        precondition(index >= commit, "committed entries never change")
+        invariant(index >= commit, "committed entries never change", "truncating after \(index), commit \(commit)")
         guard index < lastIndex else { return }
         memory.removeLast(min(memory.count, Int(lastIndex - index)))
         while let last = termStarts.last, last.index > index { termStarts.removeLast() }
@@ -319,7 +329,11 @@ package struct RaftLog: Sendable {
 
     /// Replaces the log with a durable snapshot, and the retained entries that lead up to it.
     package mutating func restore(_ descriptor: SnapshotDescriptor, firstRetained: LogIndex, termStarts: [TermStart]) {
-        precondition(descriptor.index > commit, "a snapshot never rolls back committed entries")
+        invariant(
+            descriptor.index > commit,
+            "a snapshot never rolls back committed entries",
+            "snapshot \(descriptor.index), commit \(commit)"
+        )
         let isCovered =
             firstRetained >= 1 && firstRetained <= descriptor.index
             && (termStarts.first.map { $0.index <= firstRetained } ?? false)

@@ -30,17 +30,22 @@ struct StorageHandoff: Sendable {
     /// Fills in `hardState`, `entries` and `mustSync`. `ready` must already have its messages.
     mutating func take(into ready: inout Ready, hardState: HardState, log: inout RaftLog) {
         if hardState != emitted {
-            assert(hardState.term >= emitted.term, "the term never decreases")
-            assert(hardState.commit >= emitted.commit, "the commit index never decreases")
-            assert(
+            invariant(
+                hardState.term >= emitted.term && hardState.commit >= emitted.commit,
+                "the term and the commit index never decrease",
+                "\(hardState) after \(emitted)"
+            )
+            invariant(
                 hardState.term > emitted.term || emitted.vote == nil || hardState.vote == emitted.vote,
-                "a vote stands for the whole term"
+                "a vote stands for the whole term",
+                "\(hardState) after \(emitted)"
             )
             ready.mustSync = hardState.term != emitted.term || hardState.vote != emitted.vote
             emitted = hardState
             ready.hardState = hardState
         }
         if hasUnwritten(in: log) { log.takeUnwritten(into: &ready.entries) }
+        assert(ready.entries.last?.term ?? 0 <= hardState.term, "a term is stored no later than its entries")
         // Replies may depend on entries of an earlier write that has not finished. They must wait for it.
         if !ready.entries.isEmpty || (!ready.messagesAfterAppend.isEmpty && !writes.isEmpty) { ready.mustSync = true }
         // An idle group would otherwise restart with the joint membership, and need a majority of voters that are gone.
@@ -55,6 +60,8 @@ struct StorageHandoff: Sendable {
                 written = hardState
             }
             writes.begin(term: hardState.term, vote: hardState.vote, index: log.lastIndex, validThrough: log.handed)
+        } else if !ready.messagesAfterAppend.isEmpty, !isInstallingSnapshot {
+            assert(log.stable == log.lastIndex, "a reply skips the sync only if the whole log is durable")
         }
     }
 

@@ -31,6 +31,7 @@ struct Proposals: Sendable {
     /// Appends a new leader's no-op entry.
     mutating func start(term: Term, log: inout RaftLog) {
         precondition(uncommittedBytes == 0, "the previous leadership was reset")
+        assert(term > log.lastTerm, "a new leader's log has no entry of its term yet")
         // Any entry of the log may be a membership change that is not applied yet.
         pendingMembershipIndex = log.lastIndex
         termStartIndex = log.lastIndex + 1
@@ -48,10 +49,15 @@ struct Proposals: Sendable {
     /// Appends the entry, or returns false if too many bytes are uncommitted.
     mutating func append(_ entry: Entry, to log: inout RaftLog) -> Bool {
         assert(entry.index > termStartIndex, "a leader never truncates its own log")
+        assert(entry.term == log.lastTerm, "a proposal follows the first entry of its leader's term")
         // A single proposal above the limit is accepted if no other is pending. Otherwise it could never be made.
         guard uncommittedBytes == 0 || uncommittedBytes + entry.footprint <= maxUncommittedBytes else { return false }
         if entry.kind == .membership {
-            precondition(pendingMembershipIndex <= log.applied, "membership changes do not overlap")
+            invariant(
+                pendingMembershipIndex <= log.applied,
+                "membership changes do not overlap",
+                "pending \(pendingMembershipIndex), applied \(log.applied)"
+            )
             pendingMembershipIndex = entry.index
         }
         uncommittedBytes += entry.footprint

@@ -36,7 +36,7 @@ struct Replicator: Sendable {
 
     mutating func start(term: Term, membership: Membership, log: RaftLog) {
         precondition(progress.isEmpty, "progress never carries over from an earlier leadership")
-        precondition(term > self.term, "a replica leads each term at most once")
+        invariant(term > self.term, "a replica leads each term at most once", "term \(term) after \(self.term)")
         self.term = term
         track(membership, log: log)
         isDue = true
@@ -340,7 +340,7 @@ struct Replicator: Sendable {
         let previous = progress[position].next - 1
         guard let previousTerm = log.term(at: previous) else { return }
         assert(progress[position].state != .snapshot, "a follower gets no appends while it waits for a snapshot")
-        assert(entries.isEmpty || entries[0].index == previous + 1, "an append continues at the follower's next index")
+        assert(log.contains(entries[...], from: previous + 1), "an append has the follower's next entries of this log")
         var bytes = 0
         for entry in entries { bytes += entry.footprint }
         let request = AppendRequest(

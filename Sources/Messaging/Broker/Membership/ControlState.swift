@@ -125,6 +125,7 @@ package struct ControlState: Equatable, Sendable {
             agreed = AgreedSettings(revision: (agreed?.revision ?? 0) + 1, settings: settings)
             replicationFactor = settings.replicationFactor
         }
+        assert(zip(members, members.dropFirst()).allSatisfy { $0.id < $1.id }, "members are sorted and distinct")
         version += 1
         return true
     }

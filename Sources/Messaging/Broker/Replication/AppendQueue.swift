@@ -40,8 +40,13 @@ final class AppendQueue {
 
     /// Adds the replica's entries and hard state to this turn's write.
     private func write(_ replica: Replica) {
+        assert(
+            replica.ready.entries.isEmpty || !replica.receiver.isInstalling,
+            "no entry of the old log is written after the snapshot that replaces it"
+        )
         replica.pendingAppends += 1
         let vote = Replica.Vote(term: replica.raft.term, vote: replica.raft.currentVote())
+        assert(vote.term >= replica.syncedVote?.term ?? 0, "the stored term never decreases, even in a rebuilt replica")
         if replica.keyOwner == nil || replica.syncedVote != vote { isKeysOnly = false }
         if isKeysOnly, replica.ready.entries.contains(where: { SyncBarrier.isIn(entry: $0.data) }) {
             isKeysOnly = false
@@ -78,7 +83,11 @@ final class AppendQueue {
     }
 
     func confirm(upTo ticket: UInt64) {
-        assert(ticket < nextTicket, "only a submitted append can become durable")
+        invariant(
+            ticket < nextTicket,
+            "only a submitted append can become durable",
+            "ticket \(ticket), next \(nextTicket)"
+        )
         while !writes.isEmpty, writes[0].ticket <= ticket {
             let write = writes.removeFirst()
             let replica = write.replica
@@ -91,6 +100,7 @@ final class AppendQueue {
             replica.receiver.installWhenIdle()
             replica.mark()
         }
+        assert(!writes.isEmpty || heldMessages.isEmpty, "every held message waits for a write")
     }
 
     /// A message to this node itself, such as a candidate's own vote, is stepped immediately.

@@ -37,6 +37,7 @@ final class EntryApplier {
         for entry in entries {
             assert(entry.index == entries[0].index + LogIndex(count), "entries are applied without gaps")
             if let keys, !keys.admit(entry) { break }
+            assert(replica.applied ?? entry.index - 1 == entry.index - 1, "the state machine gets every entry")
             do throws(DecodeError) {
                 try apply(entry, to: replica)
             } catch {

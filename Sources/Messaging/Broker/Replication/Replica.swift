@@ -186,7 +186,7 @@ final class Replica {
         case (.keys(let owner), .keys(let keys)):
             owner.state = keys
             owner.slow.stateWasReplaced()
-        default: preconditionFailure("a snapshot of \(group) holds the state of another kind of group")
+        default: fatalError("a snapshot of \(group) holds the state of another kind of group")
         }
     }
 }

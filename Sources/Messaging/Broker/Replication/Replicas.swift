@@ -64,7 +64,7 @@ final class Replicas {
             orphans.append((group, restored))
             return
         }
-        precondition(self[group] == nil, "a shard has at most one replica of a group")
+        invariant(self[group] == nil, "a shard has at most one replica of a group", "group \(group)")
         var state: SnapshotState?
         if let partition = group.partition {
             let bytes = restored.snapshot.map { _ in restored.snapshotState }

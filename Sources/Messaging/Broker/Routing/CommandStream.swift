@@ -53,13 +53,13 @@ struct CommandStream {
 
     /// The next command was decided without being in the stream.
     mutating func skipDecided() {
-        assert(isEmpty, "commands would change their numbers")
+        invariant(isEmpty, "waiting commands keep their sequence numbers", "\(count) from \(base) on")
         base += 1
     }
 
     /// Starts again under another name. The stream must be empty.
     mutating func rename(_ relay: RelayID) {
-        assert(isEmpty, "commands would lose their numbers")
+        invariant(isEmpty, "waiting commands keep their relay id", "\(count) from \(base) on")
         self.relay = relay
         base = 1
         sent = 0
@@ -153,6 +153,7 @@ struct CommandStream {
 
     private func assertConsistent() {
         assert(sent <= commands.count, "the commands in flight are a prefix of the stream")
+        assert(!isEmpty || byteCount == 0, "each command's bytes are counted once")
         assert(sent > 0 || sentBytes == 0, "the window is free when nothing is in flight")
         assert(hasUnsent ? sentBytes <= byteCount : sentBytes == byteCount, "only sent commands use the window")
     }

@@ -113,6 +113,7 @@ class Owner {
     /// partition cannot be served yet.
     final func begin() -> Bool {
         precondition(replica.raft.role == .leader, "only a leader becomes an owner")
+        assert(replica.raft.hasCommittedInTerm, "an owner has everything that former owners acknowledged")
         let isOwnLog = copy.mode == .active && (context.acceptsWrites || historySeed != 0)
         if isOwnLog, queued.isEmpty, !hasOpenEntry, term != replica.raft.term, let command = configuration() {
             term = replica.raft.term

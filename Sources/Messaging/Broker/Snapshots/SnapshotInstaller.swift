@@ -94,7 +94,11 @@ final class SnapshotInstaller {
 
     /// A damaged replica drops its whole log. It keeps only its term and vote, which are intact.
     private func rebuild(_ replica: Replica, from transfer: SnapshotReceiver.Transfer, termStarts starts: [TermStart]) {
-        precondition(transfer.firstEntry <= transfer.descriptor.index + 1, "no gap follows a complete snapshot")
+        invariant(
+            transfer.firstEntry <= transfer.descriptor.index + 1,
+            "no gap follows a complete snapshot",
+            "group \(replica.group), first entry \(transfer.firstEntry), snapshot \(transfer.descriptor.index)"
+        )
         var restored = RestoredReplica()
         let status = replica.raft.status()
         restored.hardState = HardState(term: status.term, vote: status.vote, commit: transfer.descriptor.index)
@@ -126,6 +130,7 @@ final class SnapshotInstaller {
         case .partition(let state): replica.replaceState(state)
         case .control(let state): controlFollower.replaceState(with: state)
         }
+        assert(replica.applied ?? descriptor.index == descriptor.index, "a snapshot has the state at its index")
         replica.saver.noteReplaced(at: descriptor.index)
         replica.digestIndex = nil
         replica.isFaulty = false

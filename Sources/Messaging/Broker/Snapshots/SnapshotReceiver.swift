@@ -91,6 +91,7 @@ final class SnapshotReceiver {
             self.transfer = nil
             return reportProgress(transfer.from, index: transfer.descriptor.index, received: .max)
         }
+        assert(replica.raft.role != .leader, "a leader's log is never replaced")
         isInstalling = true
         context.outbox.storage.append(
             .installSnapshot(

@@ -164,10 +164,16 @@ final class SnapshotSaver {
 
     /// Saves the current state of the state machine. The log is compacted when the snapshot is on disk.
     func save() {
-        precondition(!isSaving, "a replica saves one snapshot at a time")
+        invariant(!isSaving, "a replica saves one snapshot at a time", "group \(replica.group)")
         guard var state = replica.snapshot, let applied = replica.applied, applied > 0,
             let term = replica.raft.term(at: applied)
         else { return }
+        let (commit, durable) = replica.withRaft { ($0.commitIndex, $0.stableIndex) }
+        invariant(
+            applied <= min(commit, durable),
+            "a snapshot has only committed, durable entries",
+            "group \(replica.group), snapshot \(applied), commit \(commit), durable \(durable)"
+        )
         isSaving = true
         savedAt = context.now
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
@@ -204,7 +210,11 @@ final class SnapshotSaver {
         lastSizes = (bytes, savedKeyBytes)
         lastIndex = index
         let below = firstNeeded(behind: index)
-        precondition(below <= index + 1, "only entries that a saved snapshot covers are dropped")
+        invariant(
+            below <= index + 1,
+            "only entries that a saved snapshot covers are dropped",
+            "group \(replica.group), dropping below \(below), snapshot \(index)"
+        )
         guard below > replica.raft.firstIndex else { return }
         replica.raft.compactLog(upTo: below - 1)
         context.outbox.storage.append(.dropLog(group: replica.group, below: below))

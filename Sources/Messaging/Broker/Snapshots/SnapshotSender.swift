@@ -71,6 +71,16 @@ final class SnapshotSender {
         guard index > 0, let term = replica.raft.term(at: index) else {
             return replica.raft.onSnapshotSent(to: node, through: nil)
         }
+        let commit = replica.raft.commitIndex
+        invariant(
+            index <= commit,
+            "a snapshot has only committed entries",
+            "group \(replica.group), snapshot \(index), commit \(commit)"
+        )
+        assert(
+            index == commit || !replica.raft.isDamaged(node),
+            "a repair has all that the lost entries have committed"
+        )
         transfers[node] = Transfer(
             descriptor: SnapshotDescriptor(index: index, term: term, membership: replica.raft.membership),
             // The messages of rooms are in the log, but the state contains all keys.
@@ -180,7 +190,11 @@ final class SnapshotSender {
         state: ArraySlice<UInt8>,
         _ entries: [Entry]
     ) {
-        precondition(!transfer.isEncoding, "no chunk is sent before the state is encoded")
+        invariant(
+            !transfer.isEncoding,
+            "no chunk is sent before the state is encoded",
+            "group \(replica.group), node \(node)"
+        )
         context.transferLimit.spend(bytes: entries.reduce(state.count) { $0 + $1.data.count }, at: context.now)
         let chunk = SnapshotChunk(
             group: replica.group,

@@ -128,6 +128,7 @@ final class CatchUpReads {
         guard let last = publications.last else { return }
         assert(!registry[slot, row].isPaused, "a paused subscription receives no stored messages")
         assert(publications.count <= registry[slot, row].windowLeft, "deliveries fit the acknowledgement window")
+        assert(publications[0].offset >= registry[slot, row].next, "a subscription gets no message twice")
         registry[slot, row].next = last.offset + 1
         context.emit(.publications(registry.session(slot), registry[slot, row].room, publications))
     }

@@ -81,6 +81,7 @@ final class PageRequests {
     private func finish(_ number: UInt64) {
         guard let request = sent.removeValue(forKey: number) else { return assertionFailure("finished twice") }
         lanes[request.partition]?.inFlight -= 1
+        assert(lanes[request.partition]?.inFlight ?? 0 >= 0, "a request frees its place in the window once")
     }
 
     private func takeClients(of query: TableQuery) -> [RequestToken] {

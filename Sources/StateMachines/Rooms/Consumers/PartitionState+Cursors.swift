@@ -48,6 +48,7 @@ extension PartitionState {
                 details: update.details
             )
         )
+        assert(rooms[slot].cursors.count <= PartitionState.cursorsPerRoom, "a snapshot can hold the room's cursors")
         return true
     }
 

@@ -142,6 +142,9 @@ struct KeyedRoomTables: Sendable {
     var all: [(slot: Int, table: KeyedTable)] {
         var copy = self
         copy.flush()
+        // The totals decide whether a publish fits, and a replica that starts from a snapshot counts them again.
+        assert(copy.tables.values.reduce(0) { $0 + $1.count } == copy.keyCount, "each key is counted once")
+        assert(copy.tables.values.reduce(0) { $0 + $1.byteCount } == copy.byteCount, "each row is counted once")
         return copy.tables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 

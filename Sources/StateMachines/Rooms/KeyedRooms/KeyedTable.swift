@@ -235,6 +235,7 @@ package struct KeyedTable: Sendable {
     // MARK: Encoding
 
     func encode(into writer: inout ByteWriter) {
+        assert(blocks.reduce(0) { $0 + $1.count } == rowCount, "every row is in one block")
         writer.writeVarint(cleared.upTo)
         writer.writeVarint(UInt64(blocks.reduce(0) { $0 + $1.rows.count }))
         for block in blocks { writer.writeRaw(block.rows) }

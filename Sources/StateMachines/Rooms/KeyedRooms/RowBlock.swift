@@ -28,7 +28,7 @@ struct RowBlock: Sendable {
             note(TableKey(TableRow.key(in: rows, at: start)).tag, RowBlock.directoryBytes + start, at: count)
             (start, count) = (TableRow(rows, at: start).whole.upperBound, count + 1)
         }
-        precondition(count <= RowBlock.rowsMax, "rows are divided before they enter a block")
+        assert(count <= RowBlock.rowsMax, "rows are divided before they enter a block")
     }
 
     /// Divides sorted rows among blocks that are a little more than half full.

@@ -50,6 +50,7 @@ package struct Schedule: Sendable {
     }
 
     private mutating func insert(_ row: Row) {
+        assert(serial(of: row.message.id, in: row.room) == nil, "a room has one message with each id")
         let slot = freeSlots.popLast() ?? rows.count
         if slot == rows.count { rows.append(row) } else { rows[slot] = row }
         slots[row.room, default: [:]][row.message.id] = slot
@@ -75,6 +76,8 @@ package struct Schedule: Sendable {
         blocked.remove(slot)
         freeSlots.append(slot)
         bytes -= row.weight
+        assert((count == 0) == (bytes == 0), "each message is counted once")
+        assert(queue.count + blocked.count <= count, "a message is due or blocked, and never both")
         if count == 0 { (rows, freeSlots, slots, queue, blocked) = ([], [], [:], SlotQueue(), SlotQueue()) }
         return row.message
     }

@@ -118,6 +118,7 @@ extension PartitionState {
             vacancies.set(slot, to: oldest.lastTime.later(by: idle))
             return false
         }
+        assert(rooms[slot].anchors.isEmpty, "a deleted room needs no part of the log")
         roomIndex[rooms[slot].name] = nil
         countRooms(of: rooms[slot].creator, by: -1)
         expiries.remove(slot)

@@ -21,6 +21,7 @@ extension PartitionState {
     ///
     /// - Parameter withIndex: appends the index by room, which requires feature level 5 and differs between replicas.
     package func encodeSnapshot(withIndex: Bool = false) -> [UInt8] {
+        assertDerivedState()
         var writer = ByteWriter(capacity: 64 + rooms.count * 96 + tableBytes + tableBytes / 4)
         copy.encode(into: &writer)
         writer.write(format)
@@ -50,6 +51,17 @@ extension PartitionState {
         for kind in kinds { encode(kind, isLast: !withIndex, into: &writer) }
         if withIndex { encodeIndex(into: &writer) }
         return writer.bytes
+    }
+
+    /// A replica that starts from the snapshot derives these from its rooms, and must reach the same decisions.
+    private func assertDerivedState() {
+        assert(roomIndex.count + freeSlots.count == rooms.count, "each slot has a room or is free")
+        assert(roomIndex.allSatisfy { rooms[$0.value].name == $0.key }, "a name leads to its room")
+        assert(rooms.reduce(0) { $0 + $1.retainedBytes } == retainedBytes, "each retained message is counted once")
+        assert(
+            rooms.indices.allSatisfy { logStarts.key(of: $0) == rooms[$0].logStart },
+            "the log's floor accounts for every room"
+        )
     }
 
     private func encode(_ kind: StateKind, of room: Room, into writer: inout ByteWriter) {

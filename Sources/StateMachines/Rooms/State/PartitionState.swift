@@ -169,7 +169,12 @@ package struct PartitionState: Sendable {
         needsEffects: Bool = true,
         hasReaders: (RoomName) -> Bool = { _ in true }
     ) throws(DecodeError) {
-        precondition(index > applied, "entries are applied once, in order")
+        // Whatever the entry contains, this can only fail on the node whose driver has gone wrong.
+        invariant(
+            index > applied,
+            "entries are applied once, in order",
+            "\(partition): entry \(index) after \(applied)"
+        )
         applied = index
         guard !data.isEmpty, try admit(index: index, data: data) else { return }
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
@@ -429,6 +434,7 @@ package struct PartitionState: Sendable {
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = Int(free)
+            assert(rooms[slot].epoch == 0, "a free slot holds no room")
             rooms[slot] = room
         } else {
             slot = rooms.count
@@ -646,6 +652,7 @@ package struct PartitionState: Sendable {
         let from = max(offset, rooms[slot].first)
         let horizon = rooms[slot].horizon(at: time)
         if let cached = tails.messages(of: slot, from: from) {
+            assert(cached.last?.offset == rooms[slot].next - 1, "the cache ends with the room's newest message")
             var result: [Publication] = []
             var bytes = 0
             for publication in cached where publication.timestamp >= horizon {

@@ -111,6 +111,10 @@ struct ProducerRegistry: Sendable {
         var lastTime: Timestamp
 
         mutating func advance(to stamp: ProducerStamp, offset: UInt64, at now: Timestamp) {
+            assert(
+                ring.isEmpty || (stamp.epoch, stamp.sequence) > (generation, lastSequence),
+                "a producer's publish is appended once"
+            )
             if stamp.epoch != generation { ring.removeAll() }
             (generation, lastSequence, lastTime) = (stamp.epoch, stamp.sequence, now)
             ring.append(offset)
@@ -213,6 +217,7 @@ struct ProducerRegistry: Sendable {
             }
         }
         if !key.isEmpty {
+            assert(keys[Name(user: user, bytes: key)] == nil, "an idempotency key is appended once")
             add(Key(name: Name(user: user, bytes: key).compacted, time: now), offset: offset)
             expireKeys(now: now, limits)
         }

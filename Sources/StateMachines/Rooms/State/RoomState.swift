@@ -200,6 +200,7 @@ extension PartitionState {
             let retained = firstRetained(at: now)
             let floor = retained > first && isHeld ? min(retained, firstHeld) : retained
             guard floor > first else { return }
+            assert(floor <= next, "retention only removes messages that exist")
             first = floor
             dropAnchors()
         }
@@ -257,6 +258,7 @@ extension PartitionState {
             let count = anchors.count
             while anchors.count > 1, anchors[1].offset <= first { anchors.removeFirst() }
             if first == next { anchors.removeAll() }
+            assert(anchors.first?.offset ?? next <= first, "every retained message can be found from an anchor")
             if anchors.count < count { trimIndex() }
         }
 
@@ -293,6 +295,7 @@ extension PartitionState {
             first = max(first, anchors.first?.offset ?? next)
             dropAnchors()
             trimIndex()
+            assert(zip(anchors, anchors.dropFirst()).allSatisfy { $0.isMoved || !$1.isMoved }, "moved runs come first")
         }
     }
 }

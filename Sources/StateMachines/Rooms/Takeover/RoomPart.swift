@@ -76,7 +76,11 @@ package struct RoomPart: Equatable, Sendable {
         writer.writeVarint(first)
         writer.writeVarint(UInt64(publications.count))
         for (row, publication) in publications.enumerated() {
-            precondition(publication.offset == first + UInt64(row), "the messages of a part are consecutive")
+            invariant(
+                publication.offset == first + UInt64(row),
+                "the messages of a part are consecutive",
+                "offset \(publication.offset) is message \(row) from \(first) on"
+            )
             writer.writeVarint(publication.timestamp)
             writer.writeBytes(publication.body)
         }

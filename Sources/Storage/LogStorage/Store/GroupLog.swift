@@ -55,6 +55,16 @@ struct GroupLog: Sendable {
         assert(segments.last?.end ?? flushedUpTo == flushedUpTo, "memory continues where the segments end")
         assert(zip(segments, segments.dropFirst()).allSatisfy { $0.end + 1 == $1.first }, "segments are contiguous")
         assert(segments.allSatisfy { $0.end <= $0.header.last }, "a segment is valid only as far as its file reaches")
+        assert(memory.isEmpty || memory[0].index == flushedUpTo + 1, "memory begins with the first unflushed entry")
+    }
+
+    /// Call this before entries below `index` are removed from the disk.
+    func checkSnapshotCovers(below index: LogIndex) {
+        invariant(
+            index <= snapshotIndex + 1,
+            "only entries that a snapshot covers are dropped",
+            "group \(group), dropping below \(index), snapshot \(snapshotIndex)"
+        )
     }
 
     /// Whether entries from `index` on may be appended to a log that ends at `last`.
@@ -99,13 +109,21 @@ struct GroupLog: Sendable {
             if let tail = segments.indices.last { segments[tail].end = min(segments[tail].end, index) }
         }
         while let start = termStarts.last, start.index > index, termStarts.count > 1 { termStarts.removeLast() }
-        precondition(last == index, "truncation removes exactly the entries above the index")
+        invariant(
+            last == index,
+            "truncation removes exactly the entries above the index",
+            "group \(group), index \(index), last \(last)"
+        )
         assertInvariants()
     }
 
     /// Restarts with an empty log at `index`, after a snapshot that is ahead of the old log.
     mutating func restart(at index: LogIndex) {
-        precondition(index > last + 1, "a log restarts only after a snapshot that is ahead of it")
+        invariant(
+            index > last + 1,
+            "a log restarts only after a snapshot that is ahead of it",
+            "group \(group), index \(index), last \(last)"
+        )
         lowestReplaced = 0
         obsolete.append(contentsOf: segments.map(\.name))
         segments = []
@@ -151,6 +169,10 @@ struct GroupLog: Sendable {
             obsolete.append(segment.name)
             return
         }
+        assert(
+            segment.footer.termStarts.last(where: { $0.index <= segment.end })?.term == term(at: segment.end),
+            "a segment has the entries that it replaces in memory"
+        )
         memory.removeFirst(Int(segment.end - flushedUpTo))
         flushedUpTo = segment.end
         segments.append(segment)
@@ -160,6 +182,7 @@ struct GroupLog: Sendable {
     /// Removes whole segments below `index` from the log, and returns their names. If no segment is left, unflushed
     /// entries below `index` are removed from memory, too.
     mutating func drop(below index: LogIndex) -> [String] {
+        checkSnapshotCovers(below: index)
         var names: [String] = []
         while let head = segments.first, head.end < index {
             names.append(head.name)

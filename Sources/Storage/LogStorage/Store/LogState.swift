@@ -61,7 +61,11 @@ struct LogState: Sendable {
 
     /// Notes a record that was written to the active file, which is used up to `end`.
     mutating func noteWritten(_ lsn: UInt64, end: Int, items: Int, entries: Int) {
-        assert(lsn > durableLSN, "a durable record is never overwritten")
+        invariant(
+            lsn == writtenLSN + 1 && lsn > durableLSN,
+            "records are written in order, and never over a durable one",
+            "record \(lsn), written \(writtenLSN), durable \(durableLSN)"
+        )
         assert(end > active?.end ?? 0, "the active file only grows")
         writtenLSN = lsn
         active?.end = end
@@ -99,7 +103,12 @@ struct LogState: Sendable {
 
     /// Replaces the whole log of a group, but keeps its term and vote.
     mutating func replaceLog(_ slot: Int, with log: GroupLog) {
-        precondition(log.group == groups[slot].group, "a slot always belongs to the same group")
+        invariant(
+            log.group == groups[slot].group,
+            "a slot always belongs to the same group",
+            "\(log.group) in the slot of \(groups[slot].group)"
+        )
+        assert(log.incarnation >= groups[slot].incarnation, "recovery finds the log in the highest incarnation")
         log.assertInvariants()
         for file in sealed.indices where slot < sealed[file].lastIndices.count { sealed[file].lastIndices[slot] = 0 }
         activeIndices[slot] = 0

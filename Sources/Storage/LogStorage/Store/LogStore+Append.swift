@@ -160,7 +160,11 @@ extension LogStore {
             throw failure
         }
         assert(sync.lsn >= writer.durableLSN, "the durable position never moves back")
-        precondition(sync.lsn < writer.nextLSN, "only written records become durable")
+        invariant(
+            sync.lsn < writer.nextLSN,
+            "only written records become durable",
+            "record \(sync.lsn), next \(writer.nextLSN)"
+        )
         writer.durableLSN = sync.lsn
         shared.withLock { state in
             state.durableLSN = sync.lsn
@@ -296,7 +300,7 @@ extension LogStore {
     /// unchanged, and the next record overwrites whatever was written of this one.
     private func write(type: RecordType) throws(StorageError) {
         guard let file = writer.file else { return }
-        assert(!writer.isCutOff, "nothing is appended to a file whose sync has failed")
+        invariant(!writer.isCutOff, "nothing is appended to a file whose sync has failed", "\(file.path)")
         assert(writer.offset % RecordHeader.alignment == 0, "records are aligned")
         let header = writer.encoder.finish(
             type: type,
@@ -346,7 +350,11 @@ extension LogStore {
     /// memory.
     func rotate(reserving bound: Int = 0, recycling: Bool = true) throws(StorageError) {
         if !writer.isCutOff { _ = try sync() }
-        assert(writer.isCutOff || writer.durableLSN == writer.nextLSN - 1, "a file is durable before it is sealed")
+        invariant(
+            writer.isCutOff || writer.durableLSN == writer.nextLSN - 1,
+            "a file is durable before it is sealed",
+            "durable \(writer.durableLSN), next \(writer.nextLSN)"
+        )
         let sequence = writer.header.sequence + 1
         let first = writer.durableLSN + 1
         let header = WALFileHeader(salt: writer.salts.next() | 1, sequence: sequence, firstLSN: first)

@@ -138,7 +138,11 @@ extension LogStore {
             log.flushedUpTo = segment.end
             log.nextSequence += 1
         }
-        precondition(log.last >= descriptor.index, "an installed log reaches its snapshot")
+        invariant(
+            log.last >= descriptor.index,
+            "an installed log reaches its snapshot",
+            "group \(group), last \(log.last), snapshot \(descriptor.index)"
+        )
         return PreparedLog(log: log)
     }
 
@@ -221,7 +225,13 @@ extension LogStore {
     func abandon(_ prepared: PreparedLog, _ error: StorageError) {
         // After a failed sync, the record may still have reached the disk.
         guard case .full(let cause) = error, cause.operation != .synchronize else { return }
+        checkUnused(prepared.log.group, prepared.log.incarnation)
         try? disk.removeAll(in: directory.group(prepared.log.group, prepared.log.incarnation))
+    }
+
+    private func checkUnused(_ group: GroupID, _ incarnation: UInt64) {
+        let current = shared.withLock { state in state.slots[group].map { state.groups[$0].incarnation } }
+        invariant(incarnation != current, "a log in use is never removed", "group \(group), incarnation \(incarnation)")
     }
 
     func removeDropped(_ group: GroupID) throws(StorageError) {
@@ -273,6 +283,7 @@ extension LogStore {
                     guard let found = DataDirectory.parseGroup(name), found.group == group,
                         found.incarnation < incarnation
                     else { continue }
+                    checkUnused(group, found.incarnation)
                     try disk.removeAll(in: "\(directory.groups)/\(name)")
                 }
                 try disk.synchronizeDirectory(directory.groups)

@@ -36,6 +36,7 @@ extension LogState {
             }
             let isMostlyDropped = log.floor - head.first > head.end - log.floor
             guard isMostlyDropped || head.fileBytes <= settings.cutLimit else { continue }
+            log.checkSnapshotCovers(below: log.floor)
             return MergeRun(
                 slot: slot,
                 group: log.group,

@@ -169,7 +169,11 @@ extension LogStore {
                 throw report(error, reading: segment, group: run.group, slot: run.slot)
             }
         }
-        assert(builder.nextIndex == lastSegment.end + 1, "a merge keeps every valid entry")
+        invariant(
+            builder.nextIndex == lastSegment.end + 1,
+            "a merge keeps every valid entry",
+            "group \(run.group), merged below \(builder.nextIndex), valid up to \(lastSegment.end)"
+        )
         let merged = try write(&builder, group: run.group, incarnation: run.incarnation)
         let removable = shared.withLock { state -> [String] in
             guard state.groups[run.slot].incarnation == run.incarnation else { return [] }
@@ -294,7 +298,16 @@ extension LogState {
             let parts = takeUnflushed(file, settings)
             if !parts.isEmpty { return .flush(parts) }
             // The checkpoint in the active file contains the terms and votes that the oldest file has.
-            if active != nil, replacementsAreDurable { return .retire(file) }
+            if active != nil, replacementsAreDurable {
+                for (log, last) in zip(groups, file.lastIndices) {
+                    invariant(
+                        min(last, log.last) <= log.flushedUpTo,
+                        "a write-ahead file is removed only after its entries are in segments",
+                        "\(file.name), group \(log.group), entry \(last), flushed \(log.flushedUpTo)"
+                    )
+                }
+                return .retire(file)
+            }
         }
         guard replacementsAreDurable else { return .none }
         if mayCut, let run = cutRun(settings) { return .merge(run, replaced: takeObsolete(run.slot)) }
@@ -334,7 +347,9 @@ extension LogState {
 
     /// Returns the replaced segment files that can be removed, which is none until the replacements are durable.
     mutating func takeObsolete(_ slot: Int) -> [String] {
-        guard replacementsAreDurable else { return [] }
+        guard replacementsAreDurable, !groups[slot].obsolete.isEmpty else { return [] }
+        let live = Set(groups[slot].obsolete).intersection(groups[slot].segments.map(\.name))
+        invariant(live.isEmpty, "a segment in use is never removed", "group \(groups[slot].group), \(live.sorted())")
         defer { groups[slot].obsolete = [] }
         return groups[slot].obsolete
     }
@@ -390,10 +405,15 @@ extension GroupLog {
             obsolete.append(merged.name)
             return []
         }
-        var merged = merged
-        merged.end = min(merged.end, segments[from + old.count - 1].end)
+        invariant(
+            !old.contains(where: { $0.name == merged.name }),
+            "a merged segment is not among the files that it replaces",
+            "group \(group), \(merged.name)"
+        )
+        var valid = merged
+        valid.end = min(merged.end, segments[from + old.count - 1].end)
         if from == 0 { begin(at: merged.first) }
-        segments.replaceSubrange(from..<(from + old.count), with: [merged])
+        segments.replaceSubrange(from..<(from + old.count), with: [valid])
         // A process that crashed during the same merge may have left a file with this name, which recovery listed as
         // obsolete. It has just been written again, so it must stay.
         obsolete.removeAll { $0 == merged.name }

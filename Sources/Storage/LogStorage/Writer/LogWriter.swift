@@ -74,7 +74,7 @@ package final class LogWriter: Sendable {
 
         /// Returns true if the writer has to be woken.
         mutating func endCallersTurn(isDirty: Bool) -> Bool {
-            assert(turn == .callers, "one thread writes at a time")
+            invariant(turn == .callers, "one thread writes at a time", "turn: \(turn)")
             turn = .nobodys
             oldestInFlight = nil
             let isFirst = isDirty && syncBy == nil

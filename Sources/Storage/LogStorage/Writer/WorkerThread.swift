@@ -9,7 +9,7 @@ package struct WorkerThread: @unchecked Sendable {
 
     init(name: String, _ body: @escaping @Sendable () -> Void) {
         guard let started = WorkerThread.startIfPossible(name, body) else {
-            preconditionFailure("a thread could not be started")
+            fatalError("the thread \"\(name)\" could not be started")
         }
         self = started
     }
