@@ -2,6 +2,7 @@ import Broker
 import Hubs
 import PeerProtocol
 import Primitives
+import Raft
 import Rooms
 import TestKit
 import Testing
@@ -44,6 +45,60 @@ import Testing
         cluster.run(milliseconds: 50)
         MiniClient.deliver(cluster, clients)
         for client in clients { #expect(client.received["lobby"]?.map(\.text) == ["one", "two"]) }
+    }
+
+    @Test("a batch of messages with a wrong offset is read from the owner again", arguments: [0, 9, UInt64.max])
+    func wrongOffset(_ offset: UInt64) throws {
+        let cluster = try MiniCluster()
+        cluster.run(milliseconds: 500)
+        let owner = try #require(cluster.owner(of: "lobby"))
+        let (publisher, reader) = (MiniClient(cluster, on: owner), MiniClient(cluster, on: owner % 3 + 1))
+        reader.subscribe("lobby")
+        cluster.run(milliseconds: 20)
+        var changes = 0
+        cluster.change = { _, message in
+            guard case .publications(let partition, let room, let epoch, var list) = message, list.count == 2 else {
+                return
+            }
+            list[1].offset = offset
+            message = .publications(partition, room, epoch: epoch, list)
+            changes += 1
+        }
+        publisher.publish("lobby", "one")
+        publisher.publish("lobby", "two")
+        cluster.run(milliseconds: 50)
+        MiniClient.deliver(cluster, [reader])
+        #expect(changes == 1)
+        #expect(reader.received["lobby"]?.map(\.offset) == [1, 2])
+    }
+
+    @Test("a snapshot with impossible indexes is ignored")
+    func impossibleSnapshot() throws {
+        let cluster = try MiniCluster()
+        cluster.run(milliseconds: 500)
+        let owner = try #require(cluster.owner(of: "lobby"))
+        let follower = cluster.broker(owner % 3 + 1)
+        let group = GroupID(partition: follower.partition(of: RoomName("lobby")))
+        let raft = try #require(follower.raftNode(group))
+        let cases: [(index: LogIndex, first: LogIndex)] = [(.max, .max), (99, .max), (99, 0)]
+        for (index, first) in cases {
+            let chunk = SnapshotChunk(
+                group: group,
+                term: raft.term,
+                descriptor: SnapshotDescriptor(index: index, term: raft.term, membership: raft.membership),
+                stateBytes: 0,
+                firstEntry: first,
+                offset: 0,
+                state: [],
+                entries: [Entry(term: raft.term, index: first)]
+            )
+            follower.onPeerMessage(from: NodeID(UInt64(owner)), .snapshotChunk(chunk))
+        }
+        MiniClient(cluster, on: owner).publish("lobby", "one")
+        cluster.run(milliseconds: 500)
+        let commit = try #require(follower.raftNode(group)).commitIndex
+        #expect(commit > raft.commitIndex)
+        #expect(follower.counters.snapshotsInstalled == 0)
     }
 
     @Test("a late claim of a former owner does not draw publishes away from the present one")

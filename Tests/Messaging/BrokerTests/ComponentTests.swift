@@ -92,6 +92,21 @@ import Testing
         #expect(verdicts == [.taken, .refused, .refused, .taken, .outdated, .taken])
     }
 
+    @Test("an owner ignores commands whose sequence numbers would overflow")
+    func impossibleSequence() {
+        var streams = InboundStreams()
+        let message = PublishStream(
+            partition: partition,
+            relay: relay,
+            attempt: 1,
+            first: .max,
+            acknowledgedBelow: 1,
+            commands: [[1]]
+        )
+        let verdict = streams.receive(message, from: NodeID(2), isOwn: false)
+        #expect(verdict == .outdated)
+    }
+
     // MARK: Relays
 
     @Test("a relay that has lost the owner no longer names it to others")
@@ -185,6 +200,24 @@ import Testing
         var effects: [PartitionState.Effect] = []
         try state.apply(index: 1, data: batch.bytes, into: &effects)
         return state
+    }
+
+    @Test("messages of a room's new epoch are not sent under its former one", arguments: [0, 20])
+    func epochsOfOutgoingRooms(otherRooms: Int) {
+        let room = RoomName("a")
+        var (audience, outgoing) = (Audience(), OutgoingRooms())
+        audience.register(NodeID(2), in: room, subscribers: 1)
+        func add(_ offset: UInt64, in room: RoomName, epoch: UInt64) {
+            _ = outgoing.add(Publication(offset: offset, timestamp: 0, body: []), in: room, epoch: epoch, audience)
+        }
+        for number in 0..<otherRooms { add(1, in: RoomName("other-\(number)"), epoch: 3) }
+        add(5, in: room, epoch: 3)
+        add(1, in: room, epoch: 9)
+        add(2, in: room, epoch: 9)
+        let rows = outgoing.rows.filter { $0.name == room }
+        let offsets: [[UInt64]] = rows.map { $0.publications.map(\.offset) }
+        #expect(rows.map(\.epoch) == [3, 9])
+        #expect(offsets == [[5], [1, 2]])
     }
 
     @Test("a room that is being deleted cannot be registered, even while it still has expired messages")

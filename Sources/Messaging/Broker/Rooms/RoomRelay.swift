@@ -373,10 +373,10 @@ final class RoomRelay: Relay {
         // An empty list means that the owner shed messages because its link was saturated, or that the room's
         // durable stream has changed.
         guard let first = publications.first, let last = publications.last else { return register(name) }
-        if epoch == room.epoch, first.offset == room.next {
+        if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
             rooms[name]?.next = last.offset + 1
             forward(name, epoch: epoch, publications)
-        } else if epoch != room.epoch || last.offset >= room.next {
+        } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
             // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
             context.counters.gapsRepaired += 1
             register(name)

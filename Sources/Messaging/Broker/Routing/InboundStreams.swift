@@ -12,7 +12,7 @@ struct InboundStreams {
 
     enum Verdict {
         case taken
-        /// The message belongs to an attempt that its relay has given up.
+        /// The message belongs to an attempt that its relay has given up, or has impossible sequence numbers.
         case outdated
         /// Earlier commands are missing, so the relay has to send everything again.
         case refused
@@ -27,6 +27,7 @@ struct InboundStreams {
     /// - Parameter isOwn: the relay is on this node. None of its messages gets lost, and numbers that are missing
     ///   belong to commands that were decided without one (`KeyOwner.writeAlone`).
     mutating func receive(_ message: PublishStream, from node: NodeID, isOwn: Bool) -> Verdict {
+        guard message.first <= UInt64.max / 2 else { return .outdated }
         var stream = Stream(node: node, attempt: message.attempt, next: message.first)
         if let known = streams[message.relay] {
             if message.attempt < known.attempt { return .outdated }

@@ -59,7 +59,10 @@ final class SnapshotReceiver {
     func receive(_ chunk: SnapshotChunk, from node: NodeID) {
         guard chunk.term >= replica.raft.term, !isInstalling else { return }
         if transfer?.descriptor != chunk.descriptor || transfer?.from != node {
-            guard chunk.offset == 0 else { return }
+            let index = chunk.descriptor.index
+            guard chunk.offset == 0, index <= LogIndex.max / 2, (1...(index + 1)).contains(chunk.firstEntry) else {
+                return
+            }
             transfer = Transfer(
                 from: node,
                 descriptor: chunk.descriptor,
