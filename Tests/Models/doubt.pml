@@ -3,31 +3,34 @@
  *
  * Property: a leader has every entry that a quorum acknowledged in the entry's term, both when it wins and
  * when it commits. Only a leader that knows that it leads in doubt may lack one, and only if no disk has it any more.
+ * After such a loss, every leader has an entry in its log that leads to new epochs.
  *
- * Three voters and three terms. A leader writes up to two entries: the empty one, and the configuration after which
+ * Three voters and three terms. A leader writes up to two entries: its first one, and the configuration after which
  * it serves. A log is a set of bits, two per term, so the more complete log is the greater number. Nodes 0 and 1 may
  * each be restored once, which is always detected. That drops any tail, and all later terms and votes. Writes are
  * durable at once. A request may be late, lost or repeated while its sender keeps its role. An acknowledgement arrives
  * at once or never. A vote that is refused or lost only restricts the voter, so it is treated as a lost request.
  *
- * Assumption: a restore outlasts an election timeout, so other candidates give up, and deposed leaders step down.
+ * Assumption: a restore outlasts an election timeout, so deposed leaders step down.
  *
  * Left out: pre-votes, damaged logs, snapshots, membership changes, excused voters, skipped terms, truncated entries
  * that a restore brings back, and the timeout that ends the doubt about unsynced keys.
  *
  *   inDoubt, repairCommit, repair          LogIntegrity, DoubtTracker
  *   support, granted, count, decide        VoteTally, RaftNode.becomeLeader
+ *   hasReconnected                         RaftNode.onVoterConnected
  *   become, campaign, answerVote, append   RaftNode
- *   configure                              RoomOwner.configuration
+ *   configure, renewal                     RoomOwner.configuration, CopyCommand.doubt
  *
  * Mistake DOUBT_COUNTS: LogIntegrity.ballot returns .granted instead of .doubtful.
  * Mistake EARLY_REPAIR: LogIntegrity.hasCaughtUp does not wait for repairCommit.
+ * Mistake SAME_EPOCHS: a leader in doubt begins with a no-op, as it does below feature level 5. If it is replaced
+ *   before its configuration is committed, its successor keeps the old epochs.
+ * Mistake OLD_BALLOT: VoteTally.ruleOutUnanimity does nothing. A candidate outlasts a restore, and wins with a ballot
+ *   that is older than the voter's log.
  *
  * Gap DEPOSED_LEADER: a deposed leader outlasts a restore. The restored node has forgotten the newer term, so it helps
  *   that leader to commit, and catches up with it.
- * Gap OLD_BALLOT: a candidate outlasts a restore, and wins with a ballot that is older than the voter's log.
- * Gap SAME_EPOCHS: also demands new epochs after a loss. If the leader in doubt is replaced before its configuration
- *   is committed, its successor may win a regular election, and serve with the old epochs.
  */
 
 #define TERMS 3
@@ -46,24 +49,27 @@ mtype role[3] = { leader, follower, follower };
 byte term[3] = 1, vote[3] = 0, log[3] = 1;
 byte commit[3] = { 1, 0, 0 }; /* What a leader has committed in its term. */
 byte support[3], granted[3];  /* The voters that agree with a candidate, and those of them that are not in doubt. */
+bool hasReconnected[3];       /* A voter has restarted during this candidate's election. */
 bool inDoubt[3];
 byte repairCommit[3] = NOT_STARTED;
 bool mayRestore[3] = { true, true, false };
 byte current;                 /* The winner of the last election, while it leads. Any other leader is deposed. */
 
 byte committed = 1;           /* For the property. Entries leave it when a leader in doubt goes on without them. */
-#ifdef SAME_EPOCHS
-#define CONFIGURED_TERMS TERMS
-bool hasLost;
-byte newEpochs;               /* The configurations of leaders in doubt. */
-#else
+byte renewals;                /* The entries that lead to new epochs, from the last loss on. 0 if there was no loss. */
+
 #define CONFIGURED_TERMS (TERMS - 1) /* No election follows that could lose the last leader's second entry. */
+
+#ifdef SAME_EPOCHS
+#define renewal(t) second(t)
+#else
+#define renewal(t) first(t)
 #endif
 
 inline become(n, newRole, newTerm) {
     d_step {
         if :: newTerm != term[n] -> vote[n] = NOBODY; repairCommit[n] = NOT_STARTED :: else fi;
-        role[n] = newRole; term[n] = newTerm; support[n] = 0; granted[n] = 0; commit[n] = 0;
+        role[n] = newRole; term[n] = newTerm; support[n] = 0; granted[n] = 0; hasReconnected[n] = false; commit[n] = 0;
         current = (newRole == leader -> n : (current == n -> NOBODY : current))
     }
 }
@@ -76,22 +82,33 @@ inline become(n, newRole, newTerm) {
 
 inline count(n) { support[n] = support[n] | 1 << me; granted[n] = granted[n] | (isDoubtful(me) -> 0 : 1 << me) }
 
+#ifdef OLD_BALLOT
+#define isUnanimous(n) (support[n] == 7)
+#else
+#define isUnanimous(n) (support[n] == 7 && !hasReconnected[n])
+#endif
+
 inline decide(n) {
     if
-    :: isQuorum(granted[n]) || support[n] == 7 ->
+    :: isQuorum(granted[n]) || isUnanimous(n) ->
         if
         :: !isQuorum(granted[n]) ->
             witness(!within(committed, onAnyDisk), "a unanimous election goes on without entries that no disk has");
             witness(!within(committed & onAnyDisk, log[me]), "a unanimous election saves a committed entry");
-#ifdef SAME_EPOCHS
-            hasLost = hasLost || !within(committed, onAnyDisk); newEpochs = newEpochs | second(term[n]);
-#endif
+            if
+            :: !within(committed, onAnyDisk) -> renewals = renewal(term[n])
+            :: else -> renewals = (renewals == 0 -> 0 : renewals | renewal(term[n]))
+            fi;
             committed = committed & onAnyDisk
-        :: else
+        :: else ->
+            assert(renewals == 0 || (log[n] & renewals) != 0);
+            witness(renewals != 0 && log[n] < second(term[n] - 1), "a successor finds that new epochs are still due")
         fi;
         assert(within(committed, log[n]));
         become(n, leader, term[n]); inDoubt[n] = false; log[n] = log[n] | first(term[n])
-    :: else -> witness(isQuorum(support[n]), "a majority with a doubtful vote has to wait")
+    :: else ->
+        witness(isQuorum(support[n]), "a majority with a doubtful vote has to wait");
+        witness(support[n] == 7, "ballots from before and after a restore do not add up")
     fi
 }
 
@@ -139,25 +156,23 @@ inline append(from) {
     if
     :: sent >= first(term[from]) && sent > commit[from] ->
         assert(within(committed, log[from]));
-#ifdef SAME_EPOCHS
-        assert(sent < second(term[from]) || !hasLost || (sent & newEpochs) != 0);
-#endif
         commit[from] = sent; committed = committed | sent & (first(term[from]) | second(term[from]))
     :: true /* Lost, or nothing to commit. */
     fi;
     sent = 0
 }
 
-#if defined(DEPOSED_LEADER)
-#define timesOut(n) (role[n] == candidate)
-#elif defined(OLD_BALLOT)
-#define timesOut(n) (role[n] == leader && n != current)
+#ifdef DEPOSED_LEADER
+#define timesOut(n) false
 #else
-#define timesOut(n) (role[n] == candidate || role[n] == leader && n != current)
+#define timesOut(n) (role[n] == leader && n != current)
 #endif
 
 inline restore() {
-    for (other : 0 .. 2) { if :: other == me || timesOut(other) -> become(other, follower, term[other]) :: else fi }
+    for (other : 0 .. 2) {
+        if :: other == me || timesOut(other) -> become(other, follower, term[other]) :: else fi;
+        hasReconnected[other] = role[other] == candidate
+    }
     other = 0; mayRestore[me] = false; inDoubt[me] = true; repairCommit[me] = NOT_STARTED;
     dropAnyTail(log[me]);
     do :: log[me] < first(term[me]) -> term[me]-- :: else -> break od;

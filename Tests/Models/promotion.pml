@@ -6,10 +6,10 @@
  *   2. Even with force, no generation has two primaries, and no region writes in an epoch of which it lacks a write.
  *   3. Every acknowledged write stays in one of the regions, or in a saved tail.
  *
- * Two paired clusters with one partition each, two writes, and three commands of an operator. Each Raft group is one
- * reliable state. Its leader may change at any time, so a partition acts on any control state that its cluster has
- * ever had, and a control leader on any hello that the other cluster has ever sent. A switch-over may time out at any
- * time. Data is a set of writes, and is copied in one step.
+ * Two paired clusters with one partition each, two writes, and three commands of an operator, or four without a
+ * switch-over. Each Raft group is one reliable state. Its leader may change at any time, so a partition acts on any
+ * control state that its cluster has ever had, and a control leader on any hello that the other cluster has ever sent.
+ * A switch-over may time out at any time. Data is a set of writes, and is copied in one step.
  *
  * Left out: pairing, detaching, users and revocations, feature levels, restored disks and conflicts, log retention,
  * and ShardContext.notePeerGeneration, which only stops writes sooner.
@@ -20,29 +20,22 @@
  *
  * Mistake ANY_DRAIN: RegionLeader.noteDrained takes the report of an earlier hand-over for the current one.
  * Mistake NO_SKIP: RegionState.forced always adds one to the generation.
- *
- * Gap OLDER_TAIL: allows a fourth command. A tail begins at the partition's last promotion, so a region that is fenced,
- *   forced back and fenced again saves nothing from before that promotion, even if the other never copied it.
+ * Mistake OLDER_TAIL: RegionPartition never proposes `keepTail`, as below feature level 5. A region that is fenced,
+ *   forced back and fenced again saves nothing from before its last promotion, even if the other never copied it.
  */
 
-#ifdef OLDER_TAIL
 #define COMMANDS 4
-#define MAY_PLAN false /* Shortens the search. */
-#else
-#define COMMANDS 3
-#define MAY_PLAN true
-#endif
 #define WRITES 2
 #define witness(condition, text) if :: condition -> printf(text) :: else fi
 
 mtype = { primary, handingOver, standby, promoting, fenced, writing, sealed, following };
 typedef Region { mtype role; byte generation, peerRevision; bool wasForced, isDrained }
-typedef Copy { mtype mode; byte revision, generation, sealedFor, drainedFor, data, sincePromotion, epoch; bool isSaved }
+typedef Copy { mtype mode; byte revision, generation, sealedFor, drainedFor, data, tail, epoch; bool isSaved }
 typedef Cluster { Region history[2 * COMMANDS + 2]; byte revision, reported; Copy copy }
 Cluster clusters[2];
 
 byte commands, writes, saved;
-bool hasForced;
+bool hasForced, hasPlanned;
 byte primaries[2];                /* For the properties: the generations in which each cluster was the primary, */
 byte written[2 * COMMANDS + 2];   /* and the writes of each epoch, which is named after the generation that began it. */
 
@@ -77,7 +70,7 @@ inline operate() {
     if
     :: hasForced = true; change(primary, forcedGeneration, true)
     :: state.role == fenced -> become(standby)
-    :: state.role == standby && MAY_PLAN -> become(promoting)
+    :: state.role == standby && commands < COMMANDS -> hasPlanned = true; become(promoting)
     fi
 }
 
@@ -100,6 +93,12 @@ inline hear() {
 #define mustActivate (here.copy.mode != writing && (view.role == primary || view.role == handingOver && isNew))
 #define mustSeal (view.role != primary && (view.role == handingOver || here.copy.mode == writing || isNew))
 
+#ifdef OLDER_TAIL
+#define keepsTail false
+#else
+#define keepsTail (here.copy.mode == sealed && !here.copy.isSaved)
+#endif
+
 inline transition() {
     if
     :: mustActivate ->
@@ -108,7 +107,8 @@ inline transition() {
             here.copy.epoch = view.generation; here.copy.drainedFor = 0
         :: else -> witness(!isNew, "a partition resumes after a cancelled hand-over")
         fi;
-        if :: isNew -> here.copy.sincePromotion = 0 :: else fi;
+        witness(isNew && keepsTail && here.copy.tail != 0, "a region is promoted again with an unsaved tail");
+        if :: isNew && !keepsTail -> here.copy.tail = 0 :: else fi;
         here.copy.mode = writing; here.copy.sealedFor = 0; here.copy.isSaved = false;
         here.copy.revision = (view.role == primary -> own : own - 1)
     :: else ->
@@ -122,7 +122,7 @@ inline transition() {
 inline pull() {
     if
     :: here.copy.sealedFor != 0 && here.copy.sealedFor == there.copy.drainedFor ->
-        assert((here.copy.data | there.copy.sincePromotion) == there.copy.data);
+        assert((here.copy.data | there.copy.tail) == there.copy.data);
         printf("a former primary follows without a snapshot")
     :: else
     fi;
@@ -141,7 +141,7 @@ inline pull() {
 inline follow() {
     if
     :: here.copy.mode == sealed && !here.copy.isSaved && !wasHandedOver ->
-        saved = saved | here.copy.sincePromotion & ~there.copy.data; here.copy.isSaved = true;
+        saved = saved | here.copy.tail & ~there.copy.data; here.copy.isSaved = true;
         witness(saved != 0, "a fenced region saves the writes that were left behind")
     :: else -> if :: view.role != fenced -> pull() :: else fi
     fi
@@ -153,7 +153,7 @@ inline write() {
     witness(!hasForced && view.generation == 3 && writes > 0, "a region writes after switching over and back");
     witness(there.copy.mode == writing, "both regions accept writes after a forced promotion");
     here.copy.data = here.copy.data | 1 << writes;
-    here.copy.sincePromotion = here.copy.sincePromotion | 1 << writes;
+    here.copy.tail = here.copy.tail | 1 << writes;
     written[here.copy.epoch] = written[here.copy.epoch] | 1 << writes;
     writes++
 }
@@ -161,7 +161,7 @@ inline write() {
 proctype cluster(bit me) {
     byte own, heard; /* The revisions of the two control states on which a step is based. */
     do
-    :: atomic { commands < COMMANDS && state.role != primary -> operate() }
+    :: atomic { commands < COMMANDS - hasPlanned && state.role != primary -> operate() }
     :: atomic { state.role == promoting -> become(standby) }
 #ifdef ANY_DRAIN
     :: atomic { state.role == handingOver && here.reported != 0 -> state.isDrained = true }

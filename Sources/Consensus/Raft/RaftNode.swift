@@ -45,6 +45,8 @@ package struct RaftNode: Sendable {
     package var termsToSkip: Term = 0
     /// All members keep their `LeasePromise`s, so this replica may rely on them when it leads.
     package var takesLeases = false
+    /// A leader in doubt begins its term with `CopyCommand.doubt`, so that no successor has its log without knowing.
+    package var recordsDoubt = false
 
     private var log: RaftLog
     private var integrity: LogIntegrity
@@ -185,8 +187,7 @@ package struct RaftNode: Sendable {
         case .preVoteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: true, in: message)
         case .voteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: false, in: message)
         case .doubtfulVote(let isPreVote): handleBallot(.doubtful, isPreVote: isPreVote, in: message)
-        case .append(let request):
-            if follow(message.from) { handleAppend(request, from: message.from) }
+        case .append(let request): if follow(message.from) { handleAppend(request, from: message.from) }
         case .heartbeat(let commit, let context):
             if follow(message.from) { handleHeartbeat(commit: commit, context: context, from: message.from) }
         case .snapshot(let snapshot):
@@ -232,9 +233,7 @@ package struct RaftNode: Sendable {
         outbox.dropRequests()
     }
 
-    private mutating func stepDown() {
-        if role != .follower { become(.follower, term: term) }
-    }
+    private mutating func stepDown() { if role != .follower { become(.follower, term: term) } }
 
     /// Accepts the sender as the leader of the current term. Returns false if that is impossible.
     private mutating func follow(_ sender: NodeID) -> Bool {
@@ -257,7 +256,7 @@ package struct RaftNode: Sendable {
         // This log has won the election, so there is no better one to catch up with.
         integrity.markRepaired()
         replicator.start(term: term, membership: membership, log: log)
-        proposals.start(term: term, log: &log)
+        proposals.start(term: term, command: isInDoubt && recordsDoubt ? CopyCommand.doubt.encoded : nil, log: &log)
         timers.startHeartbeats()
     }
 
@@ -283,9 +282,10 @@ package struct RaftNode: Sendable {
 
     /// Drops the vote lease because the leader's node appears to be dead, so that another node is elected promptly
     /// (etcd's `ForgetLeader`). If the leader is alive, its next message restores it.
-    package mutating func forgetLeader() {
-        if role == .follower { leader = nil }
-    }
+    package mutating func forgetLeader() { if role == .follower { leader = nil } }
+
+    /// A voter has a new link, so it may have restarted on an older disk. Call this before that link's first message.
+    package mutating func onVoterConnected() { if role == .candidate { tally.ruleOutUnanimity() } }
 
     /// True if the message asks for a pre-vote that this replica refuses because its own log is more complete.
     package mutating func outranks(_ message: RaftMessage) -> Bool {

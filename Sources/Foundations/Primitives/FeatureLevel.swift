@@ -120,4 +120,8 @@ package enum FeatureLevel {
     @inlinable package static var keyEffects: UInt16 { 5 }
     /// Snapshots carry the log's index by room.
     @inlinable package static var roomIndex: UInt16 { 5 }
+    /// A leader in doubt says so in the log of a partition of rooms.
+    @inlinable package static var recordedDoubt: UInt16 { 5 }
+    /// A former primary that is promoted again remembers where its unsaved tail begins.
+    @inlinable package static var keptTails: UInt16 { 5 }
 }

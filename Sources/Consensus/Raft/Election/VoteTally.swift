@@ -18,12 +18,20 @@ struct VoteTally: Sendable {
     private var granted: [NodeID] = []
     private var rejected: [NodeID] = []
     private var doubtful: [NodeID] = []
+    private var mayBeUnanimous = true
 
     mutating func reset() {
         granted.removeAll(keepingCapacity: true)
         rejected.removeAll(keepingCapacity: true)
         doubtful.removeAll(keepingCapacity: true)
+        mayBeUnanimous = true
     }
+
+    /// A voter may have been restored since this election began, so only a quorum of regular votes can still win it.
+    ///
+    /// Example: node 1 gets a ballot from node 2, and is paused. Nodes 2 and 3 commit entries in a later term, and node
+    /// 3 is restored. It would now agree with node 1, although node 2 no longer does.
+    mutating func ruleOutUnanimity() { mayBeUnanimous = false }
 
     /// Returns false if the voter has already answered. Only its first ballot counts.
     mutating func record(_ ballot: Ballot, from voter: NodeID) -> Bool {
@@ -50,7 +58,7 @@ struct VoteTally: Sendable {
     func result(in membership: Membership, excused: [NodeID]) -> Quorum.VoteResult {
         let result = Quorum.voteResult(membership, granted: granted, rejected: rejected)
         // A voter that rejects evidently exists, even if it is excused, and may have entries that the others have lost.
-        guard result == .pending, rejected.isEmpty else { return result }
+        guard result == .pending, rejected.isEmpty, mayBeUnanimous else { return result }
         guard Quorum.voteResult(membership, granted: granted + doubtful, rejected: rejected) == .won else {
             return .pending
         }

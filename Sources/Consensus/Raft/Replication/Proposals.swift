@@ -17,7 +17,7 @@ package enum ProposeOutcome: Equatable, Sendable {
 struct Proposals: Sendable {
     private let maxUncommittedBytes: Int
     private(set) var uncommittedBytes = 0
-    /// The index of the no-op entry that started the current leadership.
+    /// The index of the entry that started the current leadership.
     private(set) var termStartIndex: LogIndex = 0
     /// No other membership change may be proposed until this index is applied.
     private var pendingMembershipIndex: LogIndex = 0
@@ -28,13 +28,15 @@ struct Proposals: Sendable {
     /// membership changes as soon as they apply them.
     var urgentCommit: LogIndex { max(termStartIndex, pendingMembershipIndex) }
 
-    /// Appends a new leader's no-op entry.
-    mutating func start(term: Term, log: inout RaftLog) {
+    /// Appends a new leader's first entry: the command, or else a no-op.
+    mutating func start(term: Term, command: [UInt8]?, log: inout RaftLog) {
         precondition(uncommittedBytes == 0, "the previous leadership was reset")
         // Any entry of the log may be a membership change that is not applied yet.
         pendingMembershipIndex = log.lastIndex
         termStartIndex = log.lastIndex + 1
-        log.append(Entry(term: term, index: termStartIndex, kind: .noop))
+        log.append(
+            Entry(term: term, index: termStartIndex, kind: command == nil ? .noop : .command, data: command ?? [])
+        )
     }
 
     mutating func reset() { uncommittedBytes = 0 }

@@ -36,6 +36,11 @@ package enum CopyCommand: Equatable, Sendable {
     case adopt(SourcePosition, IndexMap)
     /// The source is sealed for this hand-over, and all of its commands have been copied.
     case drained(handOver: UInt64)
+    /// The first entry of a leader in doubt. It is valid in every mode, because that leader does not know the mode
+    /// before it has applied its log. Since feature level 5.
+    case doubt
+    /// The partition is about to be promoted again, although its tail has not been saved. Since feature level 5.
+    case keepTail
 
     /// Takes the place of the version with which other entries and snapshots begin.
     @inlinable package static var marker: UInt8 { 0x80 }
@@ -65,6 +70,8 @@ package enum CopyCommand: Equatable, Sendable {
             position.encode(into: &writer)
             map.encode(into: &writer)
         case .drained(let handOver): writer.writeVarints(10, handOver)
+        case .doubt: writer.writeVarint(11)
+        case .keepTail: writer.writeVarint(12)
         }
         return writer.bytes
     }
@@ -88,6 +95,8 @@ package enum CopyCommand: Equatable, Sendable {
             case 8: return .abortLoad
             case 9: return try .adopt(SourcePosition(from: &reader), IndexMap(from: &reader))
             case 10: return .drained(handOver: try reader.readVarint())
+            case 11: return .doubt
+            case 12: return .keepTail
             case let tag: throw .unknown(field: "copy command", value: tag)
             }
         }

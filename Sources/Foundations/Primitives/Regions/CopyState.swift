@@ -21,6 +21,12 @@ package struct CopyState: Equatable, Sendable {
         case changePrimary(epochSeed: UInt64)
     }
 
+    /// The local entry with which this partition became the primary of a generation.
+    package struct Promotion: Equatable, Sendable {
+        package var index: LogIndex
+        package var generation: UInt64
+    }
+
     /// A snapshot that is arriving. The partition serves its former state until the snapshot is complete.
     private struct Load: Equatable {
         var start: LogIndex
@@ -45,10 +51,14 @@ package struct CopyState: Equatable, Sendable {
     /// The local entry with which this partition last became the primary.
     package private(set) var promotedAt: LogIndex = 0
     package private(set) var promotedIn: UInt64 = 0
+    /// The earliest promotion whose tail has been neither saved nor replaced, once another one has followed it.
+    package private(set) var keptTail: Promotion?
     /// The last local entry that replaced the state or its epochs.
     package private(set) var resetAt: LogIndex = 0
     /// Whatever this partition wrote after the fork has been saved, so its state may be replaced.
     package private(set) var isTailSaved = false
+    /// Writes may have been lost since the rooms' epochs began, so the partition needs new ones before it writes.
+    package var isInDoubt = false
     /// The seeds of the rooms' epochs before and after the last forced promotion.
     package var formerSeed: UInt64 = 0
     package private(set) var renewedSeed: UInt64 = 0
@@ -58,6 +68,9 @@ package struct CopyState: Equatable, Sendable {
 
     /// The local entry with which the arriving snapshot begins, if there is one.
     package var loadStart: LogIndex? { load?.start }
+
+    /// Anything that this partition wrote after this promotion may be missing in the other cluster.
+    package var tailStart: Promotion { keptTail ?? Promotion(index: promotedAt, generation: promotedIn) }
 
     /// Whether the entry has changed rooms or keys.
     package func isData(_ entry: Entry) -> Bool {
@@ -97,9 +110,10 @@ package struct CopyState: Equatable, Sendable {
             (mode, self.revision, self.generation) = (.active, revision, generation)
             (sealedFor, isTailSaved) = (0, false)
             if isPromotion { (promotedAt, promotedIn) = (index, generation) }
-            if seed != 0 { (drainedFor, map, resetAt, renewedSeed) = (0, IndexMap(), index, seed) }
+            if seed != 0 { (drainedFor, map, resetAt, renewedSeed, isInDoubt) = (0, IndexMap(), index, seed, false) }
             if isPromotion || seed != 0 { return .changePrimary(epochSeed: seed) }
-        case .tailSaved: isTailSaved = true
+        case .keepTail: keptTail = tailStart
+        case .tailSaved: (isTailSaved, keptTail) = (true, nil)
         case .skip(let next): if load == nil { position = next } else { load?.position = next }
         case .beginLoad(let start):
             abandonLoad(at: index)
@@ -118,13 +132,14 @@ package struct CopyState: Equatable, Sendable {
             follow(from: position, map)
             return .changePrimary(epochSeed: 0)
         case .drained(let handOver): drainedFor = handOver
+        case .doubt: isInDoubt = true
         }
         return .ignore
     }
 
     private mutating func follow(from position: SourcePosition, _ map: IndexMap) {
         (mode, self.position, self.map) = (.following, position, map)
-        (sealedFor, drainedFor) = (0, 0)
+        (sealedFor, drainedFor, keptTail) = (0, 0, nil)
     }
 
     private mutating func abandonLoad(at index: LogIndex) {
@@ -145,13 +160,17 @@ package struct CopyState: Equatable, Sendable {
 
     // MARK: Snapshots
 
-    /// Precedes the partition's snapshot. Writes nothing if the partition has never been sealed.
+    /// Precedes the partition's snapshot. Writes nothing if the partition has never been sealed, and is not in doubt.
     package func encode(into writer: inout ByteWriter) {
-        guard revision > 0 else { return }
+        guard revision > 0 || isInDoubt else { return }
         writer.write(CopyCommand.marker)
         writer.write(mode.rawValue)
         writer.writeVarints(revision, generation, sealedFor, drainedFor, promotedAt, promotedIn)
-        writer.writeVarints(formerSeed, renewedSeed, resetAt, isTailSaved ? 1 : 0)
+        var flags: UInt64 = isTailSaved ? 1 : 0
+        if isInDoubt { flags |= 2 }
+        if keptTail != nil { flags |= 4 }
+        writer.writeVarints(formerSeed, renewedSeed, resetAt, flags)
+        if let keptTail { writer.writeVarints(keptTail.index, keptTail.generation) }
         position.encode(into: &writer)
         map.encode(into: &writer)
         writer.writeVarint(UInt64(abandoned.count))
@@ -174,7 +193,10 @@ package struct CopyState: Equatable, Sendable {
         (sealedFor, drainedFor) = try (reader.readVarint(), reader.readVarint())
         (promotedAt, promotedIn) = try (reader.readVarint(), reader.readVarint())
         (formerSeed, renewedSeed) = try (reader.readVarint(), reader.readVarint())
-        (resetAt, isTailSaved) = try (reader.readVarint(), reader.readVarint() != 0)
+        resetAt = try reader.readVarint()
+        let flags = try reader.readVarint()
+        (isTailSaved, isInDoubt) = (flags & 1 != 0, flags & 2 != 0)
+        if flags & 4 != 0 { keptTail = try Promotion(index: reader.readVarint(), generation: reader.readVarint()) }
         position = try SourcePosition(from: &reader)
         map = try IndexMap(from: &reader)
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "abandoned entries")) {

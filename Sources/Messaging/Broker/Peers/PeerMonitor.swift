@@ -46,6 +46,9 @@ final class PeerMonitor {
         timekeeper.sendPulse(to: peer, asks: true)
         ownerships.announce(to: node)
         for replica in context.replicas.all where replica.replay.isReplaying { replica.reportReplay() }
+        for replica in context.replicas.all where replica.raft.membership.isVoter(node) {
+            replica.raft.onVoterConnected()
+        }
         elections.campaignWhereNobodyLeads()
     }
 

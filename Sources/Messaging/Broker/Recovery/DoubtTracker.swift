@@ -38,8 +38,15 @@ final class DoubtTracker {
             if replica.raft.mayLackEnd { isOver = false }
         }
         guard isOver, context.doubt != .all || !context.replicas.all.contains(where: awaitsRepair) else { return }
+        guard !context.replicas.all.contains(where: awaitsFirstEntry) else { return }
         context.clearDoubt()
         context.outbox.decisions.append(.caughtUp(shard: context.settings.shard))
+    }
+
+    /// No entry of the log's last term is durable yet. Winning an election ends a replica's doubt, but until its first
+    /// entry is on disk, a restart has to bring the doubt back.
+    private func awaitsFirstEntry(_ replica: Replica) -> Bool {
+        replica.withRaft { ($0.term(at: $0.stableIndex) ?? 0) < $0.lastTerm }
     }
 
     /// The replica's log has holes, and the placement table assigns it to this node.

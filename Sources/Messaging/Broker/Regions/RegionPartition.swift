@@ -70,8 +70,10 @@ final class RegionPartition {
         guard state.revision > copy.revision else { return nil }
         let isNewGeneration = copy.generation != state.generation
         if copy.mode != .active, state.role == .primary || state.role == .handingOver && isNewGeneration {
-            let mayLackWrites =
-                replica.raft.leadsInDoubt || isNewGeneration && (state.wasForced || copy.drainedFor == 0)
+            let mayKeepTail = owner.context.featureLevel >= FeatureLevel.keptTails
+            if isNewGeneration, mayKeepTail, hasUnsavedTail(copy), copy.keptTail == nil { return .keepTail }
+            let isInDoubt = copy.isInDoubt || replica.raft.leadsInDoubt
+            let mayLackWrites = isInDoubt || isNewGeneration && (state.wasForced || copy.drainedFor == 0)
             return .activate(
                 // A partition that missed its promotion still has to be sealed for the next hand-over.
                 revision: state.role == .primary ? state.revision : state.revision - 1,
@@ -85,9 +87,13 @@ final class RegionPartition {
         return .seal(revision: state.revision, generation: state.generation, isHandOver: state.role == .handingOver)
     }
 
+    private func hasUnsavedTail(_ copy: CopyState) -> Bool {
+        copy.mode == .sealed && !copy.isTailSaved && owner.historySeed != 0
+    }
+
     private func follow(_ copy: CopyState, _ state: RegionState, isDue: Bool) {
         let wasHandedOver = copy.sealedFor != 0 && !state.wasForced && state.role != .fenced
-        if copy.mode == .sealed, !copy.isTailSaved, !wasHandedOver, owner.historySeed != 0 {
+        if hasUnsavedTail(copy), !wasHandedOver {
             if tail == nil { tail = TailExport(owner, peer: peer) }
             tail?.tick()
             if tail?.isComplete == true { propose(.tailSaved) }
@@ -150,9 +156,11 @@ final class RegionPartition {
         guard state.peer != nil, copy.mode != .following, !copy.isTailSaved else { return nil }
         let first = replica.raft.firstIndex
         // Until the standby has spoken, it may need everything that was on disk at the start.
-        var copied = max(begun.firstIndex, copy.promotedAt)
-        if let position = lastPull?.position, position.index > 0 { copied = max(position.index + 1, copy.promotedAt) }
-        let wanted = [copied, sender?.feed.firstNeeded ?? 0].filter { $0 >= first }
+        var copied = begun.firstIndex
+        if let position = lastPull?.position, position.index > 0 { copied = position.index + 1 }
+        // If an older tail has already left the log, that of the last promotion is still worth keeping.
+        let tails = [max(copied, copy.tailStart.index), max(copied, copy.promotedAt)]
+        let wanted = (tails + [sender?.feed.firstNeeded ?? 0]).filter { $0 >= first }
         let isLoading = sender != nil && lastPull?.position.index == 0
         guard let from = isLoading ? wanted.last : wanted.min() else { return nil }
         let floor = replica.roomOwner?.withState { $0.logFloor } ?? .max

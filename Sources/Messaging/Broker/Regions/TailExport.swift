@@ -40,11 +40,11 @@ final class TailExport {
 
     func noteFork(_ fork: SourcePosition) {
         guard next == nil else { return }
-        let copy = owner.copy
+        let start = owner.copy.tailStart
         // If this cluster went back to older disks, the fork is not in its log, and any entry may have diverged.
         let raft = owner.replica.raft
         let isInHistory = fork.index < raft.firstIndex || raft.term(at: fork.index) == fork.term
-        next = max(copy.promotedAt, fork.generation >= copy.promotedIn && isInHistory ? min(fork.index, end) : 0) + 1
+        next = max(start.index, fork.generation >= start.generation && isInHistory ? min(fork.index, end) : 0) + 1
         retryAt = .zero
     }
 

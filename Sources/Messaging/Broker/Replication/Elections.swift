@@ -17,6 +17,7 @@ final class Elections {
     /// Updates the conditions under which Raft may start and win an election on its own timer.
     func prepareTick(of replica: Replica) {
         replica.raft.holdsBack = holdsBack(replica)
+        replica.raft.recordsDoubt = recordsDoubt(replica)
         if replica.raft.leader == nil { replica.raft.excused = formerVoters(of: replica) }
     }
 
@@ -65,6 +66,7 @@ final class Elections {
         replica.campaignAt = nil
         guard replica.raft.leader == nil, leaderships.mayLead else { return }
         replica.raft.excused = formerVoters(of: replica)
+        replica.raft.recordsDoubt = recordsDoubt(replica)
         // A candidate is already waiting for votes.
         if replica.raft.role != .candidate { replica.raft.campaign() }
         // Voters that had not noticed the failure refuse, and a replica that is behind cannot win. So the campaign is
@@ -74,6 +76,11 @@ final class Elections {
             replica.campaignAt = context.now + context.settings.rankDelay * 3
         }
         replica.mark()
+    }
+
+    /// Only rooms have epochs that a loss makes outdated.
+    private func recordsDoubt(_ replica: Replica) -> Bool {
+        replica.roomOwner != nil && context.featureLevel >= FeatureLevel.recordedDoubt
     }
 
     /// The voters of a group that are no longer members of the cluster. An unknown node with a link may be a new

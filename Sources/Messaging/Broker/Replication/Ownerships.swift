@@ -68,7 +68,9 @@ final class Ownerships {
         let silence = replica.leaderLostAt.map { context.now - $0 }
         replica.campaignAt = nil
         replica.leaderLostAt = nil
-        if replica.raft.leadsInDoubt { doubt.notePossibleLoss(in: owner.partition) }
+        if replica.raft.leadsInDoubt || replica.roomOwner?.hasRenewedEpochs == true {
+            doubt.notePossibleLoss(in: owner.partition)
+        }
         context.counters.ownershipsWon += 1
         // After a lost quorum, it may be the former owner's return that has ended the outage.
         if let silence, let former = replica.followedLeader.take(),

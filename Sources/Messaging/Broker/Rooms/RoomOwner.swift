@@ -34,8 +34,8 @@ final class RoomOwner: Owner {
     /// The last step of expiry has not reached all rooms that were due.
     private var hasMoreExpired = false
     private var nextBlockedWarning = Instant.zero
-    /// The epochs' seed when this leader was elected in doubt. It does not serve before there are new epochs, because
-    /// clients may know messages that are lost, at offsets that are used again.
+    /// The epochs' seed when this leader found the partition in doubt. It does not serve before there are new epochs,
+    /// because clients may know messages that are lost, at offsets that are used again.
     private var outdated: (term: Term, seed: UInt64)?
     /// The format that a command in the log will change the state to when it is applied. Otherwise 0.
     private var adopting: UInt8 = 0
@@ -69,16 +69,19 @@ final class RoomOwner: Owner {
 
     // MARK: Serving
 
-    override var isBegun: Bool {
-        guard replica.raft.leadsInDoubt else { return state.epochSeed != 0 }
-        return outdated?.term == replica.raft.term && outdated?.seed != state.epochSeed
-    }
+    /// Whether this leader has begun new epochs, because it or a predecessor was elected in doubt.
+    var hasRenewedEpochs: Bool { outdated?.term == replica.raft.term && outdated?.seed != state.epochSeed }
+
+    /// Below feature level 5, the log does not record the doubt, so only the leader itself knows of it.
+    private var needsNewEpochs: Bool { state.copy.isInDoubt || replica.raft.leadsInDoubt && !hasRenewedEpochs }
+
+    override var isBegun: Bool { state.epochSeed != 0 && !needsNewEpochs }
 
     override func configuration() -> [UInt8]? {
         guard !isBegun || state.namespaces != context.shared.namespaces else { return nil }
         var batch = RoomEntryWriter(timestamp: newestTime)
         batch.configure(context.shared.namespaces, epochSeed: context.random.next() | 1)
-        if replica.raft.leadsInDoubt {
+        if needsNewEpochs {
             outdated = (replica.raft.term, state.epochSeed)
             batch.recover(epochSeed: context.random.next() | 1)
         }

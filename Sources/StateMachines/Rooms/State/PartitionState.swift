@@ -508,7 +508,7 @@ package struct PartitionState: Sendable {
     }
 
     mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {
-        epochSeed = seed
+        (epochSeed, copy.isInDoubt) = (seed, false)
         for slot in rooms.indices where rooms[slot].epoch != 0 {
             if format >= PartitionState.identityFormat {
                 let head = head(of: rooms[slot].name)

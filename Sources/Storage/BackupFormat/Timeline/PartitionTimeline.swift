@@ -82,7 +82,7 @@ package struct PartitionTimeline: Sendable {
             guard case .begun(let reader)? = load.take() else { return replaceState(from: nil) }
             replaceState(from: reader.finish())
         case .abortLoad, .activate: load = nil
-        case .nothing, .seal, .tailSaved, .skip, .adopt, .drained: break
+        case .nothing, .seal, .tailSaved, .skip, .adopt, .drained, .doubt, .keepTail: break
         }
     }
 

@@ -1,3 +1,4 @@
+import PeerProtocol
 import Primitives
 import Raft
 import Rooms
@@ -10,18 +11,22 @@ import Testing
 @Suite(.ownThread(nice: 5)) struct DoubtTests {
     private typealias Disk = [(GroupID, RestoredReplica)]
     private static let room = "orders"
+    private static let group = GroupID(partition: PartitionID(0))
 
-    /// A cluster at feature level 3 whose room has messages 1 to 3, and the disks of that time.
-    private static func begin(keyPartitions: Int = 0) throws -> (cluster: MiniCluster, images: [Int: Disk]) {
+    /// A cluster whose room has messages 1 to 3, and the disks of that time.
+    private static func begin(
+        keyPartitions: Int = 0,
+        level: UInt16 = FeatureLevel.doubtfulVotes
+    ) throws -> (cluster: MiniCluster, images: [Int: Disk]) {
         let cluster = try MiniCluster(partitions: 1) {
             $0.agreedFeatureLevel = 3
             $0.keyPartitions = keyPartitions
             $0.doubtTimeout = .seconds(5)
         }
         cluster.run(milliseconds: 1000)
-        cluster.announceLevels([1: 3, 2: 3, 3: 3])
+        cluster.announceLevels([1: level, 2: level, 3: level])
         cluster.run(milliseconds: 3000)
-        #expect(cluster.broker(1).control.featureLevel == 3)
+        #expect(cluster.broker(1).control.featureLevel == level)
         try publish(3, cluster)
         return (cluster, Dictionary(uniqueKeysWithValues: (1...3).map { ($0, cluster.disk($0)) }))
     }
@@ -96,9 +101,12 @@ import Testing
         #expect(cluster.events.allSatisfy { if case (_, .endsMayBeMissing) = $0 { false } else { true } })
     }
 
-    @Test("a fully restored cluster continues from the most complete replica with new epochs, and reports it")
-    func wholeCluster() throws {
-        let (cluster, images) = try Self.begin()
+    @Test(
+        "a fully restored cluster continues from the most complete replica with new epochs, and reports it",
+        arguments: [FeatureLevel.doubtfulVotes, FeatureLevel.recordedDoubt]
+    )
+    func wholeCluster(level: UInt16) throws {
+        let (cluster, images) = try Self.begin(level: level)
         let epoch = Self.head(cluster, 1)?.epoch
         try Self.publish(2, cluster)
         // This image was taken later than the others.
@@ -115,6 +123,69 @@ import Testing
         #expect(
             cluster.events.contains { if case (_, .endsMayBeMissing([PartitionID(0)])) = $0 { true } else { false } }
         )
+    }
+
+    @Test("if a leader in doubt is replaced before it has begun new epochs, its successor begins them")
+    func replacedInDoubt() throws {
+        let (cluster, images) = try Self.begin(level: FeatureLevel.recordedDoubt)
+        let epoch = try #require(Self.head(cluster, 1)?.epoch)
+        let ends: [LogIndex] = (1...3).compactMap { cluster.log($0, Self.group).last?.index }
+        let end = try #require(ends.max())
+        try Self.publish(4, cluster)
+        // The followers get the new leader's first entry, but none of its owner's commands.
+        cluster.change = { _, message in
+            guard case .raft(Self.group, var raft) = message, case .append(var request) = raft.body else { return }
+            request.entries = Array(request.entries.prefix { $0.index <= end || !CopyState().isData($0) })
+            raft.body = .append(request)
+            message = .raft(Self.group, raft)
+        }
+        try Self.restart(cluster, images, in: [1: .all, 2: .all, 3: .all])
+        cluster.run(milliseconds: 5000)
+        let leader = try #require((1...3).first { cluster.broker($0).raftNode(Self.group)?.role == .leader })
+        try #require(cluster.owner(of: Self.room) == nil)
+        let state = try #require(cluster.broker(leader).partitionState(PartitionID(0)))
+        let decoded = try PartitionState(partition: PartitionID(0), snapshot: state.encodeSnapshot())
+        #expect(decoded.copy.isInDoubt, "a successor may have started from a snapshot")
+
+        cluster.kill(leader)
+        cluster.change = { _, _ in }
+        cluster.run(milliseconds: 3000)
+        let successor = try #require(cluster.owner(of: Self.room))
+        #expect(cluster.broker(successor).raftNode(Self.group)?.leadsInDoubt == false)
+        #expect(Self.head(cluster, successor)?.next == 4)
+        #expect(Self.head(cluster, successor)?.epoch != epoch, "offsets 4 to 7 are used again")
+        #expect(
+            cluster.events.contains { if case (_, .endsMayBeMissing([PartitionID(0)])) = $0 { true } else { false } }
+        )
+    }
+
+    @Test("a candidate does not win in doubt if a voter may have been restored meanwhile", arguments: [false, true])
+    func oldBallot(reconnects: Bool) throws {
+        let (cluster, images) = try Self.begin()
+        var ballots: [RaftMessage] = []
+        cluster.isLost = { _, _, message in
+            guard case .raft(Self.group, let raft) = message, raft.body == .doubtfulVote(isPreVote: false) else {
+                return false
+            }
+            ballots.append(raft)
+            return true
+        }
+        try Self.restart(cluster, images, in: [1: .all, 2: .all, 3: .all])
+        for _ in 0..<300 where ballots.count < 2 { cluster.run(milliseconds: 10) }
+        // The candidate's own lease promise expires.
+        cluster.run(milliseconds: 30)
+        try #require(ballots.count == 2 && ballots[0].to == ballots[1].to)
+        let (candidate, late) = (Int(ballots[0].to.rawValue), Int(ballots[1].from.rawValue))
+        cluster.broker(candidate).onPeerMessage(from: ballots[0].from, .raft(Self.group, ballots[0]))
+        if reconnects {
+            cluster.disconnect(candidate, late)
+            cluster.connect(candidate, late)
+        }
+        cluster.broker(candidate).onPeerMessage(from: ballots[1].from, .raft(Self.group, ballots[1]))
+        #expect(cluster.broker(candidate).raftNode(Self.group)?.role == (reconnects ? Role.candidate : Role.leader))
+        cluster.heal()
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.owner(of: Self.room) != nil)
     }
 
     @Test("an image that was taken while the node wrote may have holes, and does not keep the others from going on")

@@ -114,6 +114,37 @@ import Testing
         #expect(pair.east.texts() == ["copied", "new"])
     }
 
+    @Test("a tail is saved once, even if its region is forced back and fenced again", arguments: [false, true])
+    func olderTail(isSavedAtOnce: Bool) throws {
+        let pair = try RegionPair()
+        try pair.east.publishNow("copied")
+        pair.run(500)
+        pair.cut()
+        try pair.east.publishNow("lost")
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(300)
+        pair.savesTails = isSavedAtOnce
+        pair.heal()
+        pair.run(2000)
+        try #require(pair.roles == [.fenced, .primary])
+
+        #expect(pair.east.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(2000)
+        try #require(pair.roles == [.primary, .fenced])
+        try pair.east.publishNow("later")
+        let state = try #require(pair.east.broker(1).partitionState(PartitionID(0)))
+        let decoded = try PartitionState(partition: PartitionID(0), snapshot: state.encodeSnapshot())
+        #expect(decoded.copy == state.copy)
+
+        pair.savesTails = true
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(2000)
+        try #require(pair.roles == [.fenced, .primary])
+        let saved = pair.tails.flatMap(\.entries).map { String(decoding: $0.data, as: UTF8.self) }
+        let counts = ["copied", "lost", "later"].map { text in saved.count { $0.contains(text) } }
+        #expect(counts == [0, 1, 1])
+    }
+
     @Test("a promotion in the middle of a snapshot continues from the former copy")
     func duringSnapshot() throws {
         let pair = try RegionPair {
