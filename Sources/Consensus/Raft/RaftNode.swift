@@ -218,7 +218,7 @@ package struct RaftNode: Sendable {
     // MARK: - Roles
 
     private mutating func become(_ newRole: Role, term newTerm: Term) {
-        precondition(newTerm >= term, "the term never decreases")
+        invariant(newTerm >= term, "the term never decreases", "\(newTerm) after \(term)")
         // Stepping down within a term must not allow a second vote.
         if newTerm > term { voter.startNewTerm() }
         (term, role) = (newTerm, newRole)
@@ -248,8 +248,8 @@ package struct RaftNode: Sendable {
     }
 
     private mutating func becomeLeader() {
-        precondition(role == .candidate && voter.vote == id, "a leader has voted for itself")
-        precondition(!integrity.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log")
+        invariant(role == .candidate && voter.vote == id, "a leader has voted for itself", "\(role), term \(term)")
+        invariant(!integrity.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log", "term \(term)")
         let isInDoubt = !tally.hasQuorum(in: membership)
         become(.leader, term: term)
         leadsInDoubt = isInDoubt

@@ -33,7 +33,7 @@ package struct SegmentBuilder {
     package var length: Int { bytes.count + block.count }
 
     package mutating func append(_ entry: Entry) {
-        precondition(entry.index == next, "a segment holds consecutive entries")
+        invariant(entry.index == next, "a segment holds consecutive entries", "\(entry.index) instead of \(next)")
         if blockCount == 0 { blockFirst = entry.index }
         if footer.termStarts.last?.term != entry.term {
             footer.termStarts.append(TermStart(index: entry.index, term: entry.term))

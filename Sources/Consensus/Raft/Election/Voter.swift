@@ -21,7 +21,7 @@ struct Voter: Sendable {
     mutating func startNewTerm() { vote = nil }
 
     private mutating func cast(for candidate: NodeID) {
-        precondition(vote == nil || vote == candidate, "a replica votes for one candidate per term")
+        invariant(vote == nil || vote == candidate, "a replica votes for one candidate per term", "\(candidate)")
         vote = candidate
     }
 

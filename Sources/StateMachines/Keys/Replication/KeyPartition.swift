@@ -79,7 +79,7 @@ package struct KeyPartition: Sendable {
         data: [UInt8],
         into effects: inout [Effect]
     ) throws(DecodeError) {
-        precondition(index > applied, "entries are applied once, in order")
+        invariant(index > applied, "entries are applied once, in order", "\(index) after \(applied)")
         applied = index
         _ = takeGarbage()
         guard !data.isEmpty, try admit(index: index, data: data) else { return }

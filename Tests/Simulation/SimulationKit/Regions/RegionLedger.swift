@@ -67,7 +67,7 @@ final class RegionLedger {
         if !originals.contains(content) {
             cluster.fail("group \(group), entry \(entry.index): \(content), but \(originals) at \(index)")
         }
-        if before.mode == .sealed { checkTail(of: tracks[side][group], since: before.promotedAt, in: cluster) }
+        if before.mode == .sealed { checkTail(of: tracks[side][group], since: before.tailStart.index, in: cluster) }
     }
 
     /// Everything but log indexes, which differ between the regions.
@@ -111,7 +111,7 @@ final class RegionLedger {
 
     private func checkPromotions(of group: Int, at side: Int) {
         for (generation, fork, keepsEpochs) in tracks[side][group].promotions {
-            if !keepsEpochs, plannedGenerations.contains(generation) {
+            if !keepsEpochs, plannedGenerations.contains(generation), !sides[side].oracle.mayRewind {
                 sides[side].fail("group \(group) began new epochs in the planned generation \(generation)")
             }
             let lost = tracks[1 - side][group].writes.filter { $0.index > fork && $0.generation < generation }
