@@ -125,9 +125,7 @@ final class NodeRecords: @unchecked Sendable {
         }
     }
 
-    static func revocations(in records: ClusterRecords) -> Revocations {
-        Revocations(records.rows(RecordPrefix.revoked).compactMapValues { times($0)?.since })
-    }
+    static func revocations(in records: ClusterRecords) -> Revocations { Revocations(records.revocationTimes) }
 
     private func share(_ changes: [ClusterRecords.Change.Row]) {
         let users = changes.filter { $0.name.starts(with: RecordPrefix.users) }.map { row in
@@ -204,11 +202,8 @@ final class NodeRecords: @unchecked Sendable {
     func revoke(_ user: [UInt8], for period: Interval?, done: @escaping @Sendable (Outcome) -> Void) {
         inboxes.post(
             .call { [self] _ in
-                let now = WallClock.now()
-                // An earlier revocation may have been extended beyond now. Nodes notice a new one by its time.
-                let since = max(now, (revocation(of: user)?.since ?? 0) + 1)
-                let deadline = MonotonicClock.now() + NodeRecords.timeout
-                setRevocation(of: user, to: period.map { (since, now + $0.milliseconds) }, deadline: deadline, done)
+                let times = period.map { known.newRevocation(of: user, for: $0, at: WallClock.now()) }
+                setRevocation(of: user, to: times, deadline: MonotonicClock.now() + NodeRecords.timeout, done)
             },
             to: 0
         )
@@ -217,14 +212,14 @@ final class NodeRecords: @unchecked Sendable {
     /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
     private func setRevocation(
         of user: [UInt8],
-        to times: (since: Timestamp, until: Timestamp)?,
+        to times: RevocationRecord?,
         deadline: Instant,
         isRetry: Bool = false,
         _ done: @escaping @Sendable (Outcome) -> Void
     ) {
         inboxes.post(
             .call { [self] runtime in
-                let current = revocation(of: user) ?? (since: 0, until: 0)
+                let current = known.revocation(of: user) ?? RevocationRecord(since: 0, until: 0)
                 if let times, current.since >= times.since, current.until >= times.until { return done(.done) }
                 guard MonotonicClock.now() < deadline else {
                     return done(.failed("other changes kept coming first: try again"))
@@ -232,10 +227,10 @@ final class NodeRecords: @unchecked Sendable {
                 let now = WallClock.now()
                 // Rows of tokens that have expired are no longer needed. A burst of retries must not all search them.
                 var rows = (isRetry ? [:] : known.rows(RecordPrefix.revoked))
-                    .filter { $0.key != user && NodeRecords.times($0.value)?.until ?? 0 <= now }
+                    .filter { $0.key != user && RevocationRecord(decoding: $0.value)?.until ?? 0 <= now }
                     .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
-                let value = times.map { NodeRecords.value(since: max($0.since, current.since), until: $0.until) }
-                rows.append(ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value))
+                let value = times.map { RevocationRecord(since: max($0.since, current.since), until: $0.until) }
+                rows.append(.revocation(of: user, value))
                 change(rows, revision: known.revision, by: runtime) { [self] outcome in
                     guard case .outdated = outcome else { return done(outcome) }
                     setRevocation(of: user, to: times, deadline: deadline, isRetry: true, done)
@@ -252,9 +247,8 @@ final class NodeRecords: @unchecked Sendable {
     ) {
         inboxes.post(
             .call { [self] runtime in
-                let rows = revocations.filter { $0.since > revocation(of: $0.user)?.since ?? 0 }.map { row in
-                    let value = NodeRecords.value(since: row.since, until: row.until)
-                    return ClusterRecords.Change.Row(name: RecordPrefix.revoked + row.user, value: value)
+                let rows = revocations.filter { $0.since > known.revocation(of: $0.user)?.since ?? 0 }.map { row in
+                    ClusterRecords.Change.Row.revocation(of: row.user, .init(since: row.since, until: row.until))
                 }
                 if rows.isEmpty { done(.done) } else { change(rows, revision: nil, by: runtime, done) }
             },
@@ -266,10 +260,9 @@ final class NodeRecords: @unchecked Sendable {
     private func extendRevocation(of user: [UInt8], to issued: Timestamp) {
         inboxes.post(
             .call { [self] runtime in
-                guard let (since, until) = revocation(of: user), since < issued else { return }
-                let value = NodeRecords.value(since: issued, until: until + (issued - since))
-                let row = ClusterRecords.Change.Row(name: RecordPrefix.revoked + user, value: value)
-                change([row], revision: known.revision, by: runtime) { [self] outcome in
+                guard let current = known.revocation(of: user), current.since < issued else { return }
+                let value = RevocationRecord(since: issued, until: current.until + (issued - current.since))
+                change([.revocation(of: user, value)], revision: known.revision, by: runtime) { [self] outcome in
                     switch outcome {
                     case .done: logger.warning("a revoked token is dated in the future: check its issuer's clock")
                     case .outdated: extendRevocation(of: user, to: issued)
@@ -279,25 +272,6 @@ final class NodeRecords: @unchecked Sendable {
             },
             to: 0
         )
-    }
-
-    private func revocation(of user: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
-        known[RecordPrefix.revoked + user].flatMap(NodeRecords.times)
-    }
-
-    private static func value(since: Timestamp, until: Timestamp) -> [UInt8] {
-        var writer = ByteWriter()
-        writer.writeVarint(since)
-        writer.writeVarint(until)
-        return writer.bytes
-    }
-
-    private static func times(_ value: [UInt8]) -> (since: Timestamp, until: Timestamp)? {
-        value.withUnsafeBytes { raw in
-            var reader = ByteReader(raw)
-            guard let since = try? reader.readVarint(), let until = try? reader.readVarint() else { return nil }
-            return (since, until)
-        }
     }
 
     private func change(
