@@ -16,9 +16,11 @@ package final class PrefixWatch {
     private let backlogLimit: UInt64
     private var ownedRooms = OwnedRoomSearch()
     /// Rooms with new messages, and the offset of the first of these.
-    private var written: [RoomName: UInt64] = [:]
+    private var written: [(room: RoomName, offset: UInt64)] = []
     /// Rooms whose cursors are on their way through the log, and how long to wait for that.
-    private var storing: [RoomName: Instant] = [:]
+    private var storing: [(room: RoomName, deadline: Instant)] = []
+    /// The rooms in either list.
+    private var listed: Set<RoomName> = []
 
     init(prefix: String, excluded: String, consumer: [UInt8], backlogLimit: UInt64, _ context: ShardContext) {
         self.context = context
@@ -38,26 +40,30 @@ package final class PrefixWatch {
     package func takeRooms() -> [RoomName] {
         guard context.hub.acceptsOperations else { return [] }
         search()
-        for (room, offset) in written where storing[room] == nil {
+        for (room, offset) in exchange(&written, with: []) {
             hold(room, from: offset)
-            storing[room] = context.now + PrefixWatch.cursorTimeout
+            storing.append((room, context.now + PrefixWatch.cursorTimeout))
         }
-        written = [:]
         var found: [RoomName] = []
-        for (room, deadline) in storing {
+        for (room, deadline) in exchange(&storing, with: []) {
             let isWaiting = owner(of: room)?.withState { $0.cursor(consumer, in: room) == nil } ?? false
-            if !isWaiting || deadline <= context.now { found.append(room) }
+            if isWaiting, context.now < deadline { storing.append((room, deadline)) } else { found.append(room) }
         }
-        for room in found { storing[room] = nil }
+        listed.subtract(found)
         return found
     }
 
     func note(_ effects: [PartitionState.Effect]) {
         guard context.hub.acceptsOperations else { return }
         for effect in effects {
-            guard let (room, publication) = effect.appended, matches(room), written[room] == nil else { continue }
-            written[room.compacted()] = publication.offset
+            guard let (room, publication) = effect.appended, matches(room), !listed.contains(room) else { continue }
+            list(room.compacted(), from: publication.offset)
         }
+    }
+
+    private func list(_ room: RoomName, from offset: UInt64) {
+        listed.insert(room)
+        written.append((room, offset))
     }
 
     private func matches(_ room: RoomName) -> Bool {
@@ -70,10 +76,11 @@ package final class PrefixWatch {
     }
 
     private func search() {
-        for room in ownedRooms.next(in: context) {
-            guard matches(room), written[room] == nil, let owner = owner(of: room) else { continue }
+        // Sorted, because a simulation has to be repeatable.
+        for room in ownedRooms.next(in: context).filter(matches).sorted(by: RoomName.precedes) {
+            guard !listed.contains(room), let owner = owner(of: room) else { continue }
             let (head, cursor) = owner.withState { ($0.head(of: room), $0.cursor(consumer, in: room) ?? 0) }
-            if max(head.first, cursor + 1) < head.next { written[room] = head.next }
+            if max(head.first, cursor + 1) < head.next { list(room, from: head.next) }
         }
     }
 

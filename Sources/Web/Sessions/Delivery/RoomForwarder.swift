@@ -108,7 +108,7 @@ package final class RoomForwarder {
     private static let deadLettersMax = 10_000
     /// A cursor that is not stored for days stops holding messages, because its webhook has probably been removed.
     private static let renewal = Interval.seconds(3600)
-    static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
+    package static let retry = MessageBody(payload: Array(#""retry""#.utf8)[...]).encoded()[...]
 
     package static let deadLetterPrefix = "$webhook:"
 
@@ -179,8 +179,13 @@ package final class RoomForwarder {
         if session == nil, isOwner || !waiting.isEmpty, nextStart <= edge.now { start() }
         guard let session else { return }
         if settings.room == nil { rotateRooms(in: session) }
-        for source in sources.values where source.nextRenewal <= edge.now { storeCursor(of: source, .zero) }
+        for source in sortedSources(where: { $0.nextRenewal <= edge.now }) { storeCursor(of: source, .zero) }
         advance()
+    }
+
+    /// The order of a dictionary differs between processes, and a simulation has to be repeatable.
+    private func sortedSources(where isChosen: (Source) -> Bool) -> [Source] {
+        sources.values.filter(isChosen).sorted { $0.id < $1.id }
     }
 
     /// Records the current backlog in the metrics, and returns that of a room if it deserves a warning.
@@ -240,7 +245,7 @@ package final class RoomForwarder {
     }
 
     private func rotateRooms(in session: SessionID) {
-        for source in sources.values where source.isLeaving && source.queued == 0 {
+        for source in sortedSources(where: { $0.isLeaving && $0.queued == 0 }) {
             // Leaving before the cursor is stored would repeat messages in the room's next turn.
             guard let (last, stored) = progress(source.name), stored >= source.acknowledged else { continue }
             _ = edge.broker.unsubscribe(session, room: source.name)
