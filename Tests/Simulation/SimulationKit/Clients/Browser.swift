@@ -1,17 +1,14 @@
 import ClientProtocol
-import HTTP
 import HistoryChecker
 import Hubs
 import Primitives
 import Rooms
 import Sessions
-import WebSocket
 
-/// A browser with an SDK: it speaks the Centrifugo protocol to some node's gateway, stays in one room, and resumes from
-/// its position wherever it connects next. It reads slowly now and then.
-final class Browser: Client, StreamClient {
+/// A browser that stays in one room, and resumes from its position wherever it connects next. It reads slowly now and
+/// then.
+final class Browser: CentrifugoClient {
     private enum Phase: Equatable {
-        case away
         case connecting
         case subscribing
         case subscribed
@@ -21,12 +18,7 @@ final class Browser: Client, StreamClient {
     /// The browser is a consumer that never acknowledges, and eventually disconnects for good.
     let isStuck: Bool
     private let roomNumber: UInt32
-    private var phase = Phase.away
-    private var stream: SimulatedStream?
-    private var response: HTTPResponseParser?
-    private var frames = FrameParser(role: .client, maxMessageSize: 1 << 20)
-    private var rest: [UInt8] = []
-    private var key: [UInt8] = []
+    private var phase = Phase.connecting
     private var epoch: UInt64 = 0
     /// The last offset received; nil before its first subscription.
     private(set) var last: UInt64?
@@ -43,6 +35,8 @@ final class Browser: Client, StreamClient {
 
     override func begin() { step() }
     var isSubscribed: Bool { phase == .subscribed }
+    override var isEstablished: Bool { isSubscribed }
+    override func forgetSession() { phase = .connecting }
     override var state: String {
         "browser in \(room), \(phase) at \(last ?? 0) of \(simulation.primary.lastOffset(of: room))"
     }
@@ -54,14 +48,9 @@ final class Browser: Client, StreamClient {
         }
     }
 
-    private var random: Xoshiro256 {
-        get { simulation.browserRandom }
-        set { simulation.browserRandom = newValue }
-    }
-
     private func step() {
         guard !isStuck || !isStopped else { return moveAway() }
-        if phase == .away {
+        if connection == nil {
             dial()
         } else if !isStopped, simulation.swarm.habits.contains(.resubscribe), random.chance(1, in: 20) {
             moveAway()
@@ -82,118 +71,15 @@ final class Browser: Client, StreamClient {
         connection.atEdge(after: random.milliseconds(5...100)) { $0.browsers.serve() }
     }
 
-    var readingPause: Interval {
-        let pause = random.microseconds(20...2000)
+    override var readingPause: Interval {
+        let pause = super.readingPause
         return !isStopped && slowUntil > simulation.now ? slowUntil - simulation.now + pause : pause
-    }
-
-    // MARK: Connection
-
-    private func dial() {
-        guard let connection = connect() else { return }
-        let made = SimulatedStream(simulation, connection, self)
-        stream = made
-        phase = .connecting
-        response = HTTPResponseParser()
-        frames = FrameParser(role: .client, maxMessageSize: 1 << 20)
-        rest = []
-        connection.atEdge(after: random.microseconds(20...1500)) {
-            made.accepted(by: $0.browsers.accept(made, isShort: false, isLast: false))
-        }
-        var request: [UInt8] = []
-        key = ClientHandshake.appendRequest(
-            host: "simulated",
-            target: "/connection/websocket",
-            nonce: (0..<16).map { _ in UInt8(truncatingIfNeeded: random.next()) },
-            to: &request
-        )
-        made.submit(request)
-        say(#"{"id":1,"connect":{}}"#)
-        after(.seconds(3)) { [unowned self] in if stream === made, phase != .subscribed { moveAway() } }
-    }
-
-    /// Disconnects, with or without a close frame.
-    override func moveAway() {
-        guard let stream else { return }
-        let made = stream.connection
-        if random.chance(1, in: 2) {
-            var frame: [UInt8] = []
-            FrameWriter.appendClose(.normal, mask: MaskingKey(rawValue: 7), to: &frame)
-            stream.submit(frame)
-        }
-        ended(stream)
-        made.leave()
-        made.atEdge(after: random.milliseconds(1...300)) { _ in stream.peerIsGone() }
-    }
-
-    override func disconnected(_ connection: Connection) {
-        if let stream, stream.connection === connection { ended(stream) }
-    }
-
-    func ended(_ stream: SimulatedStream) {
-        guard self.stream === stream else { return }
-        self.stream = nil
-        connection = nil
-        phase = .away
-    }
-
-    private func say(_ text: String) {
-        var frame: [UInt8] = []
-        FrameWriter.append(.text, Array(text.utf8), mask: MaskingKey(rawValue: 0x01020304), to: &frame)
-        stream?.submit(frame)
     }
 
     // MARK: Receiving
 
-    func receive(_ bytes: [UInt8], from stream: SimulatedStream) {
-        guard self.stream === stream else { return }
-        rest += bytes
-        var taken = rest
-        rest = []
-        var consumed = 0
-        if response != nil {
-            guard let head = taken.withUnsafeBytes({ try? response!.parse($0) }) else {
-                rest = taken
-                return
-            }
-            // The node is draining or shutting down.
-            guard head.status == .switchingProtocols else { return moveAway() }
-            do throws(ClientHandshakeError) {
-                _ = try ClientHandshake.check(head, key: key, sha1: SimulatedLoop.digest)
-            } catch {
-                return simulation.fail("browser \(number) got a wrong handshake: \(error)")
-            }
-            response = nil
-            consumed = head.byteCount
-        }
-        taken.withUnsafeMutableBytes { raw in
-            while self.stream === stream {
-                do throws(WebSocketError) {
-                    guard let event = try frames.next(raw, consumed: &consumed) else { return }
-                    handle(event, raw)
-                } catch {
-                    return simulation.fail("browser \(number) got an invalid frame: \(error)")
-                }
-            }
-        }
-        if self.stream === stream { rest = Array(taken[consumed...]) }
-    }
-
-    private func handle(_ event: FrameEvent, _ raw: UnsafeMutableRawBufferPointer) {
-        switch event.kind {
-        case .text:
-            guard let messages = try? ServerMessage.decode(event.payload(in: raw)) else {
-                return simulation.fail("browser \(number) got invalid JSON")
-            }
-            for message in messages where stream != nil { handle(message) }
-        case .close: moveAway()
-        case .binary, .ping, .pong: simulation.fail("browser \(number) got a frame of kind \(event.kind)")
-        }
-    }
-
-    private func handle(_ message: ServerMessage.Content) {
+    override func handle(_ message: ServerMessage.Content) {
         switch message {
-        case .ping: say("{}")
         case .reply(id: 1, .success):
             phase = .subscribing
             subscribe()
@@ -210,7 +96,7 @@ final class Browser: Client, StreamClient {
             phase = .subscribing
             subscribe()
         case .push(_, .dropped): simulation.fail("browser \(number) lost messages of a stored room")
-        case .push(_, .other): break
+        case .ping, .push(_, .other): break
         }
     }
 

@@ -37,8 +37,10 @@ enum Workload {
             let browsers = [Browser(simulation, room: room()), Browser(simulation, room: "room-0", isStuck: true)]
             return browsers + [LifecycleCheck(simulation)]
         case .schedules: return [Planner(simulation)]
-        case .webhooks: return []
-        case .revocations: return []
+        case .webhooks: return [WebhookBackend(simulation)]
+        case .revocations:
+            let users = ["ann", "ann", "bob", "annie"].map { TokenUser(simulation, user: $0) }
+            return users + [Revoker(simulation, users: ["ann", "bob"])]
         case .keys:
             let roles = RedisClient.Role.allCases.filter { _ in simulation.redisRandom.chance(1, in: 2) }
             return times(swarm.subscribers + 1) { KeyClient(simulation) }

@@ -125,6 +125,7 @@ extension SimulatedCluster {
         configuration.slowTimeout = .seconds(2)
         configuration.closeTimeout = .milliseconds(200)
         if scenario.has(.lifecycle) { LifecycleCheck.configure(&configuration) }
+        if scenario.has(.revocations) { configuration.tokens = SimulatedTokens() }
         let actions = RESPActions(
             save: { _, done in done(.done) },
             process: { ProcessStatistics() },
@@ -148,6 +149,8 @@ extension SimulatedCluster {
             )
         }
         for edge in node.edges { edge.redis.start() }
+        node.records.serve(node)
+        for case let backend as WebhookBackend in simulation.clients { backend.install(on: node) }
     }
 
     private func noteRecovery(_ node: SimulatedNode, _ report: RecoveryReport) {
@@ -257,6 +260,7 @@ extension SimulatedCluster {
                     broker.tickLightly()
                     sometimes.note(.lightTick)
                 }
+                node.edges[broker.settings.hub.shard].webhook?.tick()
             }
             exchangeWatermarks(node)
             for edge in node.edges {
@@ -319,6 +323,7 @@ extension SimulatedCluster {
                 if !box.edge.isEmpty {
                     node.edges[shard].browsers.handle(box.edge)
                     node.edges[shard].redis.handle(box.edge)
+                    node.edges[shard].webhook?.forwarder.handle(box.edge)
                 }
             }
             for (shard, loop) in node.loops.enumerated() where loop.isFlushDue {
@@ -346,7 +351,8 @@ extension SimulatedCluster {
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
         case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)
-        case .records, .cluster, .leave: break
+        case .records(let records): node.records.adopt(records, at: node)
+        case .cluster, .leave: break
         }
     }
 

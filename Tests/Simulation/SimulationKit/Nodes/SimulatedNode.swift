@@ -15,6 +15,7 @@ struct ShardEdges {
     var browsers: ClientEdge
     var redis: RESPEdge
     var log: SimulatedDirectLog
+    var webhook: SimulatedWebhook?
 }
 
 /// One node: a process that comes and goes, and a disk that stays.
@@ -59,6 +60,7 @@ final class SimulatedNode {
     var hasBelonged = false
     /// What the cluster has agreed on, as the node keeps it for its next start.
     var agreed: AgreedSettings?
+    var records = SimulatedRecords()
     /// Its configuration is outdated, and would lose data if it overrode the agreed settings.
     var hasOldConfiguration = false
 
@@ -153,6 +155,7 @@ final class SimulatedNode {
         disk.restore(image.disk)
         (starts, history, savedWatermarks) = (image.starts, image.history, image.watermarks)
         directory = image.directory
+        records = SimulatedRecords()
         isUnaware = false
         wasTampered = true
     }

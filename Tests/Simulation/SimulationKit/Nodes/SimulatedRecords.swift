@@ -1,0 +1,35 @@
+import Access
+import PeerProtocol
+import Primitives
+import Sessions
+
+/// What `NodeRecords` does with revocations. The records outlive the process.
+final class SimulatedRecords {
+    private(set) var known = ClusterRecords()
+
+    func serve(_ node: SimulatedNode) { share(known.changes(since: ClusterRecords()), at: node) }
+
+    func adopt(_ records: ClusterRecords, at node: SimulatedNode) {
+        guard records.revision > known.revision else { return }
+        let changes = records.changes(since: known)
+        known = records
+        share(changes, at: node)
+        for case let user as TokenUser in node.cluster.simulation.clients { user.recordsChanged(at: node) }
+    }
+
+    private func share(_ changes: [ClusterRecords.Change.Row], at node: SimulatedNode) {
+        guard changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) else { return }
+        let revocations = Revocations(known.revocationTimes)
+        for edge in node.edges { _ = edge.browsers.use(revocations) }
+    }
+}
+
+/// Stands in for signed tokens: `ann.17` was issued to ann at the time 17, and `ann` does not say when.
+struct SimulatedTokens: TokenVerifier {
+    func verify(_ token: ArraySlice<UInt8>, at time: Timestamp) throws(TokenRefusal) -> TokenClaims {
+        var claims = TokenClaims()
+        claims.user = Array(token.prefix { $0 != UInt8(ascii: ".") })
+        claims.issued = Timestamp(String(decoding: token.dropFirst(claims.user.count + 1), as: UTF8.self))
+        return claims
+    }
+}
