@@ -69,6 +69,15 @@ import Testing
         #expect([499, 500, 2000].map(coverage.verdict) == [.tooEarly(500), .covered, .covered])
     }
 
+    @Test("a standby whose snapshot includes the barrier is not mistaken for a primary", arguments: [false, true])
+    func snapshotAtCut(following: Bool) throws {
+        var partition = Self.timeline([], snapshot: try Self.snapshot(at: 500, following: following))
+        partition.endSnapshot()
+        let coverage = Self.coverage((900, following ? 600 : nil, [partition]))
+        #expect(coverage.ranges == [following ? 500...600 : 500...900])
+        #expect(coverage.verdict(on: 700) == (following ? .tooLate : .covered))
+    }
+
     @Test("a log without a snapshot reaches back to its first write")
     func wholeLog() {
         let coverage = Self.coverage((900, nil, [Self.timeline([0, 200, 900].map(Self.write))]))

@@ -56,7 +56,9 @@ package struct PartitionTimeline: Sendable {
         guard let reader = snapshot.take() else { return }
         let head = reader.finish()
         replaceState(from: head)
-        if head?.isLoading == true { load = .begunEarlier }
+        if head?.copy.loadStart != nil { load = .begunEarlier }
+        // The snapshot may include the barrier at the cut.
+        endsWithWrite = head?.copy.mode ?? .active == .active
     }
 
     package mutating func add(_ entry: Entry) {

@@ -4,23 +4,22 @@ import Primitives
 struct SnapshotHead {
     /// The time of the newest entry that the state includes.
     let time: Timestamp
-    /// Another region's snapshot was arriving.
-    let isLoading: Bool
+    let copy: CopyState
 
     /// Returns nil unless the bytes contain the whole head.
     init?(_ bytes: [UInt8], hasRooms: Bool) {
         let fields = bytes.withUnsafeBytes { try? SnapshotHead.parse($0, hasRooms: hasRooms) }
         guard let fields else { return nil }
-        (time, isLoading) = fields
+        (time, copy) = fields
     }
 
-    private static func parse(_ raw: UnsafeRawBufferPointer, hasRooms: Bool) throws -> (Timestamp, Bool) {
+    private static func parse(_ raw: UnsafeRawBufferPointer, hasRooms: Bool) throws -> (Timestamp, CopyState) {
         var reader = ByteReader(raw)
         let copy = try CopyState(from: &reader)
         // The format, the partition's number (rooms only), and the index of the last entry.
         _ = try reader.readByte()
         for _ in 0..<(hasRooms ? 2 : 1) { _ = try reader.readVarint() }
-        return (try reader.readVarint(), copy.loadStart != nil)
+        return (try reader.readVarint(), copy)
     }
 }
 
