@@ -155,7 +155,8 @@ targets["Sources/Server"] = [
     .target(name: "Assets", exclude: ["Console", "chat.html", "outbox.js"]),
     shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"]),
     shell("Admin", ["Access", "Channels", "HTTP", "Logging", "Tracing"]),
-    shell("BackupEngine", ["Admin", "Broker", "ClusterConfiguration", "LogStorage"]),
+    shell("BackupLogs", ["Broker", "LogStorage", "SystemOpenSSL"]),
+    shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisTakeover"]),
 ]
@@ -225,7 +226,7 @@ targets["Tests/Support"] = [
 ]
 targets["Tests/Simulation"] = [
     shell("DiskSimulation", ["LogStorage"]),
-    shell("SimulationKit", ["Broker", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
+    shell("SimulationKit", ["BackupLogs", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
     program("simulate", ["ArgumentParser", "SimulationKit"], path: "Tests/Simulation/Simulate"),
     suite("SimulationTests", ["SimulationKit", "TestKit"]),
 ]

@@ -165,37 +165,19 @@ package final class NodeBackup: Sendable {
                 "the nodes took \(took.milliseconds) ms to agree on a cut; retry when they are less busy"
             )
         }
-        var found: [GroupID: (cut: GroupCut, leader: String)] = [:]
-        for (name, bytes) in marks {
-            let cuts = bytes.withUnsafeBytes { raw in
-                var reader = ByteReader(raw)
-                return try? reader.readCuts()
-            }
-            // A deposed leader may not know it yet and report a cut too. The highest term wins.
-            for cut in cuts ?? [] where found[cut.group].map({ $0.cut.term < cut.term }) ?? true {
-                found[cut.group] = (cut, name)
-            }
-        }
-        let configuration = node.configuration
-        let count = configuration.cluster.partitions + configuration.keys.partitions
-        let groups = (0...UInt32(count)).map(GroupID.init(rawValue:))
-        let missing = groups.filter { found[$0] == nil }
-        guard missing.isEmpty else {
-            let names = missing.prefix(10).map(\.description).joined(separator: ", ")
-            return refuse(503, "no owner is reachable for \(names)")
-        }
-        let rows = groups.compactMap { found[$0] }
-        return .success(
-            ClusterCut(
-                cluster: configuration.cluster.name,
-                time: WallClock.now(),
-                featureLevel: level,
-                partitions: configuration.cluster.partitions,
-                keyPartitions: configuration.keys.partitions,
-                groups: rows.map(\.cut),
-                leaders: rows.map(\.leader)
-            )
+        var cut = ClusterCut(
+            cluster: node.configuration.cluster.name,
+            time: WallClock.now(),
+            featureLevel: level,
+            partitions: node.configuration.cluster.partitions,
+            keyPartitions: node.configuration.keys.partitions,
+            groups: [],
+            leaders: []
         )
+        func readCuts(_ reader: inout ByteReader) throws(DecodeError) -> [GroupCut] { try reader.readCuts() }
+        let missing = cut.fill(from: marks.map { ($0.node, (try? $0.body.decoded(readCuts)) ?? []) })
+        let names = missing.prefix(10).map(\.description).joined(separator: ", ")
+        return missing.isEmpty ? .success(cut) : refuse(503, "no owner is reachable for \(names)")
     }
 
     /// Sends one step of the cut to all `names`, and returns the replies of those that succeeded.

@@ -1,4 +1,5 @@
 import BackupFormat
+import BackupLogs
 import Broker
 import ClusterConfiguration
 import EventLoops
@@ -10,17 +11,10 @@ import Primitives
 import Rooms
 import SystemOpenSSL
 
-/// Why a backup cannot be restored.
-package struct RestoreRefusal: Error, CustomStringConvertible {
-    package let description: String
-
-    package init(_ description: String) { self.description = description }
-}
-
 /// Builds the data directory of a new cluster's first node from a full backup and its incremental backups.
 ///
 /// The files are first written to `restoring/` in the data directory; no node starts while that exists. A new log then
-/// adopts them (`LogStore.adopt`), and each group continues after the backup's cut (`RestoredCluster`).
+/// adopts them (`StagedChain`), and each group continues after the backup's cut (`RestoredCluster`).
 package final class NodeRestore {
     /// What was restored.
     package struct Report: Sendable {
@@ -56,28 +50,10 @@ package final class NodeRestore {
         package func count(of kind: StateKind) -> Int { kind == .keys ? keys : Int(inventory[kind].count) }
     }
 
-    private struct Part {
-        var backup: Int
-        var content: GroupContent
-    }
-
-    private let configuration: ClusterConfiguration
-    private let until: Timestamp?
-    private let disk = PosixDisk()
     private let target: any RestoreDirectory
-    private var headers: [BackupHeader] = []
-    /// The points in time that the backups cover, up to the first one that reaches `until`.
-    private var coverage = BackupCoverage()
-    /// For each group: one full part, followed by its increments.
-    private var parts: [GroupID: [Part]] = [:]
-    /// Partitions that need no later backup, and the last entry of each group once the log is made.
-    private var settled: Set<GroupID> = []
+    private let chain: StagedChain<PosixDisk>
+    /// The last entry of each group, once the log is made.
     private var ends: [GroupID: LogIndex] = [:]
-    private var group: GroupContent?
-    private var file: (file: DiskFile, offset: Int)?
-    private var bytes = 0
-
-    private func staging(_ backup: Int) -> String { "\(target.staging)/\(backup)" }
 
     /// Throws if the node's data directory is not empty. It must exist.
     ///
@@ -92,66 +68,26 @@ package final class NodeRestore {
                 "a node in Redis mode keeps no data: cluster.backplane must be \"cluster\""
             )
         }
-        self.configuration = configuration
-        self.until = until
         target = try directory()
+        let partitions = (configuration.cluster.partitions, configuration.keys.partitions)
+        chain = StagedChain(in: target.staging, on: PosixDisk(), partitions: partitions, until: until)
     }
 
     /// Removes what was written, so that the directory is empty again.
     package func abandon() {
-        if let file { disk.close(file.file) }
-        file = nil
+        chain.abandon()
         target.abandon()
     }
 
     // MARK: Reading
 
-    /// Takes the next piece of a backup. After a complete backup, those that continue it may follow.
-    package func take(_ piece: BackupPiece) throws {
-        switch piece {
-        case .header(let header): try begin(header)
-        case .group(let content):
-            try endFile()
-            group = nil
-            if isCovered, content.cut.group != .control { settled.insert(content.cut.group) }
-            guard !settled.contains(content.cut.group) else { return }
-            if let after = content.after {
-                guard parts[content.cut.group]?.last?.content.cut == after else {
-                    throw RestoreRefusal("\(content.cut.group) continues a backup that is missing")
-                }
-            } else {
-                for part in parts[content.cut.group] ?? [] { try disk.removeAll(in: folder(part)) }
-                parts[content.cut.group] = []
-            }
-            let part = Part(backup: headers.count - 1, content: content)
-            parts[content.cut.group]?.append(part)
-            group = content
-            try disk.makeDirectory(folder(part))
-        case .file(let next):
-            try endFile()
-            guard let group else { return }
-            let path = "\(folder(Part(backup: headers.count - 1, content: group)))/\(next.name)"
-            file = (try disk.open(path, creating: true), 0)
-        case .data(let bytes):
-            guard let (file, offset) = file else { return }
-            try disk.writeAll(file, bytes, at: offset)
-            // Start writeback early, so that it overlaps with reading the next pieces.
-            if offset % (8 << 20) == 0 { disk.startWriting(file) }
-            self.file?.offset += bytes.count
-            self.bytes += bytes.count
-        case .manifest: try endFile()
-        }
-    }
-
-    /// Call this after the last piece of each backup.
-    package func end(_ backup: VerifiedBackup) { if !isCovered { coverage.add(backup.span) } }
-
-    /// The backups so far reach `until`. A later snapshot, or another region's data, must not replace their logs.
-    private var isCovered: Bool { until.map { $0 <= coverage.latest } ?? false }
+    /// See `StagedChain`.
+    package func take(_ piece: BackupPiece) throws { try chain.take(piece) }
+    package func end(_ backup: VerifiedBackup) { chain.end(backup) }
 
     private func checkCoverage(of until: Timestamp) throws {
         let advice = "`vencejo backup check DIR` lists the points in time that your backups cover"
-        switch coverage.verdict(on: until) {
+        switch chain.coverage.verdict(on: until) {
         case .covered: break
         case .beforeFirstWrite: throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         case .tooEarly(let earliest):
@@ -164,91 +100,25 @@ package final class NodeRestore {
         }
     }
 
-    private func folder(_ part: Part) -> String {
-        "\(staging(part.backup))/groups/\(part.content.cut.group.rawValue).\(part.content.incarnation)"
-    }
-
-    private func begin(_ header: BackupHeader) throws {
-        let cut = header.cut
-        if let last = headers.last {
-            guard header.since != nil else {
-                throw RestoreRefusal("this is a full backup: leave out the files before it")
-            }
-            guard header.continues(last) else {
-                throw RestoreRefusal(
-                    "this backup does not continue the one before it: list them in order"
-                )
-            }
-        } else {
-            guard header.since == nil else {
-                throw RestoreRefusal("this backup only continues another one: name that one first")
-            }
-            for (setting, made, wanted) in [
-                ("cluster.partitions", cut.partitions, configuration.cluster.partitions),
-                ("keys.partitions", cut.keyPartitions, configuration.keys.partitions),
-            ] where made != wanted {
-                throw RestoreRefusal(
-                    "the backup needs \(setting) = \(made), the file says \(wanted): change the file"
-                )
-            }
-        }
-        guard cut.featureLevel <= FeatureLevel.newest else {
-            throw RestoreRefusal(
-                "the backup was taken by version \(header.program): use that version or a newer one"
-            )
-        }
-        headers.append(header)
-        try disk.makeDirectory(staging(headers.count - 1))
-        try disk.makeDirectory("\(staging(headers.count - 1))/groups")
-    }
-
-    private func endFile() throws {
-        guard let (file, _) = file else { return }
-        self.file = nil
-        defer { disk.close(file) }
-        try disk.synchronize(file)
-    }
-
     // MARK: Making the log
 
     /// Completes the data directory, so that the node can start.
     package func finish() throws -> Report {
-        guard let last = headers.last else { throw RestoreRefusal("there is no backup") }
-        for cut in last.cut.groups where !settled.contains(cut.group) && parts[cut.group]?.last?.content.cut != cut {
-            throw RestoreRefusal("the backup has no \(cut.group)")
-        }
-        if let until { try checkCoverage(of: until) }
+        let last = try chain.lastHeader()
+        if let until = chain.until { try checkCoverage(of: until) }
         let store = try target.openLog()
         let logs = RestoredLogs(store, last.cut)
-        for cut in last.cut.groups {
-            for (index, part) in (parts[cut.group] ?? []).enumerated() {
-                let (content, folder) = (part.content, staging(part.backup))
-                if index == 0 {
-                    try store.adopt(group: cut.group, incarnation: content.incarnation, from: folder)
-                } else if let after = content.after, after.index < content.cut.index {
-                    try store.append(
-                        group: cut.group,
-                        incarnation: content.incarnation,
-                        from: folder,
-                        entries: (after.index + 1)...content.cut.index
-                    )
-                }
-            }
-            ends[cut.group] = cut.index
-            if let until, let partition = cut.group.partition, let own = parts[cut.group]?.last?.content.cut {
-                ends[cut.group] = try logs.lastEntry(of: partition, upTo: own.index, until: until)
-            }
-        }
-        var contents = try contents(of: logs, in: store)
+        ends = try chain.assemble(in: store)
+        var contents = try contents(of: logs)
         let identity = try begin(store, last.cut, counting: &contents)
         try store.close()
         try target.finish()
         return Report(
             cluster: last.cut.cluster,
-            backups: headers.count,
+            backups: chain.headers.count,
             groups: last.cut.groups.count,
-            bytes: bytes,
-            time: min(until ?? .max, last.completeUntil == 0 ? last.cut.time : coverage.latest),
+            bytes: chain.bytes,
+            time: min(chain.until ?? .max, last.completeUntil == 0 ? last.cut.time : chain.coverage.latest),
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,
@@ -263,20 +133,7 @@ package final class NodeRestore {
     {
         let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
-        let snapshot = try store.newestSnapshot(group: .control)
-        var entries: [Entry] = []
-        try RestoredLogs(store, cut).readEntries(of: .control, (snapshot?.descriptor.index ?? 0) + 1, controlEnd) {
-            entry in
-            entries.append(entry)
-            return true
-        }
-        let cluster = try RestoredCluster(
-            cut,
-            snapshot: snapshot?.state ?? [],
-            entries: entries,
-            node: node,
-            time: WallClock.now()
-        )
+        let cluster = try RestoredLogs(store, cut).cluster(upTo: controlEnd, foundedBy: node, at: WallClock.now())
         contents.inventory.add(records: cluster.control.records)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []
@@ -292,7 +149,7 @@ package final class NodeRestore {
     // MARK: Contents
 
     /// Applies all logs, to see what is in them. The node will do so again when it starts.
-    private func contents(of logs: RestoredLogs, in store: LogStore<PosixDisk>) throws -> Contents {
+    private func contents(of logs: RestoredLogs<PosixDisk>) throws -> Contents {
         var contents = Contents()
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {
             guard let partition = group.partition else { continue }
@@ -301,7 +158,7 @@ package final class NodeRestore {
             switch state {
             case .rooms(let rooms):
                 contents.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
-                if rooms.logFloor < store.retained(group: group).firstIndex { contents.incomplete.append(group) }
+                if logs.lacksMessages(of: rooms) { contents.incomplete.append(group) }
             case .keys(let keys):
                 contents.waitingMessages += keys.keyspace.messages.count
                 for database in 0..<Keyspace.databaseCount {
@@ -315,8 +172,10 @@ package final class NodeRestore {
     }
 
     /// Visits the rooms as of the restored point in time. Call this after `finish`, and before a node is started.
-    package func forEachPartitionOfRooms(_ body: (PartitionState, RestoredLogs) async throws -> Void) async throws {
-        guard let cut = headers.last?.cut else { return }
+    package func forEachPartitionOfRooms(_ body: (PartitionState, RestoredLogs<PosixDisk>) async throws -> Void)
+        async throws
+    {
+        guard let cut = chain.headers.last?.cut else { return }
         let store = try target.openLog()
         let logs = RestoredLogs(store, cut)
         for (group, end) in ends.sorted(by: { $0.key < $1.key }) {

@@ -46,6 +46,20 @@ package struct ClusterCut: Equatable, Sendable {
     }
 
     package subscript(group: GroupID) -> GroupCut? { groups.first { $0.group == group } }
+
+    /// Sets `groups` and `leaders` from the barriers that nodes have appended. Returns the groups that have none.
+    package mutating func fill(from marks: [(node: String, cuts: [GroupCut])]) -> [GroupID] {
+        var found: [GroupID: (cut: GroupCut, leader: String)] = [:]
+        for (name, cuts) in marks {
+            // A deposed leader may not know it yet and report a cut too. The highest term wins.
+            for cut in cuts where found[cut.group].map({ $0.cut.term < cut.term }) ?? true {
+                found[cut.group] = (cut, name)
+            }
+        }
+        let all = (0...UInt32(partitions + keyPartitions)).map(GroupID.init(rawValue:))
+        (groups, leaders) = (all.compactMap { found[$0]?.cut }, all.compactMap { found[$0]?.leader })
+        return all.filter { found[$0] == nil }
+    }
 }
 
 extension ByteWriter {

@@ -1,5 +1,5 @@
-import BackupEngine
 import BackupFormat
+import BackupLogs
 import CommandKit
 import EventLoops
 import Glibc

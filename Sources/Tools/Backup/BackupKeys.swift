@@ -1,5 +1,6 @@
 import BackupEngine
 import BackupFormat
+import BackupLogs
 import CommandKit
 
 /// Reads backups according to the operator's encryption settings.

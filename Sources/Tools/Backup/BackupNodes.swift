@@ -2,6 +2,7 @@ import Admin
 import AdminClient
 import BackupEngine
 import BackupFormat
+import BackupLogs
 import ClusterConfiguration
 import CommandKit
 import EventLoops

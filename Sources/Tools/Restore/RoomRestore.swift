@@ -1,6 +1,8 @@
 import BackupEngine
+import BackupLogs
 import ClusterConfiguration
 import EventLoops
+import LogStorage
 import Primitives
 import Rooms
 
@@ -45,7 +47,7 @@ struct RoomRestore: Sendable {
     private let room: RoomName
     private let state: PartitionState
     private let table: KeyedTable
-    private let logs: RestoredLogs
+    private let logs: RestoredLogs<PosixDisk>
     private let began = WallClock.now()
     private var outcome = Outcome()
 
@@ -72,7 +74,7 @@ struct RoomRestore: Sendable {
         return outcome
     }
 
-    private init(_ job: Job, _ room: RoomName, _ state: inout PartitionState, _ logs: RestoredLogs) {
+    private init(_ job: Job, _ room: RoomName, _ state: inout PartitionState, _ logs: RestoredLogs<PosixDisk>) {
         table = state.table(of: room)
         (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
     }

@@ -1,4 +1,4 @@
-import BackupEngine
+import BackupLogs
 import Glibc
 import LogStorage
 

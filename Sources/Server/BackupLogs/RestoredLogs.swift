@@ -2,17 +2,17 @@ import BackupFormat
 import Broker
 import Keys
 import LogStorage
+import PeerProtocol
 import Primitives
 import Rooms
 
 /// Reads the logs that a restore has put together. No node runs on them, so nothing in them expires.
-package struct RestoredLogs: Sendable {
-    private static let readBytes = 1 << 20
-
-    private let store: LogStore<PosixDisk>
+package struct RestoredLogs<D: Disk>: Sendable {
+    private let readBytes = 1 << 20
+    private let store: LogStore<D>
     private let cut: ClusterCut
 
-    init(_ store: LogStore<PosixDisk>, _ cut: ClusterCut) {
+    package init(_ store: LogStore<D>, _ cut: ClusterCut) {
         self.store = store
         self.cut = cut
     }
@@ -21,7 +21,7 @@ package struct RestoredLogs: Sendable {
     func readEntries(of group: GroupID, _ first: LogIndex, _ last: LogIndex, _ body: (Entry) throws -> Bool) throws {
         var next = first
         while next <= last {
-            let entries = try store.read(group: group, from: next, upTo: last, maxBytes: RestoredLogs.readBytes)
+            let entries = try store.read(group: group, from: next, upTo: last, maxBytes: readBytes)
             guard !entries.isEmpty else { throw missingEntry(of: group, at: next) }
             for entry in entries { guard try body(entry) else { return } }
             next += LogIndex(entries.count)
@@ -32,10 +32,10 @@ package struct RestoredLogs: Sendable {
         RestoreRefusal("entry \(index) is missing from the log of \(group): see `vencejo log check`")
     }
 
-    func hasRooms(_ partition: PartitionID) -> Bool { Int(partition.rawValue) < cut.partitions }
+    package func hasRooms(_ partition: PartitionID) -> Bool { Int(partition.rawValue) < cut.partitions }
 
     /// Applies a partition's log up to `end`.
-    func state(of partition: PartitionID, upTo end: LogIndex) throws -> SnapshotState {
+    package func state(of partition: PartitionID, upTo end: LogIndex) throws -> SnapshotState {
         let group = GroupID(partition: partition)
         let snapshot = try store.newestSnapshot(group: group)
         func replay<Effect>(_ apply: (Entry, inout [Effect]) throws -> Void) throws {
@@ -62,15 +62,30 @@ package struct RestoredLogs: Sendable {
         return .keys(keys)
     }
 
+    /// Applies the control group's log up to `end`, and makes `node` the only member.
+    package func cluster(upTo end: LogIndex, foundedBy node: ClusterNode, at now: Timestamp) throws -> RestoredCluster {
+        let snapshot = try store.newestSnapshot(group: .control)
+        var entries: [Entry] = []
+        try readEntries(of: .control, (snapshot?.descriptor.index ?? 0) + 1, end) { entry in
+            entries.append(entry)
+            return true
+        }
+        return try RestoredCluster(cut, snapshot: snapshot?.state ?? [], entries: entries, node: node, time: now)
+    }
+
+    package func lacksMessages(of state: PartitionState) -> Bool {
+        state.logFloor < store.retained(group: GroupID(partition: state.partition)).firstIndex
+    }
+
     /// Returns the next page of the messages that a room has retained. It is empty at the end.
     package func messages(of room: RoomName, in state: PartitionState, from offset: UInt64) throws -> [Publication] {
-        switch state.read(room, from: offset, limit: 4096, maxBytes: RestoredLogs.readBytes) {
+        switch state.read(room, from: offset, limit: 4096, maxBytes: readBytes) {
         case .publications(let publications): return publications
         case .log(var scan):
             let group = GroupID(partition: state.partition)
             while !scan.isComplete {
                 let wanted = scan.wanted(upTo: state.applied)
-                let entries = try store.read(group: group, each: wanted, maxBytes: RestoredLogs.readBytes)
+                let entries = try store.read(group: group, each: wanted, maxBytes: readBytes)
                 guard !entries.isEmpty else { throw missingEntry(of: group, at: scan.index) }
                 for entry in entries { while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) } }
             }
