@@ -24,6 +24,8 @@ final class Oracle {
     /// A group's committed log, and the state that results from applying it.
     struct Reference {
         var log: [Entry] = []
+        /// After each entry: the state's time, and whether the partition writes its own log.
+        var moments: [(time: Timestamp, isActive: Bool)] = []
         var state: PartitionState?
         var keys: KeyPartition?
 
@@ -50,6 +52,7 @@ final class Oracle {
                 state?.skip(to: entry.index)
                 keys?.skip(to: entry.index)
             }
+            moments.append((state?.now ?? keys?.now ?? 0, copy.mode == .active))
             return effects
         }
     }

@@ -104,6 +104,9 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case webhookDelivered = "webhook delivered"
     case revokedUserClosed = "connection of a revoked user closed"
     case backupRestored = "backup restored and compared"
+    case backupContinued = "a backup continued the one before"
+    case momentRestored = "a backup was restored to a point in time"
+    case momentRefused = "a restore to a point in time was refused"
 }
 
 /// How often each coverage event occurred.

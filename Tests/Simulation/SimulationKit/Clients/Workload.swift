@@ -48,7 +48,7 @@ enum Workload {
         case .mirrors: return times(2) { KeyClient(simulation) } + [MirrorCheck(simulation)]
         case .locks:
             return [.slow, .holder, .holder, .watcher].map { LockClient(simulation, $0) } + [ReadinessProbe(simulation)]
-        case .backups: return []
+        case .backups: return [BackupOperator(simulation)]
         case .standby, .upgrade, .idle: return []
         }
     }

@@ -1,3 +1,4 @@
+import BackupFormat
 import Broker
 import DequeModule
 import DiskSimulation
@@ -120,7 +121,7 @@ extension SimulatedCluster {
     }
 
     /// After a fatal storage error, the process exits, as a real one does.
-    private func storageFailed(_ error: StorageError, _ node: SimulatedNode, _ doing: String) {
+    func storageFailed(_ error: StorageError, _ node: SimulatedNode, _ doing: String) {
         log { "node \(node.id): \(doing): \(error)" }
         switch error {
         case .poisoned, .disk, .full:
@@ -222,6 +223,7 @@ extension SimulatedCluster {
         case .decodeState(let group, let index, let decode):
             broker.onStateDecoded(group: group, index: index, decode())
         case .installSnapshot(let group, let descriptor, let state, let entries):
+            node.logHold.forget(group)
             do throws(StorageError) {
                 oracle.check(entries, of: group, at: node)
                 try store.installSnapshot(group: group, descriptor: descriptor, state: state, entries: entries)
@@ -232,7 +234,8 @@ extension SimulatedCluster {
                 guard case .full = error else { return storageFailed(error, node, "install") }
                 broker.onSnapshotInstalled(group: group, index: descriptor.index, succeeded: false)
             }
-        case .dropLog(let group, let below):
+        case .dropLog(let group, let wanted):
+            guard let below = node.logHold.request(group, below: wanted, at: node.trueWall)?.below else { return }
             do throws(StorageError) {
                 let before = store.retained(group: group).firstIndex
                 if try store.dropLog(group: group, below: below) > before { sometimes.note(.logDropped) }
@@ -241,6 +244,7 @@ extension SimulatedCluster {
                 storageFailed(error, node, "drop")
             }
         case .discard(let group):
+            node.logHold.forget(group)
             do throws(StorageError) {
                 try store.discardGroup(group: group)
                 oracle.discarded(group, node)

@@ -1,3 +1,4 @@
+import BackupFormat
 import Broker
 import DequeModule
 import DiskSimulation
@@ -29,6 +30,8 @@ final class SimulatedNode {
     /// One per shard; empty while the process is down.
     var brokers: [Broker] = []
     var store: LogStore<SimulatedDisk>?
+    /// What the process keeps of its log for backups.
+    var logHold = LogHold(lifetime: .max)
     var isPaused = false
     /// What arrived during the pause.
     var deferred: [NodeEvent] = []
@@ -128,7 +131,8 @@ final class SimulatedNode {
 
     var name: String { "n\(id)" }
 
-    var wall: Timestamp { UInt64(1_700_000_000_000 + Int64(cluster.now.nanoseconds / 1_000_000) + wallOffset) }
+    var trueWall: Timestamp { 1_700_000_000_000 + cluster.now.nanoseconds / 1_000_000 }
+    var wall: Timestamp { UInt64(Int64(trueWall) + wallOffset) }
 
     var process: DuplicateCheck.Process {
         DuplicateCheck.Process(name: name, node: id, incarnation: starts << 32 | UInt64(life))
@@ -173,6 +177,7 @@ final class SimulatedNode {
         edges = []
         loops = []
         store = nil
+        logHold = LogHold(lifetime: .max)
         isPaused = false
         deferred = []
         appends = []
