@@ -21,16 +21,25 @@ let busy: Set = [
 ]
 /// Debug builds: these are compiled file by file, which costs more the first time, but only seconds after an edit.
 let large: Set = ["Broker", "Keys", "Sessions"]
+/// Debug builds with VENCEJO_FUZZES: the fuzzers run little of these, so that only the others are optimized.
+let barelyFuzzed: Set = ["Broker", "Hubs", "Placement", "Raft"]
 
 func isSet(_ variable: String) -> Bool { Context.environment[variable] != nil }
+
+/// Instruments the code for libFuzzer, and adds the program that scripts/fuzz runs.
+let fuzzes = isSet("VENCEJO_FUZZES")
+/// The compiler heeds only the last such flag, so this one must repeat SwiftPM's `--sanitize address`.
+let fuzzSanitizers = "-sanitize=fuzzer,address"
 
 @MainActor func settings(for name: String, isTest: Bool = false) -> [SwiftSetting] {
     // A deep script would overflow the stack of an unoptimized Lua. The thread sanitizer reports false races in
     // optimized code.
-    let isOptimized =
-        (name == "Lua" || busy.contains(name) && isSet("VENCEJO_OPTIMIZES")) && !isSet("VENCEJO_SANITIZED")
+    let isBusy = fuzzes ? !barelyFuzzed.contains(name) : busy.contains(name) && isSet("VENCEJO_OPTIMIZES")
+    let isOptimized = (name == "Lua" || isBusy) && !isSet("VENCEJO_SANITIZED")
     var debug = isOptimized ? ["-Osize", "-assert-config", "Debug"] : []
-    if isOptimized || !large.contains(name) {
+    // SwiftPM's own flag for debug information comes later, and would override one for the driver.
+    if fuzzes { debug += [fuzzSanitizers, "-Xfrontend", "-gline-tables-only"] }
+    if isOptimized || fuzzes || !large.contains(name) {
         debug += ["-wmo", "-disable-batch-mode", "-num-threads", "2", "-no-emit-module-separately-wmo"]
     }
     var release = ["-enforce-exclusivity=unchecked", "-cross-module-optimization"]
@@ -219,6 +228,15 @@ targets["Tests/Server"] = [
     suite("ClusterTests", ["TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
 ]
 targets["Tests/Tools"] = [suite("RedisImportTests", ["RedisImport"])]
+targets["Tests/Fuzzing"] = [
+    shell("Harnesses", ["Broker", "DiskSimulation", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]),
+    suite("FuzzingTests", ["Harnesses"]),
+]
+if fuzzes {
+    let fuzz = program("fuzz", ["Harnesses"], path: "Tests/Fuzzing/Fuzz")
+    fuzz.linkerSettings?.append(.unsafeFlags([fuzzSanitizers]))
+    targets["Tests/Fuzzing"]?.append(fuzz)
+}
 targets["Tests/Support"] = [
     .target(name: "CTestLimits"),
     shell("TestKit", ["CTestLimits", "Locks"]),

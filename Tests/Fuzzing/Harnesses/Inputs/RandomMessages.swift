@@ -1,0 +1,1 @@
+../../../Messaging/PeerProtocolTests/RandomMessages.swift

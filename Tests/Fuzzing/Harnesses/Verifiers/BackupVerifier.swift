@@ -1,0 +1,1 @@
+../../../../Sources/Server/BackupEngine/BackupVerifier.swift
