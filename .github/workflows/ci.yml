@@ -6,7 +6,7 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
-  # The long tests, and advisories that have appeared since the last change.
+  # The long tests, the search for bugs, and advisories that have appeared since the last change.
   schedule: [{cron: "17 3 * * 1"}]
   workflow_dispatch:
 
@@ -58,7 +58,31 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/scan dist/*.cdx.json
 
-  # docs/internals/stages.md
+  # docs/internals/testing.md
+  search:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # Each timeout includes the builds.
+        include:
+          - {command: scripts/simulate --minutes 120, timeout: 180}
+          - {command: scripts/fuzz --minutes 10, timeout: 300}  # for each fuzzer
+          - {command: scripts/hunt, timeout: 360}  # a build and up to ten minutes for each bug
+          - {command: scripts/check-models, timeout: 20}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.timeout }}
+    container:
+      image: swift:6.3-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: git config --global --add safe.directory "$PWD"
+      - run: ${{ matrix.command }}
+
+  # docs/internals/testing.md#acceptance-stages
   stage:
     needs: package
     strategy:
