@@ -256,7 +256,7 @@ package struct SourceReader {
 
     private mutating func command() throws(SourceError) -> [[UInt8]]? {
         var limits = RESPLimits()
-        limits.bulk = .max
+        limits.bulk = 1 << 40
         limits.arguments = .max
         do {
             let (from, words) = try input.withUnsafeBytes { raw -> (Int, [[UInt8]]?) in

@@ -18,7 +18,7 @@ package struct TargetSession<Label: Sendable>: Sendable {
 
     package init() {
         var limits = RESPReplyLimits()
-        limits.bulk = .max
+        limits.bulk = 1 << 40
         parser = RESPReplyParser(limits: limits)
     }
 

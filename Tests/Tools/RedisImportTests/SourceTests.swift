@@ -130,6 +130,12 @@ import Testing
         #expect(!reader.isAtBoundary)
     }
 
+    @Test("an AOF file with an absurd length is refused")
+    func absurdLength() {
+        var reader = SourceReader(limit: 1000)
+        #expect(throws: SourceError.self) { try events(&reader, "*1\r\n$9223372036854775807\r\n") }
+    }
+
     @Test("no full sync starts for a snapshot of an unknown version, or for a file that no Redis has written")
     func foreignFiles() {
         var reader = SourceReader(limit: 1000, user: "", password: "", from: nil)
