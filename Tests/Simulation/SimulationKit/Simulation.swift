@@ -28,9 +28,10 @@ package final class Simulation {
     var history = History()
     private(set) lazy var messages = MessageLedger(self)
     private(set) lazy var keys = KeyLedger(self)
-    /// An operator has forced a promotion or restored a majority, which may lose acknowledged writes. From then on,
-    /// rooms may begin new epochs, and only the guarantees that survive that are checked.
-    var mayHaveLostWrites = false
+    /// When an operator first forced a promotion or restored a majority, which may lose acknowledged writes. From then
+    /// on, rooms may begin new epochs, and only the guarantees that survive that are checked.
+    private(set) var firstLoss: Instant?
+    var mayHaveLostWrites: Bool { firstLoss != nil }
 
     // One random generator per component, so that they do not affect each other.
     var clientRandom: Xoshiro256
@@ -141,6 +142,11 @@ package final class Simulation {
     /// Lets the oracles see all entries that are committed anywhere.
     func examineLogs() {
         for cluster in clusters { for node in cluster.nodes { cluster.oracle.examine(node) } }
+    }
+
+    func acceptLoss() {
+        firstLoss = firstLoss ?? now
+        sometimes.note(.faultInjected)
     }
 
     func mayBeginEpoch(_ room: RoomName) -> Bool { mayHaveLostWrites || swarm.mayEnd(room.description) }

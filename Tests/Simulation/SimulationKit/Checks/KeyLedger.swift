@@ -20,8 +20,6 @@ final class KeyLedger {
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
-    private var isLossy: Bool { mayLackEarlyAnswers || simulation.mayHaveLostWrites }
-
     // MARK: Recording
 
     /// Notes a command whose outcome is unknown so far, and returns its row.
@@ -76,13 +74,23 @@ final class KeyLedger {
         if simulation.swarm.keyPartitions > 0, simulation.swarm.broker.keyAck == .owner {
             simulation.sometimes.note(mayLackEarlyAnswers ? .keyAnsweredEarly : .keyKeptEarly)
         }
-        guard !isLossy else { return checkValuesWereWritten() }
+        checkValuesWereWritten()
+        guard !mayLackEarlyAnswers else { return }
+        checkHistories(before: simulation.firstLoss ?? .distantFuture)
+        guard !simulation.mayHaveLostWrites else { return }
         checkMessages()
         for value in poppedTwice.sorted() { simulation.fail("\(value) was popped twice") }
-        for (key, rows) in Dictionary(grouping: operations, by: \.key).sorted(by: { $0.key < $1.key }) {
+    }
+
+    private func checkHistories(before end: Instant) {
+        var histories: [String: [KeyHistory.Operation]] = [:]
+        for (key, var operation) in operations where operation.invoked < end {
+            if operation.returned >= end { (operation.returned, operation.result) = (.distantFuture, nil) }
+            histories[key, default: []].append(operation)
+        }
+        for (key, operations) in histories.sorted(by: { $0.key < $1.key }) {
             simulation.sometimes.note(.keyHistoryJudged)
-            let history = KeyHistory(key: key, operations: rows.map(\.operation))
-            if let violation = history.violation() { simulation.fail(violation) }
+            if let violation = KeyHistory(key: key, operations: operations).violation() { simulation.fail(violation) }
         }
     }
 
@@ -98,7 +106,7 @@ final class KeyLedger {
         }
     }
 
-    /// All that holds after a loss.
+    /// This holds even after a loss.
     private func checkValuesWereWritten() {
         var written: [String: Set<UInt64>] = [:]
         var increments: [String: UInt64] = [:]

@@ -25,6 +25,8 @@ final class Subscriber: Client {
     private var acknowledged: UInt64 = 0
     /// The messages delivered to a consumer so far, by offset.
     private var handed: [UInt64: UInt64] = [:]
+    /// The best-effort messages of this subscription.
+    private var heard: Set<UInt64> = []
     private weak var lastNode: SimulatedNode?
     private var asked: (invoked: Instant, isRecovering: Bool) = (.zero, false)
     /// The queue of the connection is full: nothing is taken until it is writable again.
@@ -188,7 +190,7 @@ final class Subscriber: Client {
             if simulation.clientRandom.chance(1, in: 2) { disconnect(isAbrupt: false) }
             return nil
         }
-        phase = .subscribed
+        (phase, heard) = (.subscribed, [])
         guard isStored else { return nil }
         let before = last
         simulation.trace.line(simulation.now) {
@@ -336,9 +338,11 @@ final class Subscriber: Client {
 
     private func take(_ publication: Publication) {
         let message = messageNumber(publication.body)
-        if !isStored { simulation.sometimes.note(.bestEffortDelivered) }
         recordReceive(publication.offset, message)
-        guard isStored else { return }
+        guard isStored else {
+            if !heard.insert(message).inserted { simulation.fail("subscriber \(number) got message \(message) twice") }
+            return simulation.sometimes.note(.bestEffortDelivered)
+        }
         if publication.offset != (last ?? 0) + 1 {
             simulation.fail("subscriber \(number) at \(last ?? 0) of \(room) got message \(publication.offset)")
         }

@@ -31,8 +31,8 @@ struct MajorityRestore {
         let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
         let heads = rooms.map { cluster.head(of: $0) }
         for node in restored { cluster.crash(node, .kill) }
-        (simulation.mayHaveLostWrites, cluster.reportedLosses, cluster.newestControl) = (true, [], nil)
-        simulation.sometimes.note(.faultInjected)
+        (cluster.reportedLosses, cluster.newestControl) = ([], nil)
+        simulation.acceptLoss()
         simulation.regions?.cutLink()
         cluster.oracle.allowRewind()
         for node in restored {

@@ -100,8 +100,7 @@ final class RegionPair {
     }
 
     private func force(_ side: SimulatedCluster) {
-        simulation.mayHaveLostWrites = true
-        simulation.sometimes.note(.faultInjected)
+        simulation.acceptLoss()
         side.request(.region(.forcePromote))
     }
 
