@@ -230,7 +230,7 @@ targets["Tests/Server"] = [
 ]
 targets["Tests/Tools"] = [suite("RedisImportTests", ["RedisImport"])]
 targets["Tests/Fuzzing"] = [
-    shell("Harnesses", ["Broker", "DiskSimulation", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]),
+    shell("Harnesses", ["BackupLogs", "DiskSimulation", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]),
     suite("FuzzingTests", ["Harnesses"]),
 ]
 if fuzzes {

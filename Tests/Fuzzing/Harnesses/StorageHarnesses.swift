@@ -1,4 +1,5 @@
 import BackupFormat
+import BackupLogs
 import DiskSimulation
 import LogFormat
 import LogStorage

@@ -1,1 +1,0 @@
-../../../../Sources/Server/BackupEngine/BackupVerifier.swift

@@ -1,1 +1,0 @@
-../../../../Sources/Server/BackupEngine/GroupVerifier.swift
