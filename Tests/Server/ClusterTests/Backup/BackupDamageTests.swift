@@ -70,8 +70,6 @@ extension RealProcesses {
         private static func backUpAmongFaults(_ cluster: ProcessCluster, _ folder: String, _ random: inout Xoshiro256)
             async throws -> Bool
         {
-            func noticedDamage(_ index: Int) -> Int { cluster.log(index).count { $0.contains("replica damaged") } }
-            let noticedBefore = cluster.nodes.indices.map(noticedDamage)
             let earlier = BackupFiles.list(folder)
             let victim = earlier[Int(random.below(UInt64(earlier.count)))]
             switch random.below(4) {
@@ -100,9 +98,9 @@ extension RealProcesses {
                 "\(result)"
             )
             for (file, bit) in flips { try BackupFiles.flip(bit: bit, in: file) }
-            // Two nodes that have noticed their damage leave no majority, until a restart shows them the repaired
-            // files.
-            for index in cluster.nodes.indices where index == killed || noticedDamage(index) > noticedBefore[index] {
+            // A node distrusts a segment that it has once found damaged, and may report that only at its next read. Two
+            // such nodes leave no majority, until a restart shows them the repaired files.
+            for index in cluster.nodes.indices where index == killed || index != spared {
                 if index != killed { await cluster.kill(index) }
                 try cluster.start(index)
             }
