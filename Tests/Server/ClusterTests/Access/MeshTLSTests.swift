@@ -24,9 +24,7 @@ extension RealProcesses {
         }
 
         private func failedHandshakes(_ cluster: ProcessCluster, _ index: Int) async throws -> Int {
-            let text = try await cluster.admin(index).get("/metrics").text
-            let line = text.split(separator: "\n").first { $0.hasPrefix("mesh_handshakes_failed_total{") }
-            return try #require(line?.split(separator: " ").last.flatMap { Int($0) })
+            Int(try #require(try await cluster.metric("mesh_handshakes_failed_total", of: index)))
         }
 
         /// Lines of a node's log from `start` on that contain all these words.

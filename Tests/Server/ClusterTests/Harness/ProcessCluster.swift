@@ -403,7 +403,8 @@ final class ProcessCluster: Sendable {
 
     /// The sum of a metric's samples, or of those with `label`. Nil if the node has none.
     func metric(_ name: String, of index: Int, label: String = "") async throws -> Double? {
-        let values = try await admin(index).get("/metrics").text.split(separator: "\n")
+        // A scrape visits every shard, which takes seconds if there are many on a busy machine.
+        let values = try await admin(index).get("/metrics", timeout: .seconds(30)).text.split(separator: "\n")
             .filter { $0.hasPrefix(name + "{") && (label.isEmpty || $0.contains(label)) }.compactMap {
                 $0.split(separator: " ").last.flatMap(Double.init)
             }
