@@ -45,6 +45,9 @@ struct Simulate: ParsableCommand {
     @Flag(help: "Print every event of --seed.")
     var trace = false
 
+    @Option(help: "The virtual second at which --trace begins.")
+    var traceFrom = 0.0
+
     @Flag(help: "Print the result as JSON.")
     var json = false
 
@@ -120,7 +123,7 @@ struct Simulate: ParsableCommand {
     private func runHere(_ scenario: Scenario) throws {
         // Unbuffered, because an assertion may end the process.
         func show(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
-        let simulation = Simulation(scenario, trace: trace ? show : nil)
+        let simulation = Simulation(scenario, trace: Trace(from: traceFrom, to: trace ? show : nil))
         simulation.onProgress = SeedProcess.feedWatchdog
         let result = simulation.run()
         show(json ? try encode(result) : result.isGood ? "seed \(scenario.seed) is good" : result.report(scenario))

@@ -49,14 +49,14 @@ package final class Simulation {
 
     private static let start = Instant(nanoseconds: 1_000_000_000)
 
-    package convenience init(_ scenario: Scenario, trace: ((String) -> Void)? = nil) {
+    package convenience init(_ scenario: Scenario, trace: Trace = Trace()) {
         self.init(scenario, Swarm(scenario), trace: trace)
     }
 
-    init(_ scenario: Scenario, _ swarm: Swarm, trace: ((String) -> Void)? = nil) {
+    init(_ scenario: Scenario, _ swarm: Swarm, trace: Trace = Trace()) {
         self.scenario = scenario
         self.swarm = swarm
-        self.trace = Trace(output: trace)
+        self.trace = trace
         random = Xoshiro256(seed: scenario.seed &* 0x9e37_79b9 &+ 0x7f4a_7c15)
         (clientRandom, browserRandom, redisRandom) = (random.split(), random.split(), random.split())
         // Shards add their index to the seed, so with nearby seeds, both regions would draw the same relay ids.
@@ -85,13 +85,13 @@ package final class Simulation {
     /// Runs events for this long, or until something has failed.
     func run(for interval: Interval) {
         let end = now + interval
-        // Ten times what the busiest seeds need, for every ten nodes.
-        let mostEvents = 5_000_000 * UInt64((swarm.nodes + 9) / 10)
+        // Several times what the busiest seeds need, for every ten nodes.
+        let mostEvents = 2_000_000 * UInt64((swarm.nodes + 9) / 10)
         while failures.isEmpty, let next = queue.nextTime, next <= end, let (time, event) = queue.pop() {
             now = time
             if handled % 1000 == 0 { onProgress() }
             handled += 1
-            if handled > mostEvents { return fail("more than \(mostEvents) events: probably a livelock") }
+            if handled > mostEvents { return fail("more than \(mostEvents) events by \(now): probably a livelock") }
             switch event {
             case .call(let body):
                 trace.note(1, time.nanoseconds)
@@ -176,15 +176,22 @@ package final class Simulation {
         return result
     }
 
-    /// Clients and faults rest until a node falls asleep. Then a fault wakes it.
-    private func rest() {
+    /// Clients and faults rest while `body` runs.
+    func whileResting<Value>(_ body: () -> Value) -> Value {
         postponed = []
+        defer { for step in postponed.take() ?? [] { after(random.milliseconds(0...20), step) } }
+        return body()
+    }
+
+    /// Rests until a node falls asleep. Then a fault wakes it.
+    private func rest() {
         func isAnyAsleep() -> Bool { clusters.flatMap(\.nodes).contains { $0.brokers.first?.isAsleep == true } }
-        for _ in 0..<60 where !isAnyAsleep() { run(for: .milliseconds(50)) }
-        run(for: random.milliseconds(0...400))
-        let wasAsleep = isAnyAsleep()
-        if random.pick(clusters).injectFault(), wasAsleep { sometimes.note(.faultWhileAsleep) }
-        run(for: random.milliseconds(0...400))
-        for body in postponed.take() ?? [] { after(random.milliseconds(0...20), body) }
+        whileResting {
+            for _ in 0..<60 where !isAnyAsleep() { run(for: .milliseconds(50)) }
+            run(for: random.milliseconds(0...400))
+            let wasAsleep = isAnyAsleep()
+            if random.pick(clusters).injectFault(), wasAsleep { sometimes.note(.faultWhileAsleep) }
+            run(for: random.milliseconds(0...400))
+        }
     }
 }

@@ -57,7 +57,7 @@ struct Swarm {
             (nodes, replicationFactor) = (max(nodes, 3), 3)
         }
         spares = random.pick([1, 1, 2, 3]) * (scenario.has(.join) ? 1 : 0)
-        partitions = random.pick([1, 1, 1, 2, 2, 4, 8, 16])
+        partitions = random.pick([1, 1, 1, 1, 1, 2, 2, 2, 4, 4, 8, 16])
         shards = (0..<5).map { _ in random.pick([1, 2, 2, 3, 3, 8, 70]) }
         if random.chance(2, in: 3) { shards = [1] }
         if scenario.has(.standby) {
@@ -75,7 +75,7 @@ struct Swarm {
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
         if !agreesOnTime, scenario.has(.standby) { faults.removeAll { $0 == .clockJump } }
         faultSpacing = .milliseconds(random.pick([150, 300, 600, 900]))
-        faultPhase = .milliseconds(random.pick([3000, 4000, 6000]))
+        faultPhase = .milliseconds(random.pick([2000, 3000, 5000]))
         // A clone takes 4 s to conclude that its original is running, and a switch-over needs all groups of both
         // clusters to work at the same time.
         if scenario.has(.clonedDisk) || scenario.has(.standby) {

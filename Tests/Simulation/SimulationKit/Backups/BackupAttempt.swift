@@ -127,7 +127,11 @@ final class BackupAttempt {
         let known = commits(of: node)
         do throws(StorageError) {
             try store.beginFile()
+            var steps = 0
             while store.hasSealedEntries {
+                // The oldest file may have to wait for a sync that is in flight.
+                steps += 1
+                if steps > 1000 { return nil }
                 for row in try store.flushStep() {
                     node.broker(of: row.group).onFlushed(group: row.group, upTo: row.upTo)
                 }

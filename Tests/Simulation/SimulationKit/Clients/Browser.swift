@@ -100,8 +100,8 @@ final class Browser: CentrifugoClient {
         }
     }
 
-    /// The epoch of a room without messages can change under the subscribers of a standby.
-    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || simulation.regions != nil && last ?? 0 == 0 }
+    /// The epoch of a room without messages is only kept while its owner knows of subscribers.
+    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || last ?? 0 == 0 }
 
     private func subscribe() {
         gap = nil

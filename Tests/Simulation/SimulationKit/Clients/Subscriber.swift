@@ -178,8 +178,8 @@ final class Subscriber: Client {
         phase = .away
     }
 
-    /// The epoch of a room without messages can change under the subscribers of a standby.
-    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || simulation.regions != nil && last ?? 0 == 0 }
+    /// The epoch of a room without messages is only kept while its owner knows of subscribers.
+    private var mayEnd: Bool { simulation.mayBeginEpoch(room) || last ?? 0 == 0 }
 
     // MARK: Receiving
 
@@ -234,7 +234,7 @@ final class Subscriber: Client {
         } else if !mayEnd {
             simulation.fail("consumer \(number) of \(room) was reset, it had acknowledged \(acknowledged)")
         }
-        let start = answer.gap.map { $0.from - 1 } ?? answer.offset
+        let start = answer.gap.map { max($0.from, 1) - 1 } ?? answer.offset
         if answer.wasRecovering, before == nil || start != acknowledged {
             // This is not the requested position, so it must be the stored cursor.
             if before == nil {

@@ -13,12 +13,13 @@ struct MajorityRestore {
     func run() {
         for cluster in simulation.clusters { cluster.heal(isFinal: false) }
         // The operator has not changed members or roles since the images were taken.
-        guard simulation.regions?.converge() != false, awaitHealth("before the images") else { return }
+        guard simulation.whileResting({ simulation.regions?.converge() != false }), awaitHealth("before the images") else { return }
         var members = cluster.nodes.filter { !$0.isOutside }
         cluster.faultRandom.shuffle(&members)
         let restored = members.prefix(cluster.faultRandom.pick([members.count / 2 + 1, members.count]))
         for node in restored {
             simulation.run(for: cluster.faultRandom.milliseconds(1...200))
+            node.image = nil
             cluster.takeImage(of: node)
         }
         // Then whole terms are lost.
@@ -28,31 +29,36 @@ struct MajorityRestore {
         }
         simulation.run(for: cluster.faultRandom.milliseconds(1...500))
 
+        // A change that was already under way may have removed one.
+        let images = restored.compactMap { $0.isOutside ? nil : $0.image }
+        guard images.count == restored.count else { return }
         let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
         let heads = rooms.map { cluster.head(of: $0) }
         for node in restored { cluster.crash(node, .kill) }
-        (cluster.reportedLosses, cluster.newestControl) = ([], nil)
+        cluster.reportedLosses = []
         simulation.acceptLoss()
         simulation.regions?.cutLink()
         cluster.oracle.allowRewind()
-        for node in restored {
-            guard let image = node.image else { return cluster.fail("node \(node.id) has no image") }
+        for (node, image) in zip(restored, images) {
             node.restore(image)
             node.directory.overwriteFiles()
             cluster.restart(node, after: cluster.faultRandom.milliseconds(20...1500))
         }
         // The first leaders do not last.
-        if cluster.swarm.faults.contains(.leaderChurn) { cluster.churn(until: cluster.now + .seconds(3)) }
-        simulation.run(for: .seconds(3))
+        if cluster.swarm.faults.contains(.leaderChurn) { cluster.churn(until: cluster.now + .seconds(2)) }
+        simulation.run(for: .seconds(2))
         guard awaitHealth("after the restore"), cluster.region.role == .primary else { return }
         simulation.run(for: cluster.swarm.broker.ownersInterval * 2)
         for case (let room, let former?) in zip(rooms, heads) { judge(room, former) }
     }
 
+    /// Clients rest, because some seeds let replicas catch up more slowly than clients write.
     private func awaitHealth(_ when: String) -> Bool {
-        simulation.wait(.seconds(120), "the cluster is healthy \(when)") {
-            cluster.isServed && cluster.isPlaced && cluster.isUpgraded
-                && cluster.nodes.allSatisfy { $0.isOutside || !$0.isInDoubt && !$0.isUnaware }
+        simulation.whileResting {
+            simulation.wait(.seconds(120), "the cluster is healthy \(when)") {
+                cluster.isServed && cluster.isPlaced && cluster.isUpgraded
+                    && cluster.nodes.allSatisfy { $0.isOutside || !$0.isInDoubt && !$0.isUnaware }
+            }
         }
     }
 

@@ -10,7 +10,9 @@ extension SimulatedCluster {
     var latestControl: ControlState? {
         for node in nodes where node.isRunning {
             let control = node.brokers[0].control
-            if control.version > newestControl?.version ?? 0 { newestControl = control }
+            // After a restore, the leader's state may be older than one that was seen before.
+            let overrules = oracle.mayRewind && node.brokers[0].raftNode(.control)?.isCaughtUpLeader == true
+            if control.version > newestControl?.version ?? 0 || overrules { newestControl = control }
         }
         return newestControl
     }
@@ -137,4 +139,8 @@ extension SimulatedCluster {
 
     /// Longer than any run, so that absent nodes are never replaced.
     static let longAway = Interval.seconds(600)
+}
+
+extension RaftNode {
+    fileprivate var isCaughtUpLeader: Bool { hasCommittedInTerm && appliedIndex == commitIndex }
 }

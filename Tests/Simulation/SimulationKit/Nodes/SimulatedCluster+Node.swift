@@ -345,6 +345,7 @@ extension SimulatedCluster {
         case .end(let group, let index, let reason):
             fail("node \(node.id), group \(group), entry \(index): \(reason)")
         case .caughtUp(let shard):
+            log { "node \(node.id): shard \(shard) has caught up" }
             node.settledShards.insert(shard)
             guard node.settledShards.count == node.brokers.count else { return }
             node.directory.endDoubt()

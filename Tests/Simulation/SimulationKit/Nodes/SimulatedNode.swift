@@ -168,7 +168,6 @@ final class SimulatedNode {
     func doubt() {
         directory.distrust()
         isUnaware = false
-        settledShards = []
     }
 
     /// Discards the process's in-memory state.
@@ -192,5 +191,6 @@ final class SimulatedNode {
         sessions = []
         connections = []
         shardMail = []
+        settledShards = []
     }
 }
