@@ -29,6 +29,10 @@ package struct PartitionMap: Equatable, Sendable {
         return 1 + number % (shards - 1)
     }
 
+    package func hasRooms(on shard: Int) -> Bool {
+        (0..<UInt32(min(partitions, shards))).contains { self.shard(of: PartitionID($0)) == shard }
+    }
+
     /// The shards that accept WebSocket and HTTP clients.
     package var webShards: Range<Int> { (hasMesh && shards >= PartitionMap.shardsToDedicateOne ? 1 : 0)..<shards }
 

@@ -62,7 +62,7 @@ final class ShardForwarders {
             }
             forwarders.append((forwarder, watch, subject, LogThrottle()))
         }
-        let hasRooms = broker.settings.shard < broker.settings.hub.map.partitions
+        let hasRooms = broker.settings.hub.map.hasRooms(on: broker.settings.shard)
         for hook in configuration.allWebhooks {
             let room = configuration.room(of: hook).map { RoomName($0) }
             let keys = configuration.signingKeys(of: hook)

@@ -38,4 +38,13 @@ import Testing
         let map = PartitionMap(partitions: 64)
         #expect(map.partition(of: RoomName("__keyspace@0__:a")) == map.partition(of: RoomName("__keyevent@0__:set")))
     }
+
+    @Test("a shard has rooms if a partition is on it, also beyond the number of partitions", arguments: [1, 4, 5, 96])
+    func shardsWithRooms(shards: Int) {
+        for partitions in [1, 4, 64] {
+            let map = PartitionMap(partitions: partitions, shards: shards, hasMesh: true)
+            let used = Set((0..<UInt32(partitions)).map { map.shard(of: PartitionID($0)) })
+            #expect(Set((0..<shards).filter(map.hasRooms)) == used)
+        }
+    }
 }

@@ -30,7 +30,7 @@ final class SimulatedWebhook {
     init?(_ backend: WebhookBackend, _ node: SimulatedNode, shard: Int) {
         let (settings, broker) = (backend.settings, node.brokers[shard])
         let map = broker.settings.hub.map
-        guard settings.room.map({ map.shard(of: map.partition(of: $0)) == shard }) ?? (shard < map.partitions) else {
+        guard settings.room.map({ map.shard(of: map.partition(of: $0)) == shard }) ?? map.hasRooms(on: shard) else {
             return nil
         }
         let watch = backend.prefix.map {
