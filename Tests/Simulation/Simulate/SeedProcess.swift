@@ -7,7 +7,11 @@ enum SeedProcess {
         // The arguments are numbers and the names of features and faults.
         let arguments = scenario.arguments.joined(separator: " ")
         let trace = "SWIFT_BACKTRACE=enable=yes,color=no,threads=crashed,images=none,registers=none,symbolicate=fast"
-        guard let pipe = popen("ulimit -t \(mostSeconds); \(trace) exec /proc/\(getpid())/exe \(arguments) --json 2>&1", "re")
+        guard
+            let pipe = popen(
+                "ulimit -t \(mostSeconds); \(trace) exec /proc/\(getpid())/exe \(arguments) --json 2>&1",
+                "re"
+            )
         else { fatalError("cannot start a process: \(String(cString: strerror(errno)))") }
         let output = FileHandle(fileDescriptor: fileno(pipe)).readDataToEndOfFile()
         let signal = pclose(pipe) & 0x7f

@@ -131,7 +131,9 @@ struct Swarm {
         broker.waiterLease = random.pick([.milliseconds(300), .milliseconds(1500)])
         if random.chance(1, in: 3) { broker.keyAck = .owner }
         // Evict only keys with a TTL. The keys whose histories are checked have none, except for locks.
-        let policies: [KeyspaceConfiguration.MemoryPolicy] = [.volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL]
+        let policies: [KeyspaceConfiguration.MemoryPolicy] = [
+            .volatileLRU, .volatileLFU, .volatileRandom, .volatileTTL,
+        ]
         if random.chance(1, in: 3) { broker.keyMemory = MemoryLimit(bytes: 60 << 10, policy: random.pick(policies)) }
         // Depending on this argument count, all commands, most writes or no commands count as slow.
         broker.slowElements = random.pick([2, 3, 20_000, 20_000])

@@ -90,7 +90,13 @@ struct FinalChecks {
             let head = state.head(of: room, at: latest)
             simulation.messages.checkNothingIsMissing(before: head, in: room)
             let epoch = simulation.history.epochs.number(of: String(head.epoch, radix: 16))
-            var log = ReplicaLog(room: number, replica: node.id.rawValue, epoch: epoch, floor: head.first - 1, entries: [])
+            var log = ReplicaLog(
+                room: number,
+                replica: node.id.rawValue,
+                epoch: epoch,
+                floor: head.first - 1,
+                entries: []
+            )
             var next = head.first
             while next < head.next {
                 let found = publications(room, from: next, state, node)

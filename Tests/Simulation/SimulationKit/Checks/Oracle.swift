@@ -105,7 +105,9 @@ final class Oracle {
             let key = EntryKey(index: entry.index, term: entry.term)
             if let same = known[group].updateValue(entry, forKey: key), same != entry {
                 if !mayRewind { cluster.fail("group \(item.group): two entries \(entry.index) of term \(entry.term)") }
-                if references[group].log.dropFirst(Int(entry.index) - 1).first == same { rewind(group, to: entry.index) }
+                if references[group].log.dropFirst(Int(entry.index) - 1).first == same {
+                    rewind(group, to: entry.index)
+                }
             }
             // A deposed leader may write at an index that others have committed, but never at one that it knows to be
             // committed.
@@ -293,7 +295,9 @@ final class Oracle {
         while index <= commit {
             defer { index += 1 }
             let term = raft.term(at: index) ?? 0
-            if mayRewind, references[group].log.dropFirst(Int(index) - 1).first?.term != term { rewind(group, to: index) }
+            if mayRewind, references[group].log.dropFirst(Int(index) - 1).first?.term != term {
+                rewind(group, to: index)
+            }
             let length = LogIndex(references[group].log.count)
             if index <= length {
                 if references[group].log[Int(index) - 1].term != term {
@@ -344,7 +348,9 @@ final class Oracle {
         if let before = owners[row], before != node.id {
             ownerChanges[row] += 1
             cluster.sometimes.note(.ownerChanged)
-            if cluster.simulation.clients.contains(where: { ($0 as? Publisher)?.isWaiting(for: partition) == true }) { cluster.sometimes.note(.ownerChangedInFlight) }
+            if cluster.simulation.clients.contains(where: { ($0 as? Publisher)?.isWaiting(for: partition) == true }) {
+                cluster.sometimes.note(.ownerChangedInFlight)
+            }
             let preferred = node.brokers[0].placement?.replicas[row].first
             if preferred == node.id { cluster.sometimes.note(.leadershipReturned) }
         }

@@ -10,7 +10,7 @@ final class ReadinessProbe: Client {
     override func begin() {
         guard simulation.isFaultPhase else { return }
         for node in simulation.clusters.flatMap(\.nodes) where node.isRunning { probe(node) }
-        after(.milliseconds(10)) { [unowned self] in begin() }
+        simulation.after(.milliseconds(10)) { [unowned self] in begin() }
     }
 
     private func probe(_ node: SimulatedNode) {
@@ -18,7 +18,9 @@ final class ReadinessProbe: Client {
         var isReady: Bool { node.brokers.allSatisfy { $0.status().readiness == .ready } }
         guard let raft = node.brokers.lazy.compactMap({ $0.raftNode(group) }).first else { return }
         guard let start = starts[ObjectIdentifier(node)], start.life == node.life else {
-            starts[ObjectIdentifier(node)] = (node.life, isReady ? 0 : raft.commitIndex)
+            starts[ObjectIdentifier(node)] = (
+                node.life, isReady || starts[ObjectIdentifier(node)] == nil ? 0 : raft.commitIndex
+            )
             return
         }
         if raft.appliedIndex < min(start.committed, raft.commitIndex), !raft.isFaulty, isReady {

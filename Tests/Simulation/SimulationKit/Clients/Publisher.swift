@@ -66,12 +66,13 @@ final class Publisher: Client {
 
     override func begin() { step() }
 
-
     override var isIdle: Bool { isStopped && open.isEmpty }
 
     override var state: String {
-        open.isEmpty ? "" : "\(kind) \(room) "
-            + open.map { "#\($0.number) \($0.epoch):\($0.sequence) x\($0.attempts)" }.joined(separator: ", ")
+        open.isEmpty
+            ? ""
+            : "\(kind) \(room) "
+                + open.map { "#\($0.number) \($0.epoch):\($0.sequence) x\($0.attempts)" }.joined(separator: ", ")
     }
 
     private static let round: UInt64 = 2_400_000_000
@@ -87,7 +88,9 @@ final class Publisher: Client {
         if simulation.clientRandom.chance(1, in: 100) { change() }
         if !isStopped, open.count < window { create() }
         send()
-        var pause = simulation.clientRandom.around(simulation.swarm.publishSpacing) + .microseconds(100)
+        // Busy seeds slow down, because many short runs find more than a few long ones.
+        let spacing = simulation.swarm.publishSpacing * (1 + UInt64(simulation.messages.acknowledgedCount / 300))
+        var pause = simulation.clientRandom.around(spacing) + .microseconds(100)
         // All publishers of an expiring room pause together, long enough for it to be deleted.
         let rest = Publisher.round - simulation.now.nanoseconds % Publisher.round
         if !isStopped, open.isEmpty, simulation.swarm.mayEnd(room.description), rest < Publisher.rest {

@@ -52,7 +52,9 @@ final class RedisClient: RESPClient {
             drain(connection)
         }
         if !isWaiting, asked < most { ask() }
-        after(random.around(usesScripts ? .milliseconds(40) : simulation.swarm.publishSpacing) + .microseconds(300)) { [unowned self] in step() }
+        after(random.around(usesScripts ? .milliseconds(40) : simulation.swarm.publishSpacing) + .microseconds(300)) {
+            [unowned self] in step()
+        }
     }
 
     /// Briefly drains the node's clients.
@@ -117,7 +119,9 @@ final class RedisClient: RESPClient {
             let numbers = replies.map(\.number)
             for (row, number) in zip(rows, numbers) { settle(row, number) }
             let done = numbers.compactMap { $0 }
-            if done != done.sorted(), !simulation.mayHaveLostWrites { simulation.fail("client \(number): a pipeline of INCR was answered \(done)") }
+            if done != done.sorted(), !simulation.mayHaveLostWrites {
+                simulation.fail("client \(number): a pipeline of INCR was answered \(done)")
+            }
             simulation.sometimes.note(.pipelineAnswered)
             for (command, number) in zip(commands, numbers) where command[0] == "EVAL" {
                 settleMessage(hasRun: number != nil)

@@ -53,8 +53,7 @@ final class Subscriber: Client {
         case .away: subscribe()
         case .asking: break
         case .subscribed:
-            if !isStopped, simulation.swarm.habits.contains(.resubscribe), simulation.clientRandom.chance(1, in: 15)
-            {
+            if !isStopped, simulation.swarm.habits.contains(.resubscribe), simulation.clientRandom.chance(1, in: 15) {
                 leave()
             } else if isConsumer {
                 acknowledge()

@@ -24,7 +24,8 @@ final class TableUser: Client {
     override func check(in cluster: SimulatedCluster) {
         guard cluster.isUpgraded else { return }
         simulation.wait(.seconds(90), "the table of client \(number) is what the log says") {
-            connection != nil && picture != nil && picture == simulation.messages.tables.agreed(TableUser.room, in: cluster)
+            connection != nil && picture != nil
+                && picture == simulation.messages.tables.agreed(TableUser.room, in: cluster)
         }
         simulation.sometimes.note(.tablesExact)
     }

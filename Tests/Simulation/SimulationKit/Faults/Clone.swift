@@ -103,7 +103,8 @@ extension SimulatedCluster {
     /// The clone replaces the original.
     private func takeOver(_ clone: Clone) {
         let node = clone.node
-        let linked = nodes.filter { peer in
+        // The clone cannot ask members that have joined since its image was taken.
+        let linked = clone.image.members.map(self.node).filter { peer in
             peer !== node && peer.isRunning && network.pairs[network.pair(peer.index, node.index)].isConnected
         }
         guard !node.isRunning || linked.isEmpty else {

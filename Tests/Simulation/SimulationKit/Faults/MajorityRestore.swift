@@ -13,7 +13,8 @@ struct MajorityRestore {
     func run() {
         for cluster in simulation.clusters { cluster.heal(isFinal: false) }
         // The operator has not changed members or roles since the images were taken.
-        guard simulation.whileResting({ simulation.regions?.converge() != false }), awaitHealth("before the images") else { return }
+        guard simulation.whileResting({ simulation.regions?.converge() != false }), awaitHealth("before the images")
+        else { return }
         var members = cluster.nodes.filter { !$0.isOutside }
         cluster.faultRandom.shuffle(&members)
         let restored = members.prefix(cluster.faultRandom.pick([members.count / 2 + 1, members.count]))

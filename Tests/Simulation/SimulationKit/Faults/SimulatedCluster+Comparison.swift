@@ -9,11 +9,14 @@ extension SimulatedCluster {
         guard latestControl?.featureLevel ?? 1 >= FeatureLevel.replicaComparison else { return true }
         func length(_ partition: PartitionID) -> UInt64 {
             // Entries that any replica has dropped are not compared.
-            replicas(of: partition).map { $0.raft(of: partition).map { $0.lastIndex + 1 - $0.firstIndex } ?? 0 }.min() ?? 0
+            replicas(of: partition).map { $0.raft(of: partition).map { $0.lastIndex + 1 - $0.firstIndex } ?? 0 }.min()
+                ?? 0
         }
         // It takes two replicas to outvote a third.
         let partitions = swarm.partitionIDs.filter { replicas(of: $0).count >= 3 }
-        guard let partition = partitions.max(by: { length($0) < length($1) }), length(partition) > 0 else { return true }
+        guard let partition = partitions.max(by: { length($0) < length($1) }), length(partition) > 0 else {
+            return true
+        }
         let members = replicas(of: partition)
         // Prefer an already damaged node, because two bad replicas could form a majority.
         let victim = members.first(where: \.wasTampered) ?? faultRandom.pick(members)

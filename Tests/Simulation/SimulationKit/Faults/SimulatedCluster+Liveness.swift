@@ -22,7 +22,7 @@ extension SimulatedCluster {
         // A damaged replica does not vote.
         func isEnough(_ chosen: [Int]) -> Bool {
             lists.allSatisfy { voters in
-                voters.count { chosen.contains(Int($0.rawValue) - 1) && !node($0).wasTampered }
+                voters.count { chosen.contains(Int($0.rawValue) - 1) && !node($0).wasTampered && !node($0).wasCloned }
                     > voters.count / 2
             }
         }

@@ -107,7 +107,8 @@ extension SimulatedCluster {
             control.plannedFor.contains { $0.id == member.id && $0.weight == member.weight }
         }
         // A lost node is eventually replaced, if enough nodes remain for all replicas.
-        let isReplaced = swarm.broker.replaceAfter < SimulatedCluster.longAway && live.count >= control.replicationFactor
+        let isReplaced =
+            swarm.broker.replaceAfter < SimulatedCluster.longAway && live.count >= control.replicationFactor
         let isPossible = control.plannedFor.allSatisfy { planned in
             live.contains { $0.id == planned.id } || !isReplaced && lost.contains { $0.id == planned.id }
         }

@@ -154,7 +154,7 @@ extension SimulatedCluster {
     func work(_ node: SimulatedNode) {
         guard let job = node.jobs.popFirst() else { return }
         trace.note(7, now.nanoseconds, UInt64(node.index))
-        log { "node \(node.id) job \("\(job.request)".prefix(100))" }
+        log { "node \(node.id) job \(job.request.summary)" }
         execute(job, node)
         if node.jobs.isEmpty {
             node.isWorking = false
@@ -276,5 +276,14 @@ extension SimulatedCluster {
             default: storageFailed(error, node, "flush")
             }
         }
+    }
+}
+
+extension StorageRequest {
+    /// Leaves out entries and states, which take long to print.
+    var summary: String {
+        guard let (name, value) = Mirror(reflecting: self).children.first else { return "" }
+        let parts = Mirror(reflecting: value).children.filter { $0.value is GroupID || $0.value is UInt64 }
+        return "\(name ?? "") \(parts.map { "\($0.label ?? "") \($0.value)" }.joined(separator: ", "))"
     }
 }

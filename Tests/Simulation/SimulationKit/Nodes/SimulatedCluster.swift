@@ -168,7 +168,7 @@ final class SimulatedCluster {
                 "node \(node.id): \(state), doubt \(node.directory.doubt), \(node.appends.count) appends, "
                     + "\(node.jobs.count) jobs, \(node.brokers.first.map { "\($0.status().readiness)" } ?? "")"
             )
-            if let job = node.jobs.first { lines.append("  the next job: \("\(job.request)".prefix(200))") }
+            if let job = node.jobs.first { lines.append("  the next job: \(job.request.summary)") }
             guard let broker = node.brokers.first else { continue }
             let members = broker.control.members.map { "\($0.id)\($0.isLeaving ? " leaving" : "")" }
             lines.append(
