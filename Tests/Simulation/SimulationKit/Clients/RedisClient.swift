@@ -4,7 +4,7 @@ import RESP
 import RESPServer
 import Rooms
 
-/// An application that uses the features of a Redis connection: pipelines, transactions, WATCH, and commands that block.
+/// An application that uses the features of a Redis connection: pipelines, transactions, WATCH, and blocking commands.
 final class RedisClient: RESPClient {
     enum Role: CaseIterable {
         /// Sends several increments in one write.

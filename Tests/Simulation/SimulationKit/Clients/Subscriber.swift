@@ -144,7 +144,7 @@ final class Subscriber: Client {
     }
 
     /// A subscriber reaches the head of its room. A consumer also acknowledges everything, each offset once, and its
-    /// cursor must reach that offset on every replica. Acknowledgements lost in a handover are resent to the next owner.
+    /// cursor must reach that offset on every replica. Lost acknowledgements are resent to the next owner.
     override func check(in cluster: SimulatedCluster) {
         guard isStored else { return }
         let (partition, name) = (cluster.swarm.partition(of: room), Array("c\(number)".utf8))
