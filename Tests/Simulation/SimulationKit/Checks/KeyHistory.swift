@@ -92,7 +92,7 @@ package struct KeyHistory {
                 }
             }
             bits.append(word)
-            guard seen.insert(bits).inserted, steps < 50_000 else { return false }
+            guard seen.insert(bits).inserted, steps < 2_000_000 else { return false }
             // The next operation must have started before any remaining one returned.
             var horizon = Instant.distantFuture
             for index in all.indices where !done[index] { horizon = min(horizon, all[index].returned) }
@@ -108,7 +108,7 @@ package struct KeyHistory {
             return false
         }
         if search(State(), 0) { return nil }
-        if steps >= 50_000 { return nil }
+        if steps >= 2_000_000 { return nil }
         let lines = all.map { operation in
             let end = operation.isUnknown ? "?" : "\(operation.returned.nanoseconds / 1000)"
             let start = operation.invoked.nanoseconds / 1000

@@ -359,7 +359,7 @@ final class Oracle {
 
     /// Now and then compares a replica's state with the others' at the same index.
     func sample(_ node: SimulatedNode) {
-        guard cluster.sampleRandom.chance(1, in: 20) else { return }
+        guard cluster.sampleRandom.chance(1, in: 8) else { return }
         let partition = PartitionID(UInt32(cluster.sampleRandom.below(UInt64(owners.count))))
         compare(node, partition)
     }
