@@ -56,7 +56,7 @@ final class PeerMonitor {
         context.links.watch(node, waiting: nil)
         guard let peer = context.peers.disconnect(node) else { return }
         suspect(peer, silent: .zero)
-        leaderships.peerIsDown(node)
+        leaderships.expect(node)
         for replica in context.replicas.all {
             replica.owner?.streams.remove(node)
             if replica.isServing {

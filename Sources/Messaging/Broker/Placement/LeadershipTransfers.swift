@@ -11,6 +11,8 @@ final class LeadershipTransfers {
         /// fails.
         var nextReturn = Instant.zero
         var returnAttempts = 0
+        /// The preferred owner that `nextReturn` and `returnAttempts` are about.
+        var preferred: NodeID?
         /// When the leadership may next be offered to another node, while this node gives up its leaderships.
         var nextHandOver = Instant.zero
         /// The leader that told this node to take over.
@@ -123,29 +125,30 @@ final class LeadershipTransfers {
     /// The node has begun to serve a partition. `isNew` is true if another node served it before.
     func gained(_ replica: Replica, isNew: Bool) {
         if isNew {
-            rows[replica.row].returnAttempts = 0
-            rows[replica.row].nextReturn = context.now
+            let preferred = preferredOwner(of: replica)
+            prefer(preferred, for: replica)
             // The preferred owner has just given the leadership away and does not want it back soon, unless it goes
             // down and returns.
-            if let giver = rows[replica.row].giver, giver == preferredOwner(of: replica) {
+            if let giver = rows[replica.row].giver, giver == preferred {
                 rows[replica.row].nextReturn = context.now + context.settings.rebalanceInterval * 30
             }
         }
         rows[replica.row].giver = nil
     }
 
-    /// A node that went down has not given its leaderships away on purpose.
-    func peerIsDown(_ node: NodeID) {
-        for row in rows.indices where rows[row].giver == node { rows[row].giver = nil }
-        expect(node)
+    /// The node may lead again, or has gone down. In both cases, it gets its leaderships back without delay once it can
+    /// take them, including those that it is still handing over.
+    func expect(_ node: NodeID) {
+        for row in rows.indices {
+            if rows[row].giver == node { rows[row].giver = nil }
+            if rows[row].preferred == node { rows[row].nextReturn = min(rows[row].nextReturn, context.now) }
+        }
     }
 
-    /// The node may lead again, or has gone down. In both cases, it gets its leaderships back without delay once it can
-    /// take them.
-    func expect(_ node: NodeID) {
-        for replica in context.replicas.all where replica.isServing && preferredOwner(of: replica) == node {
-            rows[replica.row].nextReturn = min(rows[replica.row].nextReturn, context.now)
-        }
+    private func prefer(_ node: NodeID?, for replica: Replica) {
+        rows[replica.row].preferred = node
+        rows[replica.row].returnAttempts = 0
+        rows[replica.row].nextReturn = context.now
     }
 
     private func preferredOwner(of replica: Replica) -> NodeID? {
@@ -154,12 +157,15 @@ final class LeadershipTransfers {
     }
 
     /// Returns leaderships to preferred owners that have caught up, a few at a time.
+    ///
+    /// A leader that does not serve yet waits: it may have got the partition by a move that it has not heard of.
     func returnLeaderships() {
         guard mayLead else { return }
         var moves = 0
-        for replica in context.replicas.all
-        where replica.raft.role == .leader && moves < 4 && rows[replica.row].nextReturn <= context.now {
-            guard let preferred = preferredOwner(of: replica), preferred != context.settings.node,
+        for replica in context.replicas.all where replica.raft.role == .leader && replica.isServing && moves < 4 {
+            guard let preferred = preferredOwner(of: replica) else { continue }
+            if preferred != rows[replica.row].preferred { prefer(preferred, for: replica) }
+            guard preferred != context.settings.node, rows[replica.row].nextReturn <= context.now,
                 context.peers.contains(where: {
                     $0.id == preferred && $0.mayTakeOver && context.hasSettledIn($0)
                 }),

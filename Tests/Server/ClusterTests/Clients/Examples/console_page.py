@@ -115,6 +115,7 @@ def failover(starter):
     move = "#move-" + page.texts("td:first-child")[index][1:]
     page.press(move)
     page.submit(node="n3")
+    page.says("#toast", "is moving to n3")
     page.shows(f"tr:has({move}) .key", "n3")
 
     page.view("1", "Overview")
