@@ -79,7 +79,8 @@ extension RoomCheck {
         if record.offset > session.last {
             report.statistics.declaredGaps += 1
             report.statistics.declaredGapMessages += record.offset - session.last
-            if options.gapPolicy == .belowFloor, record.offset > floor, !isBestEffort {
+            // The final logs say nothing about the retention of an earlier epoch.
+            if options.gapPolicy == .belowFloor, epoch == finalEpoch, record.offset > floor, !isBestEffort {
                 violate(
                     .pollSkip,
                     offset: record.offset,

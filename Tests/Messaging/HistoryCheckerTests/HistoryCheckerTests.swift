@@ -103,6 +103,17 @@ struct HistoryCheckerTests {
         #expect(run.check().isValid)
     }
 
+    @Test("a gap in an earlier epoch is not held against the floor of the final one")
+    func gapInEarlierEpoch() {
+        var run = SyntheticRun(seed: 7)
+        (run.options.epochMayChange, run.options.sessionsReadToEnd) = (true, false)
+        run.options.gapPolicy = .belowFloor
+        run.history.records[run.plainReceives(room: 1, from: 25)[0]].kind = .subscribe
+        let epoch = run.history.epochs.number(of: "e2")
+        run.everyReplica(of: 1) { ($0.epoch, $0.floor, $0.entries) = (epoch, 0, []) }
+        #expect(run.check().count(of: .pollSkip) == 0)
+    }
+
     @Test("violations beyond the limit are counted but not listed")
     func violationsAreBounded() {
         var run = SyntheticRun(seed: 8)
