@@ -14,10 +14,9 @@ extension Harness {
         }
         let message = try PeerMessage(decoding: input[...])
         precondition(borrowed == message, "both decoders agree")
-        precondition(
-            (try? PeerMessage(decoding: content(of: message)[...])) == message,
-            "a message survives a round trip"
-        )
+        // The encoder leaves out what has no meaning, such as the limits of an unknown author.
+        let encoded = content(of: message)
+        precondition((try? content(of: PeerMessage(decoding: encoded[...]))) == encoded, "a round trip changes nothing")
     }
 
     private static func content(of message: PeerMessage) -> [UInt8] {
