@@ -203,6 +203,8 @@ final class KeyOwner: Owner {
         ahead?.unwritten.append((index, data))
     }
 
+    override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { command.withUnsafeBytes(KeyBatch.isWellFormed) }
+
     override func take(_ message: PublishStream) {
         guard levels.admit(message) else { return }
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that

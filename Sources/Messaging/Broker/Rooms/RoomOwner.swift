@@ -189,6 +189,8 @@ final class RoomOwner: Owner {
     /// The usual bytes of an entry that describe a publish.
     private static let publishOverhead = 20
 
+    override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { RoomEntryWriter.isWellFormed(command) }
+
     override func take(_ message: PublishStream) {
         makeSpace(for: message.commands.count)
         let (commands, limit) = (message.commands, context.settings.batchBytes)

@@ -8,11 +8,12 @@ struct InboundStreams {
         var attempt: UInt32
         var next: UInt64
         var isBroken = false
+        var isIgnored = false
     }
 
     enum Verdict {
         case taken
-        /// The message belongs to an attempt that its relay has given up, or has impossible sequence numbers.
+        /// The message belongs to an attempt that was given up or is ignored, or has impossible sequence numbers.
         case outdated
         /// Earlier commands are missing, so the relay has to send everything again.
         case refused
@@ -32,6 +33,7 @@ struct InboundStreams {
         if let known = streams[message.relay] {
             if message.attempt < known.attempt { return .outdated }
             if message.attempt == known.attempt { stream = known }
+            if stream.isIgnored { return .outdated }
             if isOwn { stream.next = max(stream.next, message.first) }
         }
         stream.isBroken = stream.isBroken || message.first != stream.next
@@ -42,6 +44,10 @@ struct InboundStreams {
 
     /// The owner has dropped the commands that it was last sent by this relay.
     mutating func interrupt(_ relay: RelayID) { streams[relay]?.isBroken = true }
+
+    /// The relay has sent a malformed command. A refusal would make it send that again immediately, so it is left to
+    /// time out instead.
+    mutating func ignoreAttempt(of relay: RelayID) { streams[relay]?.isIgnored = true }
 
     /// The attempts whose relays have to start again.
     var broken: [(relay: RelayID, attempt: UInt32, node: NodeID)] {

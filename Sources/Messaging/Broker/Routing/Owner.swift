@@ -86,6 +86,8 @@ class Owner {
     /// Gives an entry its final form, just before it is proposed. Returns what was cut off as the next entry.
     func finish(_ entry: inout [UInt8]) -> [UInt8]? { nil }
     func proposed(_ index: LogIndex, _ data: [UInt8]) {}
+    /// Whether replicas can decode a command.
+    func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { false }
     func take(_ message: PublishStream) {}
     /// Writes an entry whose only purpose is to advance the log.
     func writeEntry() {}
@@ -236,11 +238,13 @@ class Owner {
 
     final func receive(_ message: PublishStream, from node: NodeID) {
         assert(isServing, "only a serving owner accepts commands")
-        switch streams.receive(message, from: node, isOwn: node == context.settings.node) {
+        let isOwn = node == context.settings.node
+        switch streams.receive(message, from: node, isOwn: isOwn) {
         case .outdated: break
         // The relay keeps its commands until writes resume, or it learns of the new primary.
         case _ where !acceptsWrites: streams.interrupt(message.relay)
         case .refused: context.send(message.refusal(owner: context.settings.node), to: node)
+        case .taken where !isOwn && !message.commands.allSatisfy(isWellFormed): streams.ignoreAttempt(of: message.relay)
         case .taken:
             meter.count(message.commands.count, bytes: message.commands.reduce(0) { $0 + $1.count })
             take(message)

@@ -25,11 +25,12 @@ struct RawCall: IteratorProtocol {
 
     mutating func next() -> [UInt8]? { nextInPlace().map { [UInt8]($0) } }
 
-    /// Returns true at the first command or watched key of the batch that matches. Decoding errors are left to the code
-    /// that runs the batch.
+    /// Returns true at the first command or watched key of the batch that matches, and `ifMalformed` at a decoding
+    /// error.
     @inline(__always)
     static func any(
         in batch: UnsafeRawBufferPointer,
+        ifMalformed: Bool = false,
         watch: (_ database: Int, _ key: UnsafeRawBufferPointer) -> Bool = { _, _ in false },
         call matches: (inout RawCall) -> Bool
     ) -> Bool {
@@ -54,7 +55,7 @@ struct RawCall: IteratorProtocol {
                     if matches(&call) { return true }
                 }
             }
-        } catch {}
+        } catch { return ifMalformed }
         return false
     }
 }

@@ -218,6 +218,12 @@ package struct KeyBatch: Equatable, Sendable {
         try reader.expectEnd()
     }
 
+    /// Whether `init(decoding:)` would succeed. Copies no arguments.
+    package static func isWellFormed(_ bytes: UnsafeRawBufferPointer) -> Bool {
+        guard bytes.first == Kind.commands.rawValue else { return (try? KeyBatch(decoding: bytes)) != nil }
+        return !RawCall.any(in: bytes, ifMalformed: true) { call in call.count == 0 || call.transactionSize > itemsMax }
+    }
+
     /// Reads the flags and the ticket of a `.commands` batch. Its items follow.
     static func readHead(_ reader: inout ByteReader) throws(DecodeError) -> (isRESP3: Bool, ticket: UInt64) {
         let flags = try reader.readByte()

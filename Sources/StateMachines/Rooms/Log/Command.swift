@@ -115,6 +115,8 @@ package struct PublishCommand: Equatable, Sendable {
 /// Format: version u8 = 1, timestamp varint, then commands, each with a tag u8 and its fields.
 package struct RoomEntryWriter {
     package static let version: UInt8 = 1
+    /// Readers of the log reject longer names. No room has one, but a faulty node may send one.
+    private static let roomBytesMax = 1024
     package private(set) var writer: ByteWriter
     package private(set) var count = 0
     package let timestamp: Timestamp
@@ -148,6 +150,16 @@ package struct RoomEntryWriter {
     package var bytes: [UInt8] { writer.bytes }
     package var byteCount: Int { writer.count }
 
+    /// Whether replicas can decode a command of a relay's stream. One that they cannot would stop them all.
+    package static func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool {
+        command.withUnsafeBytes { raw in
+            if (try? PlainPublish(raw)) != nil { return true }
+            if RoomPart.isEncoded(in: raw) { return (try? RoomPart(decoding: raw, of: command)) != nil }
+            if RoomOperation.isEncoded(in: raw) { return (try? RoomOperation(decoding: raw)) != nil }
+            return (try? PublishCommand(decoding: raw, of: command)) != nil
+        }
+    }
+
     /// Writes a publish that arrived as number `sequence` in the stream of `relay`. The relay has seen the outcomes
     /// of all publishes below `acknowledgedBelow`.
     package mutating func publish(
@@ -165,6 +177,9 @@ package struct RoomEntryWriter {
     }
 
     package mutating func cursors(_ updates: [CursorUpdate]) {
+        let updates = updates.filter {
+            $0.room.count <= RoomEntryWriter.roomBytesMax && $0.consumer.count <= ConsumerName.limit
+        }
         count += 1
         writer.write((updates.hasDetails ? Tag.detailedCursors : .cursors).rawValue)
         updates.encode(into: &writer)
@@ -201,7 +216,7 @@ package struct RoomEntryWriter {
     package mutating func end(_ rooms: [RoomName], told: [RoomName]) {
         count += 1
         writer.write(Tag.end.rawValue)
-        for list in [told, rooms] {
+        for list in [told.filter { $0.count <= RoomEntryWriter.roomBytesMax }, rooms] {
             writer.writeVarint(UInt64(list.count))
             for room in list { writer.writeBytes(room.bytes) }
         }
