@@ -158,7 +158,15 @@ package final class NodeRestore {
             switch state {
             case .rooms(let rooms):
                 contents.rooms += rooms.roomNames.map { ($0, rooms.head(of: $0)) }
-                if logs.lacksMessages(of: rooms) { contents.incomplete.append(group) }
+                guard logs.lacksMessages(of: rooms) else { continue }
+                if let until = chain.until {
+                    let later = try logs.nextCompleteTime(after: rooms).map { UTCText.of($0 + 999) }
+                    let advice = later.map { "choose \($0) or later" } ?? "leave out --until to restore what it has"
+                    throw RestoreRefusal(
+                        "this backup lacks messages that \(group) retained at \(UTCText.of(until)): \(advice)"
+                    )
+                }
+                contents.incomplete.append(group)
             case .keys(let keys):
                 contents.waitingMessages += keys.keyspace.messages.count
                 for database in 0..<Keyspace.databaseCount {

@@ -77,6 +77,19 @@ package struct RestoredLogs<D: Disk>: Sendable {
         state.logFloor < store.retained(group: GroupID(partition: state.partition)).firstIndex
     }
 
+    /// For a state that lacks messages, returns the time of the first later one that does not. Nil if there is none.
+    package func nextCompleteTime(after state: PartitionState) throws -> Timestamp? {
+        let group = GroupID(partition: state.partition)
+        let last = min(store.retained(group: group).lastIndex, cut[group]?.index ?? 0)
+        var (state, effects) = (state, [PartitionState.Effect]())
+        try readEntries(of: group, state.applied + 1, last) { entry in
+            if entry.kind == .command { try state.apply(index: entry.index, data: entry.data, into: &effects) }
+            effects.removeAll(keepingCapacity: true)
+            return lacksMessages(of: state)
+        }
+        return lacksMessages(of: state) ? nil : state.now
+    }
+
     /// Returns the next page of the messages that a room has retained. It is empty at the end.
     package func messages(of room: RoomName, in state: PartitionState, from offset: UInt64) throws -> [Publication] {
         switch state.read(room, from: offset, limit: 4096, maxBytes: readBytes) {

@@ -64,6 +64,9 @@ final class MiniCluster {
     /// States are encoded when `encodings` are called.
     var holdsEncodings = false
     private(set) var encodings: [() -> Void] = []
+    /// Snapshots are saved when `savesHeld` are called.
+    var holdsSaves = false
+    private(set) var savesHeld: [() -> Void] = []
     /// Slow commands end with `endSlowCommands`.
     var holdsSlowCommands = false
     private var slowCommands: [() -> Void] = []
@@ -229,7 +232,8 @@ final class MiniCluster {
             read(token, of: group, from: entries[0], maxBytes: maxBytes, isWanted: Set(entries).contains)
         case .saveSnapshot(let group, let descriptor, let state):
             saves.append((id, group))
-            broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: state.encoded().count)
+            let answer = { broker.onSnapshotSaved(group: group, index: descriptor.index, bytes: state.encoded().count) }
+            if holdsSaves { savesHeld.append(answer) } else { answer() }
         case .encodeState(let group, let index, let state):
             let answer = { broker.onStateEncoded(group: group, index: index, state.encoded()) }
             if holdsEncodings { encodings.append(answer) } else { answer() }

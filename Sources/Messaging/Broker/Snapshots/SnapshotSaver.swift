@@ -24,7 +24,8 @@ final class SnapshotSaver {
     /// The version and the size of the keys at that time.
     private var savedKeyVersion: UInt64 = 0
     private var savedKeyBytes: Int
-    /// The rooms' `bytesBelowFloor` at that time.
+    /// The rooms' `logFloor` and `bytesBelowFloor` at that time.
+    private var savedFloor = LogIndex.max
     private var savedBelowFloor = 0
     /// The size of the last snapshot, and that of its keys in memory. Streams can be five times as large in a snapshot.
     private var lastSizes = (snapshot: 0, keys: 0)
@@ -179,7 +180,7 @@ final class SnapshotSaver {
         savedKeyVersion = replica.keyOwner?.withState { $0.keyspace.version } ?? 0
         savedKeyBytes = keyBytes ?? 0
         replica.roomOwner?.withState { rooms in
-            savedBelowFloor = rooms.bytesBelowFloor
+            (savedFloor, savedBelowFloor) = (rooms.logFloor, rooms.bytesBelowFloor)
             // While another thread encodes the state, the next entry has to copy its lists.
             context.hub.budget.spend((rooms.roomCount + rooms.scheduledCount) / 8, on: .cleanup)
         }
@@ -223,7 +224,8 @@ final class SnapshotSaver {
     /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer in flight.
     private func firstNeeded(behind index: LogIndex) -> LogIndex {
         let settings = context.settings
-        var below = min(replica.roomOwner?.withState { $0.logFloor } ?? .max, index + 1)
+        // The floor may have risen since, but a backup can be restored to any moment from the snapshot on.
+        var below = min(savedFloor, index + 1)
         // Followers that are a little behind catch up from the log rather than by a snapshot. Those that are active may
         // be further behind. Otherwise a slow follower that has just been filled would need one snapshot after another.
         if replica.keyOwner != nil, !isSavedToDrop { below -= min(below - 1, settings.snapshotEntries / 2) }

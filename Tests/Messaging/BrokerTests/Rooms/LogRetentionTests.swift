@@ -94,6 +94,26 @@ struct LogRetentionTests {
         #expect(fillings() == 1)
     }
 
+    @Test("the log keeps the messages that a snapshot retains, even if they are gone by the time it is saved")
+    func slowSnapshot() throws {
+        let cluster = try MiniCluster(nodes: 1, partitions: 1) { $0.snapshotEntries = 200 }
+        cluster.run(milliseconds: 1000)
+        cluster.holdsSaves = true
+        let (client, partition) = (MiniClient(cluster, on: 1), PartitionID(0))
+        func floor() throws -> LogIndex { try #require(cluster.broker(1).partitionState(partition)).logFloor }
+        func publish() {
+            client.publish("few:log", "x")
+            cluster.settle()
+        }
+        for _ in 0..<300 where cluster.savesHeld.isEmpty { publish() }
+        let (finishSaving, saved) = (try #require(cluster.savesHeld.first), try floor())
+        for _ in 0..<150 { publish() }
+        try #require(try floor() > saved)
+        finishSaving()
+        cluster.settle()
+        #expect(cluster.log(1, GroupID(partition: partition)).first?.index == saved)
+    }
+
     @Test("keys are saved again when the log has grown by their size, however many entries that is")
     func keySnapshots() throws {
         let cluster = try MiniCluster {
