@@ -25,6 +25,9 @@ final class RegionLeader {
     private var nextRecords = Instant.zero
     /// The primary's leader that offers records older than those that were copied.
     private var olderRecords: (term: Term, since: Instant)?
+    /// The term of the primary's leader whose records were last compared with this cluster's. A primary that has gone
+    /// back to older disks reuses revisions, so they only identify the records within a term.
+    private var comparedTerm: Term?
 
     init(_ context: ShardContext, _ replica: Replica, peer: RegionPeer) {
         self.context = context
@@ -60,7 +63,10 @@ final class RegionLeader {
         guard context.now >= nextHello || announced?.state != state || announced?.isDrained != isDrained else { return }
         announced = (state, isDrained)
         nextHello = context.now + context.settings.region.heartbeat
-        peer.send(.hello(peer.makeHello(isDrained: isDrained)), from: replica)
+        var hello = peer.makeHello(isDrained: isDrained)
+        // This makes the primary send its records.
+        if comparedTerm != peer.last?.term { hello.state.recordsRevision = nil }
+        peer.send(.hello(hello), from: replica)
     }
 
     // MARK: Roles
@@ -91,7 +97,7 @@ final class RegionLeader {
             return next.becoming(other.role == .promoting ? .handingOver : .primary)
         }
         if state.role == .promoting, hello.isDrained, other.peerRevision == state.revision,
-            state.recordsRevision == hello.recordsRevision
+            state.recordsRevision == hello.recordsRevision, comparedTerm == greeting.term
         {
             return next.becoming(.primary, in: state.generation + 1, isForced: false)
         }
@@ -162,8 +168,7 @@ final class RegionLeader {
 
     func copy(_ source: ClusterRecords.Change, sentIn term: Term) {
         var next = state
-        guard isIdle, next.role == .standby || next.role == .promoting, term == peer.current?.term,
-            next.recordsRevision != source.revision, !next.hasConflict
+        guard isIdle, next.role == .standby || next.role == .promoting, term == peer.current?.term, !next.hasConflict
         else { return }
         if let copied = next.recordsRevision, source.revision < copied {
             // Only a deposed leader has older records, and not for long, unless the primary has gone back in time.
@@ -172,19 +177,20 @@ final class RegionLeader {
             if context.now - since > context.settings.region.silenceLimit * 3 { noteConflict() }
             return
         }
-        // A new leader may have started on older disks, which the partitions take a moment to find out.
-        guard next.recordsRevision == nil || peer.hasSteadyLeader else { return }
         let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
         let removed = copiedRows.filter { !names.contains($0.name) }
         let rows =
             removed.map { ClusterRecords.Change.Row(name: $0.name, value: nil) }
             + source.rows.filter { RegionLeader.isCopied($0.name) && records[$0.name] != $0.value }
+        if rows.isEmpty, next.recordsRevision == source.revision { return comparedTerm = term }
+        // A new leader may have started on older disks, which the partitions take a moment to find out.
+        guard next.recordsRevision == nil || peer.hasSteadyLeader else { return }
         if !rows.isEmpty {
             let change = ClusterRecords.Change(revision: records.revision, rows: rows)
             guard records.accepts(change), case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
             else { return }
         }
-        next.recordsRevision = source.revision
+        (next.recordsRevision, comparedTerm) = (source.revision, term)
         propose(.setRegion(next))
     }
 }

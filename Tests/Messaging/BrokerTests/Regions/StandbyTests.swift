@@ -169,6 +169,31 @@ import Testing
         #expect(pair.west.broker(1).control.records[user] == [1])
     }
 
+    @Test("a switch-over keeps a user that a primary on older disks has written under a revision that was used before")
+    func reusedRevision() throws {
+        let pair = try RegionPair(westNodes: 1)
+        pair.run(2000)
+        let (control, user) = (pair.east.disk(1).filter { $0.0 == .control }, RecordPrefix.users + [1])
+        let revision = pair.east.broker(1).control.records.revision
+        func write(_ value: UInt8) -> ControlReply? {
+            pair.east.request(1, .write(.init(revision: revision, rows: [.init(name: user, value: [value])])))
+        }
+        try #require(write(1) == .accepted)
+        pair.run(2000)
+        try #require(pair.west.broker(1).control.records[user] == [1])
+        pair.cut()
+        // The partitions lose nothing, so they report no conflict.
+        try pair.east.revive(1, control + pair.east.disk(1).filter { $0.0 != .control })
+        pair.run(3000)
+        try #require(write(2) == .accepted)
+        pair.heal()
+        pair.run(1000)
+        #expect(pair.west.request(1, .region(.promote)) == .accepted)
+        pair.run(7000)
+        #expect(pair.roles == [.standby, .primary])
+        #expect(pair.west.broker(1).control.records[user] == [2])
+    }
+
     @Test(
         "clusters that do not fit both say why, and neither changes",
         arguments: ["keys.partitions", "expects", "level"]
