@@ -101,6 +101,36 @@ extension RealProcesses {
             try await run("prefix_webhook.py", ["\(port)", new, old], killing: "chat:0", sections)
         }
 
+        @Test("a webhook gets the rooms of a prefix on a node with more shards than partitions")
+        func prefixWebhookWithManyShards() async throws {
+            let receiver = try RawSocket(listeningOn: freePort())
+            defer { receiver.shutDown() }
+            let isCalled = Shared(false)
+            Thread.detachNewThread {
+                while let client = receiver.accept() {
+                    if client.receive()?.starts(with: "POST /hook ".utf8) == true { isCalled.change { $0 = true } }
+                    client.send("HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+                }
+            }
+            var options = ProcessCluster.Options()
+            // With five shards, the mesh has shard 0 to itself, so the only partition is on shard 1.
+            (options.nodes, options.partitions, options.clusterKeys) = (1, 1, "threads = 5")
+            options.sections = """
+                [[webhook]]
+                name = "lobbies"
+                url = "http://127.0.0.1:\(receiver.localPort)/hook"
+                room_prefix = "lob"
+                secret = "0123456789abcdef0123456789abcdef"
+
+                """
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                try await cluster.awaitNewestLevel()
+                try await cluster.publishOnce()
+                #expect(try await eventually(within: 60) { isCalled.value })
+            }
+        }
+
         @Test(
             "centrifuge-js in Chromium follows tables and members through a failover, and the outbox survives its page",
             .enabled(
