@@ -96,6 +96,8 @@ struct Swarm {
 
         let defaults = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
         broker = Swarm.drawBroker(&random, from: defaults)
+        // With one chunk in flight, slow links or disks would need minutes for a snapshot in tiny chunks.
+        if latency + syncTime > .milliseconds(3) { broker.snapshotChunkBytes = max(broker.snapshotChunkBytes, 1000) }
         drawKeys(&random, scenario)
         if scenario.has(.standby) { drawRegion(&random, primary) }
         if scenario.has(.lifecycle) { broker.lifecycleRoom = LifecycleCheck.room }

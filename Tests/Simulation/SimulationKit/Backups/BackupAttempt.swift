@@ -12,8 +12,8 @@ struct StoredBackup {
     let pieces: [BackupPiece]
     /// By group. They may go on after the cut.
     let references: [Oracle.Reference]
-    /// By group: from this entry on, the chain has all retained messages. A log is only held from the cut on.
-    let completeFrom: [LogIndex]
+    /// By group: whether the chain has all retained messages. That takes a source which held its log for the backup.
+    let isComplete: [Bool]
 
     var cut: ClusterCut { verified.header.cut }
     var since: UInt64? { verified.header.since }
@@ -209,7 +209,7 @@ final class BackupAttempt {
         (header.since, header.sinceTime) = (last?.verified.header.id, last?.cut.time)
         let (verifier, digest) = try (BackupVerifier(), SHA256())
         var stream = writer.header(header)
-        var completeFrom: [LogIndex] = []
+        var isComplete: [Bool] = []
         for (group, part) in plan.parts.enumerated() {
             stream += writer.group(part.content)
             for file in part.content.files {
@@ -221,8 +221,8 @@ final class BackupAttempt {
             }
             let (cut, source) = (part.content.cut, node(of: part))
             let wasHeld = holders.contains { $0.node === source && $0.life == source.life && $0.body[cut.group] != nil }
-            let inherited = part.content.after == nil ? nil : last?.completeFrom[group]
-            completeFrom.append(inherited ?? (wasHeld ? cut.index : .max))
+            let inherited = part.content.after == nil ? nil : last?.isComplete[group]
+            isComplete.append(inherited ?? wasHeld)
             if cluster.oracle.references[group].log.dropFirst(Int(cut.index) - 1).first?.term != cut.term {
                 cluster.fail("a backup ends at \(cut), which is not committed")
             }
@@ -234,7 +234,7 @@ final class BackupAttempt {
             verified: try verifier.end(),
             pieces: pieces,
             references: references,
-            completeFrom: completeFrom
+            isComplete: isComplete
         )
     }
 }

@@ -105,8 +105,8 @@ final class RestoreCheck {
                 try expect(keys.encodeSnapshot() == model.keys?.encodeSnapshot(), else: "the keys of \(id) differ")
             case .rooms(let rooms):
                 try expect(rooms.encodeSnapshot() == model.state?.encodeSnapshot(), else: "the rooms of \(id) differ")
-                // The restore warns of this.
-                if end < backup.completeFrom[group], logs.lacksMessages(of: rooms) { continue }
+                // The restore reports this.
+                if !backup.isComplete[group], logs.lacksMessages(of: rooms) { continue }
                 try readMessages(of: rooms, from: logs)
             }
         }

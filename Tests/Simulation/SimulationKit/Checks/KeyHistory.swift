@@ -59,6 +59,8 @@ package struct KeyHistory {
         }
     }
 
+    private static let mostSteps = 2_000_000
+
     package var key: String
     package var operations: [Operation] = []
 
@@ -67,7 +69,7 @@ package struct KeyHistory {
         self.operations = operations
     }
 
-    /// Describes the violation, or returns nil if the history is linearizable.
+    /// Returns nil if the history is linearizable, and otherwise says why it has not passed.
     package func violation() -> String? {
         // Unanswered reads constrain nothing.
         let all = operations.filter { !($0.isUnknown && $0.action == .get) }.sorted { $0.invoked < $1.invoked }
@@ -92,12 +94,18 @@ package struct KeyHistory {
                 }
             }
             bits.append(word)
-            guard seen.insert(bits).inserted, steps < 2_000_000 else { return false }
+            guard seen.insert(bits).inserted, steps < KeyHistory.mostSteps else { return false }
             // The next operation must have started before any remaining one returned.
             var horizon = Instant.distantFuture
             for index in all.indices where !done[index] { horizon = min(horizon, all[index].returned) }
+            var hasTriedUnknownIncrement = false
             for index in likely where !done[index] && all[index].invoked <= horizon {
                 let operation = all[index]
+                // These are interchangeable.
+                if operation.isUnknown, operation.action == .increment {
+                    if hasTriedUnknownIncrement { continue }
+                    hasTriedUnknownIncrement = true
+                }
                 guard let next = state.after(operation, by: horizon) else { continue }
                 done[index] = true
                 if search(next, count + 1) { return true }
@@ -108,13 +116,13 @@ package struct KeyHistory {
             return false
         }
         if search(State(), 0) { return nil }
-        if steps >= 2_000_000 { return nil }
+        let verdict = steps < KeyHistory.mostSteps ? "is not linearizable" : "has too many possible orders to judge"
         let lines = all.map { operation in
             let end = operation.isUnknown ? "?" : "\(operation.returned.nanoseconds / 1000)"
             let start = operation.invoked.nanoseconds / 1000
             return "  client \(operation.client) \(operation.action) \(start)...\(end) us = "
                 + (operation.result.map(String.init) ?? "?")
         }
-        return "\(key) is not linearizable, \(deepest) of \(all.count) explained:\n" + lines.joined(separator: "\n")
+        return "\(key) \(verdict), \(deepest) of \(all.count) explained:\n" + lines.joined(separator: "\n")
     }
 }
