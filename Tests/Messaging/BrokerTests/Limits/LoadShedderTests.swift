@@ -105,6 +105,18 @@ import Testing
         #expect(!Model([.normal]).shedder.isEnabled)
     }
 
+    @Test("a tight backlog rejects only low priority, whose clients are paused sooner if the event loop is busy")
+    func rejections() {
+        for (pressure, limit) in [(Pressure.calm, 128), (.mild, 8)] {
+            let shedder = Model().shedder
+            shedder.tick(at: .zero, loopPressure: pressure, isBacklogTight: true)
+            let admissions = (0..<200).map { _ in shedder.admit(RoomName("low"), bytes: 1) }
+            let firstPaused = admissions.firstIndex { $0.mustPause }
+            #expect(firstPaused == limit - 1)
+            #expect(!shedder.admit(RoomName("normal"), bytes: 1).isRejected && shedder.rejected == 200)
+        }
+    }
+
     @Test("a stall or a burst is no pressure, but a standing queue is")
     func gauge() {
         func pressures(_ samples: [PressureGauge.Sample]) -> [Pressure] {

@@ -75,6 +75,27 @@ struct HistoryReadTests {
         for client in clients { #expect(client.received["long:a"]?.map(\.offset) == (1...20).map { UInt64($0) }) }
     }
 
+    @Test("messages past their retention time are read for the cursor that holds them, and for nobody else")
+    func held() throws {
+        let cluster = try cluster()
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
+        cluster.run(milliseconds: 3000)
+        var options = SubscribeOptions(ackWindow: 10, consumer: [1])
+        options.backlogLimit = 20_000
+        let client = MiniClient(cluster, on: 1)
+        client.subscribe("a", options)
+        cluster.run(milliseconds: 200)
+        client.unsubscribe("a")
+        for text in ["1", "2"] { client.publish("a", text) }
+        cluster.run(milliseconds: 1000)
+        client.subscribe("a", options)
+        let plain = client.history("a", limit: 10)
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["a"]?.map(\.text) == ["1", "2"])
+        #expect(offsets(client, plain) == [])
+    }
+
     /// Gives each room `count` messages, each in an entry of its own, with 20 kB of another room after every round.
     private func spread(_ count: Int, over rooms: [String], _ cluster: MiniCluster) {
         let publisher = MiniClient(cluster, on: 1)

@@ -1,0 +1,65 @@
+import Broker
+import PeerProtocol
+import Primitives
+import Raft
+import TestKit
+import Testing
+
+/// Node 1 has a damaged replica, and gets its snapshot one byte at a time.
+@Suite(.ownThread(nice: 5)) final class SnapshotTransferTests {
+    private let cluster: MiniCluster
+    /// The chunks that were sent. None arrives by itself.
+    private var chunks: [(from: NodeID, message: PeerMessage)] = []
+
+    private var begun: UInt64 { (1...3).map { cluster.broker($0).counters.snapshotsSent }.reduce(0, +) }
+    private var installed: UInt64 { cluster.broker(1).counters.snapshotsInstalled }
+
+    init() throws {
+        let damaged = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
+        cluster = try MiniCluster(restored: [(GroupID(partition: PartitionID(0)), damaged)]) {
+            ($0.snapshotChunkBytes, $0.transferRate) = (1, 1000)
+        }
+        cluster.isLost = { [unowned self] from, _, message in
+            guard case .snapshotChunk = message else { return false }
+            chunks.append((from, message))
+            return true
+        }
+        for _ in 0..<500 where chunks.isEmpty { cluster.run(milliseconds: 10) }
+    }
+
+    private func deliverChunk() throws {
+        let (sender, message) = try #require(chunks.last)
+        cluster.broker(1).onPeerMessage(from: sender, message)
+        cluster.settle()
+    }
+
+    private func finish() {
+        cluster.heal()
+        for _ in 0..<100 where installed == 0 { cluster.run(milliseconds: 100) }
+    }
+
+    @Test("a transfer keeps to its rate, and may take longer than its timeout while it makes progress")
+    func slow() throws {
+        try deliverChunk()
+        #expect(chunks.count == 1)
+        for _ in 1...2 {
+            cluster.run(milliseconds: 6000)
+            try deliverChunk()
+        }
+        #expect(chunks.count == 4)
+        cluster.run(milliseconds: 100)
+        cluster.heal()
+        try deliverChunk()
+        finish()
+        #expect([begun, installed] == [1, 1])
+    }
+
+    @Test("a transfer whose chunk is lost starts over after its timeout")
+    func stalled() throws {
+        try deliverChunk()
+        cluster.run(milliseconds: 9000)
+        #expect(chunks.count == 2)
+        finish()
+        #expect(begun > 1 && installed > 0)
+    }
+}

@@ -1,0 +1,124 @@
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+/// What a hub reads and delivers for one session, step by step.
+@Suite struct HubDeliveryTests {
+    private let consumer = SubscribeOptions(ackWindow: 2, consumer: [1])
+
+    @Test("a subscription starts where its options say, and is told what is missing")
+    func starts() {
+        func after(_ offset: UInt64?, epoch: UInt64 = 5, latestOnly: Bool = false) -> SubscribeOptions {
+            var options = SubscribeOptions(recover: offset.map { Position(epoch: epoch, offset: $0) })
+            options.latestOnly = latestOnly
+            return options
+        }
+        let anew = "started after 2 [3, 4, 5] with epoch gap 1...2"
+        let latest = "recovered after 4 [5]"
+        let cases: [(SubscribeOptions, String)] = [
+            (after(nil), "started after 5 []"),
+            (SubscribeOptions(fromBeginning: true), "read 1000 from 1; started after 2 [3, 4, 5]"),
+            (SubscribeOptions(fromBeginning: true, ackWindow: 2), "read 1000 from 1; started after 2 [3, 4]"),
+            (after(1), "read 1000 from 2; started after 2 [3, 4, 5] with trimmed gap 2...2"),
+            (after(2), "read 1000 from 3; recovered after 2 [3, 4, 5]"),
+            (after(5), "recovered after 5 []"),
+            (after(6), "read 1000 from 7 with quorum; read 1000 from 1 with quorum; \(anew)"),
+            (after(5, epoch: 4), "read 1000 from 1; \(anew)"),
+            (after(nil, latestOnly: true), "read 1000 from 5; \(latest)"),
+            (after(5, epoch: 4, latestOnly: true), "read 1000 from 5; \(latest)"),
+            (after(5, latestOnly: true), "recovered after 5 []"),
+            (after(6, latestOnly: true), "read 1000 from 7 with quorum; read 1000 from 5 with quorum; \(latest)"),
+        ]
+        for (options, expected) in cases {
+            let scene = HubScene()
+            scene.subscribe(options)
+            scene.answerReads()
+            scene.expect(expected)
+        }
+    }
+
+    @Test("a failed first read refuses a subscription with a definite error, unless it has no timeout")
+    func failedStart() {
+        let cases: [(SubscribeOptions.Timeout, RequestError, String)] = [
+            (.usual, .timeout, "noQuorum; unregister"), (.usual, .busy, "busy; unregister"),
+            (.endless, .timeout, "read 1000 from 1"),
+        ]
+        for (timeout, error, expected) in cases {
+            let scene = HubScene()
+            scene.subscribe(SubscribeOptions(fromBeginning: true, timeout: timeout))
+            scene.expect("read 1000 from 1")
+            scene.answerRead(failure: error)
+            scene.wait(milliseconds: 10)
+            scene.expect(expected)
+        }
+    }
+
+    @Test("a new cursor is sent again until it is stored or the subscription times out", arguments: [true, false])
+    func newCursor(isStored: Bool) {
+        let scene = HubScene()
+        scene.subscribe(consumer)
+        scene.answerReads()
+        scene.expect("look up with quorum; urgent cursor 5; look up with quorum")
+        scene.wait(milliseconds: 9999)
+        scene.answerRead(cursor: isStored ? 5 : nil)
+        scene.wait(milliseconds: 1)
+        scene.expect(
+            "urgent cursor 5; look up with quorum; \(isStored ? "started after 5 []" : "noQuorum; unregister")"
+        )
+    }
+
+    @Test("acknowledgements open the window and go to each new owner, and a failed read is retried")
+    func acknowledgements() throws {
+        let scene = HubScene()
+        var options = consumer
+        options.maxAttempts = 3
+        scene.subscribe(options)
+        scene.answerRead(cursor: 5)
+        scene.expect("look up with quorum; recovered after 5 []")
+        scene.head.next = 9
+        scene.deliver(6..<9)
+        scene.expect("messages [6, 7]")
+        let position = Position(epoch: 5, offset: 6)
+        for _ in 1...2 { try scene.hub.acknowledge(scene.session, room: scene.room, position: position) }
+        scene.answerRead(failure: .timeout)
+        scene.expect("cursor 6; urgent cursor 6; read 1 from 8")
+        scene.wait(milliseconds: 10)
+        scene.answerRead()
+        scene.expect("read 1 from 8; messages [8]")
+        for epoch: UInt64 in [4, 5] { scene.hub.receive(.resumed(scene.room, epoch: epoch, next: 9)) }
+        scene.expect("cursor 6")
+    }
+
+    @Test("repeats and other epochs are ignored, and each gap is announced and counted")
+    func gaps() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.deliver(4..<7)
+        scene.deliver(7..<8, epoch: 4)
+        scene.deliver(9..<10)
+        scene.hub.receive(.resumed(scene.room, epoch: 5, next: 12))
+        scene.expect("started after 5 []; broadcast 6; trimmed gap 7...8; broadcast 9; trimmed gap 10...11")
+        scene.hub.pause(scene.session, 0, nextOffset: 12)
+        scene.deliver(12..<14)
+        scene.head = RoomHead(epoch: 5, first: 13, next: 14)
+        scene.wait(milliseconds: 10)
+        scene.hub.sessionWritable(scene.session)
+        scene.answerRead()
+        scene.deliver(14..<15)
+        scene.expect("read 1000 from 12; trimmed gap 12...12; messages [13]; broadcast 14")
+        #expect(scene.hub.gapsAnnounced == 3)
+    }
+
+    @Test("a client that has to resubscribe keeps its position for a minute", arguments: [false, true])
+    func renewal(isLate: Bool) {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.hub.receive(.roomRestarted(scene.room, newAfter: Position(epoch: 5, offset: 3)))
+        scene.wait(milliseconds: isLate ? 60_000 : 59_999)
+        scene.expect("started after 5 []; resubscribe; unregister")
+        scene.subscribe()
+        scene.answerReads()
+        scene.expect(isLate ? "started after 5 []" : "read 1000 from 4; started after 3 [4, 5]")
+    }
+}

@@ -1,0 +1,117 @@
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+/// How a hub refuses, delays and gives up requests.
+@Suite struct HubRequestTests {
+    private let bestEffort = RoomName("be:a")
+    private let body = MessageBody(payload: [1]).encoded()[...]
+
+    @Test("a query to all partitions is answered once: after the last reply, or with the first error")
+    func queries() {
+        let scene = HubScene(partitions: 3)
+        for _ in 1...2 { scene.hub.channels(scene.token, query: .names(nil)) }
+        for _ in 1...3 { scene.answerQuestion(.failure(.timeout)) }
+        for _ in 1...2 { scene.answerQuestion(.success(.names([]))) }
+        scene.expect("6 × query; timeout")
+        scene.answerQuestion(.success(.names([])))
+        scene.hub.channels(scene.token, query: .counts([]))
+        scene.expect("2 × ok")
+    }
+
+    @Test("requests for pages wait for a place in the window, and fail together with one that was sent")
+    func pages() {
+        let scene = HubScene()
+        scene.hub.supportsOperations = true
+        func ask(_ limits: ClosedRange<Int>) {
+            for limit in limits { scene.hub.table(scene.token, query: TableQuery(room: scene.room, limit: limit)) }
+        }
+        ask(11...30)
+        scene.answerQuestion(.success(.table(TablePage(position: Position(epoch: 5, offset: 5), count: 0))))
+        scene.answerQuestion(.failure(.timeout))
+        ask(31...32)
+        scene.expect("16 × query; ok; query; 4 × timeout; query")
+    }
+
+    @Test("a pattern starts once all owners know it or its time is up, and its last subscriber frees its place")
+    func patterns() {
+        let scene = HubScene(partitions: 2) { $0.maxPatterns = 1 }
+        for isOwnerSilent in [false, true] {
+            _ = scene.hub.subscribePattern(scene.token, pattern: Glob([1]))
+            scene.hub.flushPatterns()
+            scene.answerQuestion()
+            scene.wait(milliseconds: 9999)
+            scene.expect("2 × patterns [\(isOwnerSilent ? 2 : 1)]")
+            if isOwnerSilent { scene.wait(milliseconds: 1) } else { scene.answerQuestion() }
+            scene.expect("ok")
+        }
+        scene.answerQuestion()
+        for expected in ["2 × patterns [1]", "2 × patterns [0, 1]"] {
+            scene.hub.unsubscribePattern(Glob([1]))
+            _ = scene.hub.subscribePattern(scene.token, pattern: Glob([2]))
+            scene.hub.flushPatterns()
+            scene.expect(expected)
+        }
+    }
+
+    @Test("best-effort publishes are answered in order, when the backlog clears or the oldest has waited 200 ms")
+    func pacing() {
+        let scene = HubScene()
+        func publish() { scene.hub.publish(scene.token, room: bestEffort, body: body) }
+        scene.hub.backlog = Backlog(limit: Backlog.Amount(commands: 10, bytes: 1000))
+        scene.hub.backlog.replace(Backlog.Amount(), with: Backlog.Amount(commands: 5))
+        for milliseconds: UInt64 in [150, 49] {
+            publish()
+            scene.wait(milliseconds: milliseconds)
+        }
+        scene.expect("2 × announce")
+        scene.wait(milliseconds: 1)
+        scene.expect("2 × ok")
+        publish()
+        scene.hub.backlog.replace(Backlog.Amount(commands: 1), with: Backlog.Amount())
+        publish()
+        scene.expect("2 × announce")
+        scene.wait(milliseconds: 1)
+        publish()
+        scene.hub.backlog.replace(Backlog.Amount(), with: Backlog.Amount(bytes: 1000))
+        publish()
+        scene.expect("3 × ok; busy; announce")
+    }
+
+    @Test("each threshold of the backlog is reached by commands alone, and by bytes alone")
+    func thresholds() {
+        let cases: [(commands: Int, bytes: Int, isReached: (Hub) -> Bool)] = [
+            (2, 8, { $0.isBackedUp(for: .low) }), (50, 250, { $0.isBackedUp }),
+            (50, 500, { $0.isBackedUp(for: .critical) }), (75, 750, { $0.backlog.isTight }),
+            (100, 1000, { $0.backlog.isFull }), (125, 1250, { !$0.backlog.hasReserve }),
+            (65_636, 33_555_432, { $0.backlog.isOverdrawn }),
+        ]
+        let hub = HubScene().hub
+        hub.backlog = Backlog(limit: Backlog.Amount(commands: 100, bytes: 1000))
+        for (commands, bytes, isReached) in cases {
+            let amounts: [(Int, Int)] = [(commands - 1, bytes - 1), (commands, 0), (0, bytes)]
+            let reached: [Bool] = amounts.map {
+                hub.backlog.replace(hub.backlog.total, with: Backlog.Amount(commands: $0.0, bytes: $0.1))
+                return isReached(hub)
+            }
+            #expect(reached == [false, true, true], "\(commands) commands, \(bytes) bytes")
+        }
+    }
+
+    @Test("while it is unknown where the rooms are, reads wait until they time out, and counted publishes fail")
+    func undecidedRoute() {
+        let scene = HubScene()
+        scene.hub.follow(.undecided)
+        scene.hub.publishCounted(scene.token, room: scene.room, body: body)
+        scene.hub.publish(scene.token, room: bestEffort, body: body)
+        for milliseconds: UInt64 in [5000, 4999] {
+            scene.hub.history(scene.token, room: scene.room, since: nil, limit: 0, reverse: false)
+            scene.wait(milliseconds: milliseconds)
+        }
+        scene.expect("noQuorum; ok; announce")
+        scene.wait(milliseconds: 1)
+        scene.hub.follow(.cluster)
+        scene.expect("noQuorum; look up with quorum")
+    }
+}
