@@ -12,8 +12,10 @@ extension LogStore {
             if present.contains("groups") {
                 // The folder itself stays, because a log without it may not open.
                 for group in try disk.list(directory.groups) { try disk.removeAll(in: "\(directory.groups)/\(group)") }
+                try disk.synchronizeDirectory(directory.groups)
             }
             if present.contains("wal") { try disk.removeAll(in: directory.wal) }
+            try disk.synchronizeDirectory(root)
             for name in try disk.list(directory.meta) where name != marker {
                 try disk.remove("\(directory.meta)/\(name)")
             }
