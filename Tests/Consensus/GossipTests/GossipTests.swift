@@ -1,6 +1,7 @@
 import Admin
 import Cluster
 import EventLoops
+import Glibc
 import Locks
 import Primitives
 import SWIM
@@ -165,6 +166,37 @@ import Testing
             #expect(try await nodes[2].statistics().datagramsUnsent > 0)
             #expect(try await nodes[0].onLoop { $0.node.member(c)?.state.isLive } == true)
         }
+    }
+
+    @Test(
+        "a stream without an answer has failed if it is reset or times out, but not if the peer closes it",
+        arguments: ["close", "reset", "silence"]
+    )
+    func unanswered(ending: String) async throws {
+        let seed = try RawSocket(listeningOn: 0)
+        seed.set(SO_RCVTIMEO, to: timeval(tv_sec: 60, tv_usec: 0))
+        var settings = GossipSettings()
+        settings.streamTimeout = ending == "silence" ? .milliseconds(100) : .seconds(600)
+        let node = try TestGossip("a", port: freePorts(1)[0], settings: settings)
+        try await node.start(seeds: ["127.0.0.1:\(seed.localPort)"])
+        if ending == "close" {
+            let stream = try #require(seed.accept())
+            stream.finish()
+            // Returns when the node has closed its side, too.
+            _ = stream.receiveAll()
+            #expect(try await node.statistics().streamsFailed == 0)
+        } else {
+            let hasFailed = try await eventually(within: 60) {
+                // A child process of another test may inherit a socket and keep it open, so each attempt is reset.
+                if ending == "reset", let stream = seed.accept(), stream.receive() != nil {
+                    stream.set(SO_LINGER, to: linger(l_onoff: 1, l_linger: 0))
+                }
+                return try await node.counters().streamFailures > 0
+            }
+            #expect(hasFailed)
+        }
+        try await node.stop()
+        withExtendedLifetime(seed) {}
     }
 
     @Test("a UDP socket that broke is opened again")

@@ -18,9 +18,13 @@ struct Partition {
     mutating func entry(_ fill: (inout RoomEntryWriter) -> Void) throws {
         var batch = RoomEntryWriter(timestamp: now)
         fill(&batch)
+        try append(batch.bytes)
+    }
+
+    mutating func append(_ data: [UInt8]) throws {
         let index = LogIndex(log.count + 1)
-        log.append(Entry(term: 1, index: index, data: batch.bytes))
-        try state.apply(index: index, data: batch.bytes, into: &effects)
+        log.append(Entry(term: 1, index: index, data: data))
+        try state.apply(index: index, data: data, into: &effects)
     }
 
     @discardableResult

@@ -70,6 +70,57 @@ private func newPartition(
         #expect(partition.state.roomCount == 0)
     }
 
+    @Test("a cursor keeps its room for a week, or for the room's retention if that is longer")
+    func cursorLifetime() throws {
+        for (room, days): (String, UInt64) in [("short", 7), ("long:a", 30)] {
+            var partition = try newPartition()
+            let position = Position(epoch: partition.head(room).epoch, offset: 0)
+            try partition.entry { $0.cursors([CursorUpdate(room: RoomName(room), consumer: [7], position: position)]) }
+            partition.now += days * 86_400_000
+            #expect(try partition.end([room]) == 0, "\(room)")
+            partition.now += 1
+            #expect(try partition.end([room]) == 1, "\(room)")
+        }
+    }
+
+    @Test("the owner learns which rooms have expired or are vacant, and when the partition is crowded")
+    func candidates() throws {
+        var partition = try newPartition(limits: RoomLimits(roomsPerPartition: 4))
+        let (a, b, c) = (RoomName("a"), RoomName("b"), RoomName("c"))
+        let due = partition.now + 10_001
+        for room in ["a", "b"] { try partition.publish(room, ["1"]) }
+        #expect(!partition.state.isCrowded)
+        partition.now += 5000
+        try partition.publish("c", ["1"])
+        let state = partition.state
+        #expect(state.isCrowded)
+        #expect([due - 1, due].map(state.isHousekeepingDue) == [false, true])
+        #expect([due - 1, due].map { Set(state.overdueRooms(at: $0, limit: 9)) } == [[], [a, b]])
+        #expect([1, 9].map { state.expiredSlots(at: due, limit: $0).units } == [1, 2])
+
+        partition.now = due
+        try partition.entry { $0.expire(slots: state.expiredSlots(at: due, limit: 9).slots) }
+        for room in [a, c] { partition.state.delayVacancy(of: room, until: due + 1) }
+        let vacant = [due - 1, due, due + 1].map { Set(partition.state.vacantRooms(since: $0, limit: 9)) }
+        #expect(vacant == [[], [b], [a, b]])
+        #expect([a, c, RoomName("none")].map(partition.state.isVacant) == [true, false, true])
+        #expect(throws: DecodeError.self) { try partition.entry { $0.expire(slots: [3]) } }
+    }
+
+    @Test("the epoch of a room that does not exist is forgotten unless the owner names it again")
+    func forgottenEpoch() throws {
+        var partition = try newPartition()
+        let told = partition.head("told").epoch
+        _ = try partition.end([], told: ["told"])
+        for era in 1...PartitionState.erasKept + 1 {
+            try partition.publish("order", ["1"])
+            partition.now += 10_001
+            _ = try partition.end(["order"])
+            let isKept = partition.head("told").epoch == told
+            #expect(isKept == (era <= PartitionState.erasKept), "era \(era)")
+        }
+    }
+
     @Test("an empty room with a subscriber keeps its epoch while thousands of others come and go")
     func subscribedEmptyRoom() throws {
         var partition = try newPartition()

@@ -110,12 +110,37 @@ import Testing
         #expect(coverage.verdict(on: 400) == .tooEarly(600))
     }
 
-    @Test("the entries of an abandoned snapshot have no time")
-    func abandonedSnapshot() throws {
+    @Test(
+        "the entries of a snapshot that is abandoned, also by a promotion, have no time, and later ones do",
+        arguments: [CopyCommand.abortLoad, .activate(revision: 2, generation: 2, epochSeed: 9)]
+    )
+    func abandonedSnapshot(end: CopyCommand) throws {
         let loading = Array(try Self.load(at: 800).dropLast())
-        let rest = [Self.write(at: 700), CopyCommand.abortLoad.encoded, Self.write(at: 200)]
+        let rest = [Self.write(at: 700), end.encoded, Self.write(at: 200)]
         let timeline = Self.timeline(loading + rest)
         #expect(timeline.newest == 200 && timeline.floor == 0)
+    }
+
+    @Test("a snapshot of rooms has its time after the partition's number, and one that is cut short hides all times")
+    func snapshotOfRooms() {
+        let floors = [4, 3].map { (count: Int) -> Timestamp in
+            var timeline = PartitionTimeline(hasRooms: true)
+            timeline.add(snapshot: Array([1, 3, 7, 100].prefix(count)))
+            timeline.endSnapshot()
+            return timeline.floor
+        }
+        #expect(floors == [100, .max])
+    }
+
+    @Test("the primary's snapshot may still be arriving when the standby takes one of its own")
+    func snapshotWhileLoading() throws {
+        var (copy, writer) = (CopyState(), ByteWriter())
+        _ = try copy.step(index: 1, data: CopyCommand.seal(revision: 1, generation: 1, isHandOver: false).encoded)
+        _ = try copy.step(index: 2, data: CopyCommand.beginLoad(after: SourcePosition()).encoded)
+        copy.encode(into: &writer)
+        writer.writeVarints(1, 7, 500)
+        let timeline = Self.timeline([Self.write(at: 900)], snapshot: writer.bytes)
+        #expect(timeline.isLoading && timeline.newest == 500)
     }
 
     @Test("a snapshot that began in an earlier backup hides the times up to this one")

@@ -87,6 +87,17 @@ import Testing
         #expect(Self.kept(Array(rows.prefix(2)), BackupRetention(newest: 24, days: 7)) == [1, 2])
     }
 
+    @Test("a catalog is in the order of the log, and its chains end at another cluster's backup")
+    func catalog() {
+        var rows = Self.rows(6, chain: 3)
+        for (row, name) in ["f", "e", "d", "c", "a", "b"].enumerated() { rows[row].name = name }
+        rows[3].header.clusterID = "other"
+        for row in 4...5 { rows[row].header.cut.groups = [GroupCut(group: .control, index: 1, term: 2)] }
+        let catalog = BackupCatalog(rows.reversed())
+        #expect(catalog.rows == rows)
+        #expect(catalog.chains.map { $0.map(\.name).joined() } == ["fed", "ab"])
+    }
+
     @Test("the chain of a kept backup is kept too")
     func chains() {
         let rows = Self.rows(12, chain: 5)

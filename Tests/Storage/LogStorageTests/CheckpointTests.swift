@@ -79,6 +79,39 @@ import Testing
         }
     }
 
+    @Test("the writer's checkpoint has everything that was appended, or fails if the disk is full")
+    func ofWriter() async throws {
+        let disk = SimulatedDisk()
+        let (store, _) = try openStore(disk)
+        try SegmentTests.fill(store, 1, 6)
+        disk.faults.capacity = disk.usedBytes
+        let writer = LogWriter(store: store, onFailure: { Issue.record("\($0)") })
+        defer { writer.stop() }
+        func checkpoint(to folder: String) async throws -> Checkpoint {
+            try await WriterTests.answer { writer.checkpoint(to: folder, completion: $0) }
+        }
+        await #expect(throws: StorageError.self) { try await checkpoint(to: "full") }
+        disk.faults.capacity = nil
+        #expect(try await checkpoint(to: "copy").groups.map(\.last) == [6])
+    }
+
+    @Test("the sizes of ranges of entries add up to their segments, and an adopted log survives a power cut")
+    func sizesAndDurability() throws {
+        let disk = SimulatedDisk()
+        let store = try Self.source(disk)
+        let row = try #require(try store.checkpoint(to: "copy").groups.first)
+        let total = row.files.filter { $0.kind == .segment }.map(\.bytes).reduce(0, +)
+        let ranges: [Range<LogIndex>] = [1..<101, 1..<50, 50..<101, 101..<200]
+        let sizes = ranges.map { store.bytes(of: group(1), in: $0) }
+        #expect(sizes == [total, sizes[1], total - sizes[1], 0])
+
+        let (other, _) = try Store.open(disk: disk, directory: "other", settings: smallSettings(), seed: 9)
+        try other.adopt(group: group(1), incarnation: row.incarnation, from: "copy")
+        disk.crash(keeping: .nothing)
+        let (again, _) = try Store.open(disk: disk, directory: "other", settings: smallSettings(), seed: 10)
+        #expect(try again.readAll(group(1)) == sampleEntries(group(1), 1...100))
+    }
+
     @Test("a damaged file is not adopted")
     func damaged() throws {
         let disk = SimulatedDisk()

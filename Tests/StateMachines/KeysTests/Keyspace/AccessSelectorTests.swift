@@ -35,6 +35,8 @@ struct AccessSelectorTests {
             ("+object|encoding ~*", "object encoding a", nil), ("+@all -object ~*", "object freq a", .command),
             ("+sort ~a ~b", "sort a store c", .key(at: 3)), ("+eval ~a", "eval x 1 b", .key(at: 3)),
             ("+get|a ~*", "get a", nil), ("+get|a ~*", "get b", .command),
+            ("+get|a -get ~*", "get a", .command), ("+get|a -@read ~*", "get a", .command),
+            ("+get|a -@all ~*", "get a", .command), ("+get|a +get|b ~*", "get A", nil),
         ] as [(String, String, AccessRefusal?)]
     )
     func calls(_ rules: String, _ call: String, _ expected: AccessRefusal?) throws {

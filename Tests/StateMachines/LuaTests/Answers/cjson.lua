@@ -258,3 +258,12 @@ return cjson.encode({2, 3, 4, 5, 6, [12] = 1}), pcall(cjson.encode, {2, 3, 4, 5,
 
 return cjson.decode('"\\ud800\\ue000"')
 --> false "user_script:1: Expected value but found invalid unicode escape code at character 2"
+
+return cjson.decode('\t{\r\n"a" :\t[false,\r\n0xaF]\n}\r\n'), pcall(cjson.decode, '\f1')
+--> true {["a"]={[1]=false [2]=175}} false "Expected value but found invalid token at character 1"
+
+return cjson.decode('1 {')
+--> false "user_script:1: Expected the end but found T_OBJ_BEGIN at character 3"
+
+return cjson.decode('[:')
+--> false "user_script:1: Expected value but found T_COLON at character 2"
