@@ -116,10 +116,10 @@ final class ModelNode {
     private var now = Instant(nanoseconds: 1_000_000_000)
     private var wall: Timestamp
 
-    init(_ name: String, room: String = "r", wall: Timestamp = 1000) {
+    init(_ name: String, room: String = "r", wall: Timestamp = 1000, retention: UInt64 = 0) {
         var settings = BackplaneSettings()
         settings.node = name
-        settings.namespaces = NamespaceTable([NamespacePolicy(deliveryClass: .guaranteed, retentionCount: 100)])
+        settings.namespaces = NamespaceTable([NamespacePolicy(retentionCount: 100, retentionMilliseconds: retention)])
         core = Backplane(settings: settings, now: now, wall: wall)
         self.room = RoomName(room)
         self.wall = wall

@@ -48,6 +48,13 @@ import Testing
             (.batch, #"{"commands":[{"publish":{},"history":{}}]}"#, "commands[0]: a command must have exactly one"),
             (.batch, #"{"commands":[{"batch":{}}]}"#, #"commands[0]: unknown field "batch": there are publish, "#),
             (.batch, #"{"commands":[{"history":{"channel":"a"}},{"publish":{}}]}"#, "commands[1].publish: channel is"),
+            (.presenceStats, "{}", "channel is missing"),
+            (.subscribe, #"{"user":"a","channel":"a","override":{"presence":true}}"#, "override is not supported"),
+            (.refresh, #"{"user":"a","expire_at":1800000000000}"#, "expire_at must be a number of seconds"),
+            (.refresh, #"{"expired":true}"#, "whose connections?"), (.report, "{}", "whose connections?"),
+            (.disconnect, #"{"user":"a","disconnect":{"code":5000}}"#, "disconnect must be"),
+            (.connections, #"{"limit":10001}"#, "limit must be a whole number up to 10000"),
+            (.connections, #"{"cursor":"a","sort":"lag"}"#, "a cursor lists connections by id"),
         ]
     )
     func refusals(_ method: ServerMethod, _ body: String, _ start: String) {
@@ -67,5 +74,14 @@ import Testing
         #expect(batch(#"{"presence_stats":{"channel":"a"}}"#, 1001).hasPrefix("commands must be a list of at most"))
         #expect(batch(#"{"history":{"channel":"a"}}"#, 32).isEmpty)
         #expect(batch(#"{"presence":{"channel":"a"}}"#, 33).hasPrefix("a batch may have at most 32 commands"))
+    }
+
+    @Test("null clears a member's data, and so does leaving it out")
+    func memberData() throws {
+        for (member, data) in [(#","data":null"#, ""), ("", ""), (#","data":"null""#, #""null""#)] {
+            let body = slice(#"{"channel":"a"\#(member)}"#)
+            let call = try ServerAPI.decodeMemberData(body, limits: ClientProtocolLimits())
+            #expect(call == (slice("a"), slice(data)))
+        }
     }
 }

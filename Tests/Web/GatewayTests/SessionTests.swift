@@ -10,7 +10,7 @@ import WebSocket
 /// Sessions without sockets: the test is the event loop and the kernel.
 @Suite struct SessionTests {
     /// A fake event loop for one client edge.
-    private final class Loop: EdgeLoop {
+    final class Loop: EdgeLoop {
         var now = Instant(nanoseconds: 1_000_000_000)
         var wall: Timestamp { 1_700_000_000_000 + now.nanoseconds / 1_000_000 }
         func needsSettling() {}
@@ -22,7 +22,7 @@ import WebSocket
     }
 
     /// A connection whose peer never reads. Like a socket's stream it alone keeps its handler alive.
-    private final class Stream: ByteStreamOutput {
+    final class Stream: ByteStreamOutput {
         var handler: (any ByteStreamHandler)?
         var bytesNeeded = 1
         var queuedBytes = 0
@@ -32,6 +32,7 @@ import WebSocket
         var hasFailedWrite = false
         var isClosed: Bool { handler == nil }
         var last: [UInt8] = []
+        private var unseen: [UInt8] = []
         var onFlush = {}
         let highWater: Int
 
@@ -46,7 +47,14 @@ import WebSocket
             let wasWritable = queuedBytes <= highWater
             queuedBytes += bytes.count
             last = bytes
+            unseen += bytes
             if wasWritable, queuedBytes > highWater { handler?.writabilityChanged(false) }
+        }
+
+        /// What was written since the last call.
+        func takeText() -> String {
+            defer { unseen = [] }
+            return String(decoding: unseen, as: UTF8.self)
         }
 
         func peerHasReadAll() {
@@ -69,12 +77,12 @@ import WebSocket
     }
 
     /// Serves all hooks, and answers when the test says so.
-    private final class Backend: BackendHook {
+    final class Backend: BackendHook {
         var calls: [(HookBackends.Answer) -> Void] = []
         func call(_ request: HookRequest, _ done: @escaping (HookBackends.Answer) -> Void) { calls.append(done) }
     }
 
-    private struct Node {
+    struct Node {
         let loop = Loop()
         let broker = FakeBroker()
         let backend = Backend()
@@ -160,16 +168,18 @@ import WebSocket
         }
     }
 
-    private static let upgrade: [UInt8] = {
+    private static let upgrade = upgrade(to: "/connection/websocket")
+
+    private static func upgrade(to target: String) -> [UInt8] {
         var request: [UInt8] = []
         _ = ClientHandshake.appendRequest(
             host: "test",
-            target: "/connection/websocket",
+            target: target,
             nonce: Array(repeating: 1, count: 16),
             to: &request
         )
         return request
-    }()
+    }
 
     private static func frame(_ kind: Opcode, _ text: String, isFinal: Bool = true) -> [UInt8] {
         var frame: [UInt8] = []
@@ -334,10 +344,11 @@ import WebSocket
         #expect(node.edge.metrics.activeSessions == 1)
     }
 
-    @Test("a census takes several steps, and sessions may close between them")
+    @Test("a census counts sessions, congestion and queues in several steps, between which sessions may close")
     func census() {
         let node = Node()
         let streams = node.crowd(300)
+        streams[7].handler?.writabilityChanged(false)
         var census = SessionCensus(of: node.edge)
         let hasMore = census.step(node.edge)
         #expect(hasMore && census.queues.count < 200)
@@ -345,6 +356,77 @@ import WebSocket
         node.settle()
         while census.step(node.edge) {}
         withExtendedLifetime(streams) { #expect(census.byTransport == ["websocket": 299]) }
+        let groups: [Int] = census.byHeartbeat.values.flatMap { [$0.sessions, $0.congested, $0.queuedBytes] }
+        let queued = census.queues.reduce(0, +)
+        #expect(groups == [299, 1, queued] && queued > 0)
+        #expect(census.sendQueues.count == 151, "every second socket, and the one that is furthest behind")
+    }
+
+    @Test("a close counts as a reconnect by its cause, and as churn for a minute unless it is part of a deploy")
+    func turnover() {
+        let causes: [ReconnectCause?: [UInt16]] = [
+            .deploy: [3001, 1012], .broker: [3004, 3010, 1011, 1013], .network: [3009, 3012], .slow: [3008],
+            .token: [3005, 3006], .other: [3011], nil: [3500, 1009],
+        ]
+        var turnover = SessionTurnover()
+        for (cause, codes) in causes {
+            for code in codes {
+                #expect(ReconnectCause(Disconnect(code: code, reason: "")) == cause, "\(code)")
+                turnover.recordClose(cause, at: .zero + .seconds(1))
+            }
+        }
+        var closes = [turnover.closesInLastMinute(at: .zero + .seconds(60))]
+        turnover.recordClose(nil, at: .zero + .seconds(61))
+        closes.append(turnover.closesInLastMinute(at: .zero + .seconds(61)))
+        #expect(closes == [12, 1])
+    }
+
+    @Test("only a verified name has its own idempotency keys, cursors and rooms, and a backend has no room limit")
+    func authors() {
+        let name = Array("ann".utf8)
+        var claims = TokenClaims()
+        let nameless = Identity(claims)
+        claims.user = name
+        var vouched = Identity()
+        vouched.vouch(for: name, since: 0)
+        let identities = [Identity(claims), vouched, Identity(user: name), nameless, Identity(isBackend: true)]
+        let users: [UserKey] = [UserKey(user: name), UserKey(user: name), .anonymous, .anonymous, .backend]
+        let limits = UserLimits(rooms: 2, cursors: 3)
+        let (limited, unlimited) = (Node { $0.userLimits = limits }, Node())
+        for (identity, user) in zip(identities, users) {
+            let authors = [limited, unlimited].map(\.edge.policy).flatMap {
+                [$0.knownAuthor(identity), $0.author(identity), $0.cursorAuthor(identity)]
+            }
+            let known = Author(user, limits: UserLimits(rooms: user == .backend ? 0 : 2))
+            let publisher = user == .backend ? Author.unknown : known
+            let expected: [Author] = [known, publisher, Author(user, limits: limits), Author(user), .unknown, .unknown]
+            #expect(authors == expected)
+        }
+    }
+
+    @Test("a Pusher channel with over 100 subscribers gets its count at most every five seconds, and misses no change")
+    func pusherCounts() {
+        var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "")
+        app.announcesCounts = true
+        let node = node(tokenSeconds: 1) { $0.pusherApps = [PusherApp(app, signer: GateSite.secrets)] }
+        node.stream.receive(SessionTests.upgrade(to: "/app/k"))
+        node.say(#"{"event":"pusher:subscribe","data":{"channel":"hall"}}"#)
+        let member = PresenceMember(client: [1], user: [], since: 0)
+        let (join, leave) = ([PresenceEvent.joined(member)], [PresenceEvent.left(member)])
+        let steps: [(events: [PresenceEvent], seconds: Int, announced: [String])] = [
+            ([], 1, ["1"]), (join + leave, 1, []), (Array(repeating: join[0], count: 99), 1, ["100"]),
+            (join, 1, ["101"]), (join, 4, []), ([], 1, ["102"]), (leave, 6, ["101"]),
+        ]
+        for step in steps {
+            if !step.events.isEmpty { node.broker.announce(step.events, in: "hall") }
+            node.settle()
+            node.run(seconds: step.seconds)
+            let parts = node.stream.takeText().split(separator: #"subscription_count\":"#).dropFirst()
+            let counts = parts.map { String($0.prefix(while: \.isNumber)) }
+            #expect(counts == step.announced)
+        }
+        node.say(#"{"event":"pusher:unsubscribe","data":{"channel":"hall"}}"#)
+        #expect(node.broker.rosters.isEmpty)
     }
 
     @Test("handshakes, pings and churn are measured, and a reset alone is not a send error", arguments: [false, true])

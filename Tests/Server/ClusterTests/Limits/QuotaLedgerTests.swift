@@ -1,4 +1,6 @@
 import Access
+import Admin
+import Broker
 import ClusterConfiguration
 import Gateway
 import PeerProtocol
@@ -156,6 +158,61 @@ import Testing
         #expect(refusals == [nil, .userQuota, nil, nil, .namespaceQuota])
         let error = #expect(throws: (any Error).self) { try load(text, cluster: "backplane = 'redis'") }
         #expect(String(describing: error).contains("Redis mode has no cluster-wide quotas"))
+    }
+
+    @Test("a new token keeps its connection's place in a full quota, and the report shows uses and refusals")
+    func refresh() throws {
+        let text = "[limits]\ncluster_connections_per_user = 1\n[[role]]\nname = 'staff'\ncluster_connections = 1"
+        let quotas = try #require(ClusterQuotas(try load(text)))
+        var places: [String: any ConnectionPermit] = [:]
+        func admits(_ user: String, as client: Identity) -> Bool {
+            guard let place = quotas.permit(of: client, insteadOf: places[user]) else { return false }
+            places[user] = place
+            return true
+        }
+        let admitted: [Bool] = [
+            admits("ann", as: identity("ann")), admits("ann", as: identity("ann", "staff")),
+            admits("bob", as: identity("bob")), admits("bob", as: identity("bob", "staff")),
+            admits("ann", as: identity("ann")), admits("bob", as: identity("bob", "staff")),
+        ]
+        #expect(admitted == [true, true, true, false, true, true])
+        let report = quotas.report(peers: [ClusterNode(id: NodeID(2), name: "n2")])
+        let rows: [QuotaReport.Row] = report.quotas + quotas.users(named: nil)
+        let uses: [String] = rows.map { "\($0.name) \($0.used) of \($0.limit ?? 0)" }.sorted()
+        withExtendedLifetime(places) { #expect(uses == ["ann 1 of 1", "bob 1 of 1", "staff 1 of 1"]) }
+        let refused: [String: UInt64] = report.refused.filter { $0.value > 0 }
+        #expect(refused == ["role_connections": 1])
+        #expect(report.uncounted == ["n2"])
+    }
+
+    @Test("a reload adopts every rate limit, and message sizes up to limits.max_size at the start")
+    func reload() throws {
+        func limits(_ number: Int, maxSize: Int) throws -> ClusterConfiguration {
+            let text = """
+                [limits]
+                max_size = \(maxSize)
+                publishes_per_user = \(number + 1)
+                publishes_per_address = \(number + 2)
+                upgrades_per_second = \(number + 3)
+                upgrades_per_address = \(number + 4)
+                [[role]]
+                name = 'staff'
+                publishes_per_user = \(number + 5)
+                publishes_per_address = \(number + 6)
+                [[namespace]]
+                prefix = 'a:'
+                publish_rate = \(number + 7)
+                publish_burst = \(number + 8)
+                max_message_size = \(maxSize)
+                """
+            return try load(text)
+        }
+        let start = try limits(10, maxSize: 2000)
+        for maxSize in [1000, 3000] {
+            let running = start.adoptingLimits(of: try limits(20, maxSize: maxSize))
+            let differences: [String] = running.differences(from: try limits(20, maxSize: min(maxSize, 2000)))
+            #expect(differences == [])
+        }
     }
 
     @Test("the rate limit per address depends on role and priority, covers an IPv6 network, and exempts proxies")

@@ -62,6 +62,10 @@ extension RealProcesses {
                     ["subscribe", "cli:room", "--from", "2", "--count", "2", "--json"] + config
                 )
                 #expect(resumed.lines.count == 2 && resumed.lines[0].contains(#""offset":3"#), "\(resumed.lines)")
+                let foreign = ["subscribe", "cli:room", "--from", "2", "--epoch", "dead", "--count", "1"]
+                let restarted = try await Executable.run(foreign + config).lines
+                #expect(restarted.contains(wanted[0]), "\(restarted)")
+                #expect(restarted.contains("-- some earlier messages are no longer retained"), "\(restarted)")
 
                 var status = try await Executable.run(["status", "--events"] + config)
                 // The cluster is unhealthy for a moment whenever a partition moves to its preferred owner.

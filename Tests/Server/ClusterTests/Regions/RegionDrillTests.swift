@@ -7,18 +7,24 @@ import Testing
 extension RealProcesses {
     @Suite(.enabled(if: Python.has("centrifuge, redis, websockets"), "needs centrifuge-python and redis-py"))
     struct RegionDrillTests {
-        private func run(_ drill: String) async throws {
+        /// Runs the drills side by side.
+        private func run(_ drills: String...) async throws {
             let result = try await Executable.run(
                 Python.executable,
-                [Python.script("Examples/regions.py"), try Executable.vencejo(), drill],
+                [Python.script("Examples/regions.py"), try Executable.vencejo()] + drills,
                 environment: Executable.environment(["VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":")]),
                 within: 400
             )
             #expect(result.exit == .code(0), "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
 
-        @Test("a standby serves reads, refuses writes, sends no webhooks, and takes over without loss")
-        func switchOver() async throws { try await run("switch_over") }
+        @Test(
+            """
+            a standby serves reads, refuses writes, sends no webhooks, and takes over without loss; a primary whose \
+            standby is down attracts clients after a delay
+            """
+        )
+        func switchOver() async throws { try await run("switch_over", "lone_primary") }
 
         @Test("a standby may have more nodes than its primary", .thorough)
         func largerStandby() async throws { try await run("larger_standby") }

@@ -234,6 +234,15 @@ def switch_over(east, standby_size=1):
     refuses_writes(east, west)
 
 
+def lone_primary(east):
+    """Its standby never starts."""
+    east.add_standby()
+    started = time.monotonic()
+    east.start()
+    until(east.is_primary, "the primary health check")
+    assert time.monotonic() - started >= 5, "it first waits for news of a promotion"
+
+
 def region_loss(east):
     """The runbook: a forced promotion, the return of the old primary, and the way back."""
     east.size = 3
@@ -516,6 +525,6 @@ def larger_standby(east):
 
 
 if __name__ == "__main__":
-    DRILLS = [switch_over, larger_standby, region_loss, refusals, outage, sdk, readers, point_in_time]
+    DRILLS = [switch_over, lone_primary, larger_standby, region_loss, refusals, outage, sdk, readers, point_in_time]
     DRILLS += [primary_first, standby_first, earlier_backups]
     main({drill.__name__: (drill, Region) for drill in DRILLS})
