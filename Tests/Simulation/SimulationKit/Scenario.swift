@@ -58,6 +58,9 @@ package enum Fault: CaseIterable, Sendable {
         }
     }
 
+    /// Is only survived by a majority that it has spared.
+    var needsMajority: Bool { [.bitFlip, .restoredDisk, .clonedDisk, .permanent, .changedLog].contains(self) }
+
     /// Needs a second node.
     var isBetweenNodes: Bool {
         switch self {
@@ -87,13 +90,18 @@ package struct Scenario: Equatable, Sendable {
     /// Draws those that are not named.
     package init(seed: UInt64, with: [String] = [], without: [String] = []) {
         var random = Xoshiro256(seed: SplitMix64.mix(~seed))
-        let (featureShare, faultShare): (UInt64, UInt64) = (random.pick([4, 6, 10]), random.pick([2, 4, 8]))
+        let featureShare: UInt64 = random.pick([4, 6, 10])
+        // A single node can suffer few kinds of faults, so it gets more of those.
+        let isAlone = Scenario.prefersOneNode(seed)
+        let faultShare: UInt64 = random.pick(isAlone ? [4, 8] : [1, 2, 4, 8])
         let features = Feature.allCases.filter { feature in
             random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }
         let faults = Fault.allCases.filter { fault in
             switch fault {
+            case _ where isAlone && (fault.needsMajority || fault.isBetweenNodes): false
             case .regionLink, .forcedPromotion: random.chance(1, in: 2)
+            case .restoredMajority where features.contains(.standby): random.chance(1, in: 3)
             case .restoredMajority, .permanent, .changedLog: random.chance(1, in: 6)
             default: random.chance(faultShare, in: 16)
             }
@@ -101,6 +109,9 @@ package struct Scenario: Equatable, Sendable {
         let drawn = features.map { "\($0)" } + faults.map { "\($0)" }
         self.init(seed: seed, only: (drawn + with).filter { !without.contains($0) })
     }
+
+    /// Standalone nodes take shortcuts of their own, and their runs are quick.
+    static func prefersOneNode(_ seed: UInt64) -> Bool { SplitMix64.mix(seed) % 4 == 0 }
 
     package func has(_ feature: Feature) -> Bool { features.contains(feature) }
     package func has(_ fault: Fault) -> Bool { faults.contains(fault) }

@@ -51,11 +51,10 @@ struct Swarm {
 
     init(_ scenario: Scenario, standbyOf primary: Swarm? = nil) {
         var random = Xoshiro256(seed: SplitMix64.mix(primary == nil ? scenario.seed : ~scenario.seed) &+ 1)
-        nodes = random.pick([1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7])
+        nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 7])
+        if primary == nil, Scenario.prefersOneNode(scenario.seed) { nodes = 1 }
         replicationFactor = min(nodes, random.pick([1, 2, 3, 3, 3, 3, 3, 3]))
-        if scenario.faults.contains(where: Swarm.needingMajority.contains) {
-            (nodes, replicationFactor) = (max(nodes, 3), 3)
-        }
+        if scenario.faults.contains(where: \.needsMajority) { (nodes, replicationFactor) = (max(nodes, 3), 3) }
         spares = random.pick([1, 1, 2, 3]) * (scenario.has(.join) ? 1 : 0)
         partitions = random.pick([1, 1, 1, 1, 1, 2, 2, 2, 4, 4, 8, 16])
         shards = (0..<5).map { _ in random.pick([1, 2, 2, 3, 3, 8, 70]) }
@@ -72,6 +71,8 @@ struct Swarm {
 
         faults = scenario.faults.filter(\.isRepeated)
         if nodes == 1 { faults.removeAll(where: \.isBetweenNodes) }
+        // A restored majority waits for the vote of every replica, and a damaged one has none.
+        if scenario.has(.restoredMajority) { faults.removeAll { $0 == .bitFlip } }
         agreesOnTime = nodes >= 3 && !faults.contains(.leave)
         if !agreesOnTime, scenario.has(.standby) { faults.removeAll { $0 == .clockJump } }
         faultSpacing = .milliseconds(random.pick([150, 300, 600, 900]))
@@ -163,12 +164,10 @@ struct Swarm {
         broker.hub.requestTimeout = primary.broker.hub.requestTimeout
     }
 
-    /// These are only survived by a majority that they have spared.
-    private static let needingMajority: [Fault] = [.bitFlip, .restoredDisk, .clonedDisk, .permanent, .changedLog]
     private static let timelyFaults: [Fault] = [.kill, .reset, .resign, .diskStall]
 
     /// No fault makes owners disagree on the time by more than a few milliseconds.
-    var keepsExactTime: Bool { faults.allSatisfy(Swarm.timelyFaults.contains) }
+    var keepsExactTime: Bool { nodes + spares == 1 ? keepsTime : faults.allSatisfy(Swarm.timelyFaults.contains) }
     /// The log's time is right, give or take a network delay.
     var keepsTime: Bool { agreesOnTime || !faults.contains(.clockJump) }
     var restoresDisks: Bool { faults.contains(.restoredDisk) || faults.contains(.clonedDisk) }
@@ -285,7 +284,7 @@ struct Swarm {
         settings.transferRate = random.pick([20_000, 1 << 20, 64 << 20])
         settings.catchUpEntries = random.pick([0, 4, 64])
         // With long leases, promises are still open when elections begin.
-        settings.leasePromise = .milliseconds(random.pick([20, 20, 100, 250]))
+        settings.leasePromise = .milliseconds(random.pick([20, 20, 100, 500]))
         settings.longApplyBytes = random.pick([1, 200, 2048])
         settings.pendingBytes = random.pick([4 << 10, 64 << 20, 64 << 20])
         settings.link = LinkLimits(capacity: random.pick([2 << 10, 64 << 20, 64 << 20]))

@@ -79,8 +79,10 @@ final class Oracle {
     private(set) var owners: [NodeID?]
     /// How often each partition changed its owner.
     private(set) var ownerChanges: [Int]
-    /// A majority was restored, so a group may replace the end of its committed log, and reuse terms.
+    /// A majority was restored, so a group may replace the end of its committed log.
     private(set) var mayRewind = false
+    /// Not with a second region, which relies on terms to tell whether its copy is still valid.
+    private var mayReuseTerms: Bool { mayRewind && !cluster.scenario.has(.standby) }
 
     init(_ cluster: SimulatedCluster) {
         self.cluster = cluster
@@ -104,7 +106,9 @@ final class Oracle {
         for entry in item.entries {
             let key = EntryKey(index: entry.index, term: entry.term)
             if let same = known[group].updateValue(entry, forKey: key), same != entry {
-                if !mayRewind { cluster.fail("group \(item.group): two entries \(entry.index) of term \(entry.term)") }
+                guard mayReuseTerms else {
+                    return cluster.fail("group \(item.group): two entries \(entry.index) of term \(entry.term)")
+                }
                 if references[group].log.dropFirst(Int(entry.index) - 1).first == same {
                     rewind(group, to: entry.index)
                 }
@@ -329,7 +333,10 @@ final class Oracle {
         cluster.simulation.regions?.committed(entry, to: group, after: copy, in: cluster)
     }
 
-    func allowRewind() { (mayRewind, leaders) = (true, [:]) }
+    func allowRewind() {
+        mayRewind = true
+        if mayReuseTerms { leaders = [:] }
+    }
 
     /// Forgets the committed entries from `index` on.
     private func rewind(_ group: Int, to index: LogIndex) {
@@ -355,6 +362,19 @@ final class Oracle {
             if preferred == node.id { cluster.sometimes.note(.leadershipReturned) }
         }
         owners[row] = node.id
+        if row == cluster.swarm.partitions, !mayRewind { checkLeasesHaveEnded(in: partition, before: term) }
+    }
+
+    /// A client would rarely ask at the right moment, so this asks every earlier leader of the keys.
+    private func checkLeasesHaveEnded(in partition: PartitionID, before term: Term) {
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: [Array("GET".utf8), Array("probe".utf8)])]
+        for node in cluster.nodes where node.isRunning {
+            guard let raft = node.raft(of: partition), raft.role == .leader, raft.term < term,
+                node.broker(of: GroupID(partition: partition)).read(keyPartition: 0, batch: batch.encoded()) != nil
+            else { continue }
+            cluster.fail("node \(node.id) answers reads in term \(raft.term), although term \(term) has an owner")
+        }
     }
 
     /// Now and then compares a replica's state with the others' at the same index.

@@ -14,6 +14,8 @@ final class ChannelListener: RESPClient {
     override func begin() {
         guard !isStopped else { return }
         if !isWaiting, received.count < 8 { subscribe("fresh-\(number)-\(command())") }
+        // The deletion of one room changes the epochs of all that do not exist yet.
+        if random.chance(1, in: 2) { publish(1, to: "short:passing-\(number)-\(command())") }
         after(random.milliseconds(100...500)) { [unowned self] in begin() }
     }
 
@@ -23,13 +25,13 @@ final class ChannelListener: RESPClient {
         send([["HELLO", "3"], ["SUBSCRIBE", room]]) { [unowned self] replies in
             guard replies.allSatisfy({ $0.errorText == nil }) else { return moveAway() }
             received[room] = []
-            after(random.milliseconds(1...2000)) { [unowned self] in publish(to: room) }
+            after(random.milliseconds(1...2000)) { [unowned self] in if received[room] != nil { publish(2, to: room) } }
         }
     }
 
-    private func publish(to room: String) {
-        guard !isStopped, received[room] != nil, backend.connect(to: simulation.primary) != nil else { return }
-        for _ in 0..<2 {
+    private func publish(_ count: Int, to room: String) {
+        guard !isStopped, backend.connect(to: simulation.primary) != nil else { return }
+        for _ in 0..<count {
             let body = MessageBody(payload: Array(#"{"n":\#(simulation.nextMessage)}"#.utf8)[...]).encoded()
             simulation.nextMessage += 1
             backend.request { broker, session in

@@ -85,7 +85,10 @@ class Client {
     func connect(to cluster: SimulatedCluster? = nil) -> Connection? {
         let candidates = (cluster ?? simulation.chooseCluster()).nodes.filter { $0.isRunning && !$0.isAbandoned }
         guard !candidates.isEmpty else { return nil }
-        let node = simulation.clientRandom.pick(candidates)
+        return connect(to: simulation.clientRandom.pick(candidates))
+    }
+
+    func connect(to node: SimulatedNode) -> Connection {
         let shard = simulation.clientRandom.pick(0...node.brokers.count - 1)
         let made = Connection(number: simulation.nextConnection, node: node, shard: shard, client: self)
         simulation.nextConnection += 1

@@ -48,8 +48,7 @@ final class KeyClient: Client {
             default: .popper
             }
         if simulation.swarm.broker.keyMemory.bytes > 0, simulation.clientRandom.chance(1, in: 3) { role = .filler }
-        let keepsKeys = simulation.swarm.broker.keyAck == .quorum && simulation.swarm.broker.keyMemory.bytes == 0
-        if simulation.swarm.keepsTime, keepsKeys, simulation.clientRandom.chance(1, in: 3) { role = .leaser }
+        if simulation.swarm.keepsTime, simulation.clientRandom.chance(1, in: 3) { role = .leaser }
         most = simulation.clientRandom.pick(10...40) * (role.isLeaser ? 5 : 1)
         super.init(simulation)
     }
@@ -243,7 +242,8 @@ final class KeyClient: Client {
         }
         guard connection?.isToPrimary == true, !simulation.mayHaveLostWrites else { return self.lease = nil }
         if reply.hasPrefix("$-1") {
-            if simulation.now + tolerance < lease.asked + lease.life {
+            let keepsKeys = simulation.swarm.broker.keyAck == .quorum && simulation.swarm.broker.keyMemory.bytes == 0
+            if keepsKeys, simulation.now + tolerance < lease.asked + lease.life {
                 simulation.fail(
                     "\(lease.key) of \(lease.life.milliseconds) ms was gone after \(simulation.now - lease.asked)"
                 )
