@@ -107,6 +107,16 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         #expect(partition.state.head(of: RoomName("r")).next == 4)
     }
 
+    @Test("from feature level 5, a relay continues after commands that were answered and then lost", arguments: [4, 5])
+    func lostCommands(level: UInt16) throws {
+        var partition = try Partition()
+        try partition.entry { $0.adopt(format: PartitionState.format(at: level)) }
+        try partition.publish("r", ["a"], relay: 7, sequence: 1)
+        #expect(try partition.publish("r", ["e"], relay: 7, sequence: 5, acknowledgedBelow: 4) == [])
+        let outcomes = try partition.publish("r", ["d"], relay: 7, sequence: 4, acknowledgedBelow: 4)
+        #expect(offset(outcomes.first) == (level == 5 ? 2 : nil))
+    }
+
     @Test("a relay is forgotten after a long silence, but not when the clock jumps by an hour")
     func silentRelays() throws {
         var partition = try Partition()

@@ -29,7 +29,7 @@ package struct PartitionState: Sendable {
     package static let identityFormat: UInt8 = 5
     /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
     static let streamFormat: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`. A partition adopts it with the first of them.
+    /// From this format on, the state has `ForwardedMessages`, and relays continue after a loss.
     static let forwardFormat: UInt8 = 7
     package static let newestFormat = forwardFormat
 
@@ -39,7 +39,8 @@ package struct PartitionState: Sendable {
         case ...1: firstFormat
         case 2: deletionFormat
         case 3: userFormat
-        default: identityFormat
+        case 4: identityFormat
+        default: forwardFormat
         }
     }
 
@@ -324,7 +325,7 @@ package struct PartitionState: Sendable {
     ) {
         relays.resumeLooks(now: now)
         let outcome: PublishOutcome
-        switch relays.verdict(origin.relay, origin.sequence) {
+        switch verdict(on: origin) {
         case .fresh:
             outcome = decide(&self)
             record(outcome, from: origin)
@@ -332,6 +333,12 @@ package struct PartitionState: Sendable {
         case .repeated(nil), .outOfOrder: return
         }
         effects.append(origin.effect(in: room, outcome))
+    }
+
+    /// A relay may have seen the outcomes of commands that were then lost with a majority of the disks.
+    private mutating func verdict(on origin: Origin) -> RelayStreams<PublishOutcome>.Verdict {
+        if format >= PartitionState.forwardFormat { _ = relays.skip(origin.relay, to: origin.acknowledgedBelow) }
+        return relays.verdict(origin.relay, origin.sequence)
     }
 
     private mutating func record(_ outcome: PublishOutcome, from origin: Origin) {
@@ -362,7 +369,7 @@ package struct PartitionState: Sendable {
         if command.author.isKnown { adopt(PartitionState.identityFormat) }
         if command.forward != nil { adopt(PartitionState.forwardFormat) }
         if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
-        switch relays.verdict(origin.relay, origin.sequence) {
+        switch verdict(on: origin) {
         case .fresh: break
         case .repeated(let first):
             rejected.append(Rejected(index: index, ordinal: ordinal))
