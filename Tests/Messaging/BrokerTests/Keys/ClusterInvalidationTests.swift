@@ -1,6 +1,7 @@
 import Broker
 import Keys
 import Primitives
+import Raft
 import TestKit
 import Testing
 
@@ -75,6 +76,29 @@ struct ClusterInvalidationTests {
         cluster.kill(owner)
         cluster.run(milliseconds: 4000)
         #expect(profile("EXISTS", at: owner % 3 + 1) == ":0\r\n")
+    }
+
+    @Test("a write's reply waits a second for its invalidation, which is shown as pending until it is done")
+    func pending() {
+        upgrade(to: FeatureLevel.cacheInvalidation)
+        profile("INCR")
+        cluster.isLost = { _, _, message in
+            guard case .raft(GroupID(partition: PartitionID(5)), let raft) = message else { return false }
+            return if case .append = raft.body { true } else { false }
+        }
+        let client = MiniClient(cluster, on: 1)
+        let command = client.execute("INCR user:\(id)")
+        func state(after milliseconds: Int) -> [String] {
+            cluster.run(milliseconds: milliseconds)
+            MiniClient.deliver(cluster, [client])
+            let isPending = (1...3).contains { cluster.broker($0).status().keys.pendingInvalidations > 0 }
+            return [client.reply(command), isPending ? "pending" : "done"]
+        }
+        expectSame(state(after: 900), ["no answer", "pending"])
+        expectSame(state(after: 200), [":1\r\n", "pending"])
+        cluster.heal()
+        expectSame(state(after: 2000), [":1\r\n", "done"])
+        expectSame(profile("EXISTS"), ":0\r\n")
     }
 
     @Test("a failover does not repeat a completed invalidation")

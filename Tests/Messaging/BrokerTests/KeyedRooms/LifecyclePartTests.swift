@@ -1,0 +1,62 @@
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+@testable import Broker
+
+@Suite struct LifecyclePartTests {
+    private let events = LifecycleEvents(room: RoomName("life"))
+
+    private func visit(_ client: String, in room: RoomName? = nil, isEnd: Bool = false) -> VisitChange {
+        VisitChange(client: Array(client.utf8), room: room, isEnd: isEnd, details: Array(#""id":"\#(client)""#.utf8))
+    }
+
+    private func text(_ command: PublishCommand) -> String {
+        String(decoding: (try? MessageBody(decoding: command.body))?.payload ?? [], as: UTF8.self)
+    }
+
+    @Test func `all that a lost node has left open is ended with a reason, and nothing of another node`() {
+        var (table, texts) = (KeyedTable(), [String]())
+        func apply(_ commands: [PublishCommand]) {
+            for command in commands {
+                texts.append(text(command))
+                table.apply(Publication(offset: UInt64(texts.count), timestamp: 1, body: command.body))
+            }
+        }
+        let (lost, chat, lease) = (NodeID(26), RoomName("chat"), TableTerms.Condition.present([]))
+        apply([events.nodeUp(lost, name: "b"), events.nodeUp(NodeID(3), name: "c")])
+        apply([
+            events.command(for: visit("ann", in: chat), at: lost, lease),
+            events.occupancy(of: chat, hasEnded: false, lease),
+        ])
+        apply((100...700).map { events.command(for: visit("\($0)"), at: $0 < 700 ? lost : NodeID(3), lease) })
+        var sweep = LifecycleSweep(room: events.room, writesVacated: true)
+        for second: UInt64 in 0..<10 { apply(sweep.next(in: table, at: .zero + .seconds(second)) { $0 == lost }) }
+        var expected = [
+            #"{"event":"node_down","node":"b"}"#, #"{"event":"left","id":"ann","reason":"node down"}"#,
+            #"{"event":"vacated","channel":"chat"}"#,
+        ]
+        expected += (100..<700).map { #"{"event":"disconnected","id":"\#($0)","code":1006,"reason":"node down"}"# }
+        expectSame(Array(texts[605...]), expected + [#"{"event":"node_cleared","node":"b"}"#])
+    }
+
+    @Test func `a standby keeps only open visits, and one that a full table refuses is counted`() {
+        var feed = LifecycleFeed(room: events.room, node: NodeID(2), name: "b", queueMax: 10, writesVacated: true)
+        for change in [visit("a"), visit("b"), visit("a", isEnd: true), visit("b"), visit("c", isEnd: true)] {
+            feed.add(change)
+        }
+        feed.dropFinishedVisits()
+        _ = feed.next(at: .zero)
+        feed.read(TablePage(position: Position(epoch: 1, offset: 0), count: 0))
+        var sent: [String] = []
+        for outcome in [PublishOutcome.appended(Position(epoch: 1, offset: 1)), .tableFull] {
+            for case .publish(let command, let number) in feed.next(at: .zero) {
+                sent.append(text(command))
+                feed.decided(number, outcome)
+            }
+        }
+        expectSame(sent, [#"{"event":"node_up","node":"b"}"#, #"{"event":"connected","id":"b"}"#])
+        expectSame(feed.dropped, 1)
+    }
+}
