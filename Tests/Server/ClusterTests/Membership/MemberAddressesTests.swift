@@ -51,4 +51,35 @@ import Testing
         #expect(addresses.gossipSeeds(remembered, own: "n1") == ["two.example:7947"])
         #expect(addresses.gossipSeeds(remembered, own: "n2") == ["192.0.2.1:7947"])
     }
+
+    @Test("gossip's addresses come before the file's, and a relocated node uses no remembered ones")
+    func precedence() throws {
+        var listed = ClusterConfiguration.Node()
+        (listed.id, listed.host) = ("n1", "listed")
+        let home = MemberAddresses(listed: [listed], isRelocated: false)
+        let away = MemberAddresses(listed: [listed], isRelocated: true)
+        var removed = remembered
+        removed.former = [FormerNode(id: NodeID(2), name: "n2")]
+        let peers = [
+            home.meshPeers(remembered, seen: [try NodeScene.member(1)]), away.meshPeers(remembered, seen: []),
+            home.meshPeers(removed, seen: []),
+        ]
+        #expect(peers.map { $0.map(\.host) } == [["seen", "two.example"], ["listed", ""], ["listed", ""]])
+        #expect(away.gossipSeeds(remembered, own: "n1") == ["192.0.2.2:7947"])
+        #expect([home.canDial("n2"), away.canDial("n1"), away.canDial("n2")] == [true, true, false])
+    }
+
+    @Test("an expected node that runs in another cluster for three seconds is a split brain, unlike a former member")
+    func splitBrain() throws {
+        var (detector, list) = (SplitBrainDetector(), remembered)
+        list.former = [FormerNode(id: NodeID(3), name: "n3")]
+        let others = [try NodeScene.member(6, .down), try NodeScene.member(7, isJoining: true)]
+        let seen = try (1...5).map { try NodeScene.member($0) } + others
+        let names: [[String]] = [0, 2999, 3000, 9000].map { (milliseconds: UInt64) in
+            detector.see(seen, list, at: .zero + .milliseconds(milliseconds)) { $0 != "n5" }
+            list = MemberList(nodes: [remembered.nodes[0]])
+            return detector.names
+        }
+        #expect(names == [[], [], ["n4"], ["n4"]])
+    }
 }

@@ -90,4 +90,28 @@ import Testing
         let warning: String = OverloadReport.warnings(of: "n1", shards).joined()
         #expect(warning.contains("of normal and low priority (bottleneck: log)"))
     }
+
+    @Test("the metrics of brokers add up all shards, and those of replication cover owned partitions and members")
+    func metrics() async throws {
+        var shards: [BrokerStatus] = [shard(0, operations: 5), shard(1, operations: 2)]
+        (shards[0].overload.limited, shards[1].overload.bottlenecks, shards[1].overload.rejected) = ([.low], [.log], 3)
+        (shards[0].largestTables, shards[1].largestTables, shards[0].clockSkews) = (4, 9, [(NodeID(1), -1500)])
+        (shards[0].partitions[0].lastIndex, shards[0].partitions[0].applied, shards[1].partitions[0].load) = (9, 3, nil)
+        shards[0].partitions[0].lags = [(NodeID(2), 8)]
+        shards[0].peers = (2...4).map { BrokerStatus.Peer(id: NodeID($0), isUp: true, isSuspected: $0 == 3) }
+        let expected: [String: Double] = [
+            "overload_limited low": 1, "overload_limited high": 0, "overload_bottleneck log": 1, "table_bytes_max": 9,
+            "overload_bottleneck cpu": 0, "publishes_shed_total": 3, "clock_skew_seconds": -1.5, "load_operations": 5,
+            "load_hottest_operations": 5, "cluster_members": 3, "cluster_members_reachable": 2,
+            "replication_lag_entries p0 n2": 8, "partition_pending_entries p0": 6,
+        ]
+        try await NodeScene().run { node in
+            let others = (2...3).map { ClusterNode(id: NodeID($0), name: "n\($0)") }
+            node.members.adopt(MemberList(nodes: node.members.list.nodes + others), version: 1)
+            let cluster = ClusterMetrics(shards: shards, members: node.members)
+            let figures = NodeScene.figures(ClusterMetrics.replication, of: cluster)
+                .merging(NodeScene.figures(NodeMetrics.partitions, of: shards)) { $1 }
+            #expect(figures.filter { expected[$0.key] != nil } == expected && figures["partition_term p1"] == nil)
+        }
+    }
 }

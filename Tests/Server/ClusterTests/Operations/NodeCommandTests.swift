@@ -1,0 +1,95 @@
+import Admin
+import Glibc
+import Primitives
+import Testing
+import Tokens
+
+@testable import Node
+
+/// How a node answers operators and its supervisor.
+@Suite(.ownThread) struct NodeCommandTests {
+    /// Expects each outcome to contain the text that is paired with its target. Quotation marks are left out.
+    private func expect(_ cases: [(String, String)], _ run: (String, [String: String]) async -> CommandOutcome) async {
+        for (target, expected) in cases {
+            let words = target.split(separator: " ").map { $0.split(separator: "=", omittingEmptySubsequences: false) }
+            let parameters = Dictionary(uniqueKeysWithValues: words.dropFirst().map { (String($0[0]), String($0[1])) })
+            let outcome = "\(await run(String(words[0][0]), parameters))".filter { !"\"\\".contains($0) }
+            #expect(outcome.contains(expected), "\(target)")
+        }
+    }
+
+    @Test func `explain takes one client, and names the rule for it`() async throws {
+        let secret = "0123456789abcdef0123456789abcdef"
+        let setup = try NodeScene().setup(
+            """
+            namespace = [
+                { prefix = 'staff:', subscribe_roles = ['a'], shared_cursor_roles = ['b'] },
+                { prefix = 'hook:', publish_url = 'http://127.0.0.1:1/' },
+            ]
+            [auth]
+            token_secret = '\(secret)'
+            api_key = 'key-\(secret)'
+            default_access = 'deny'
+            stage = 'upgrade'
+            origins = ['https://example.org']
+            """
+        )
+        let token = try TokenKeys.sign(Array(#"{"sub":"ann","channel":"staff:1","roles":["a"]}"#.utf8), secret: secret)
+        let cases = [
+            ("subscribe room=a who=ann", "invalid(the parameters"), ("fly room=a", "invalid(action"),
+            ("subscribe", "invalid(a room"), ("subscribe room=\u{7f}", "invalid(a room"),
+            ("subscribe room=a roles=a", "invalid(roles"), ("subscribe room=a backend=yes", "invalid(backend"),
+            ("subscribe room=a backend=true user=ann", "invalid(give only one"),
+            ("subscribe room=a", "false,rule:auth.stage"), ("publish room=a backend=true", "true,rule:auth.api_key"),
+            ("history room=#ann user=ann", "true,rule:room"),
+            ("history room=a user=ann", "false,rule:auth.default_access"),
+            ("publish room=hook:1 user=ann", "true,rule:namespace[prefix hook:].publish_url"),
+            ("share-cursor room=staff:1 user=ann roles=b", "false,rule:namespace[prefix staff:].subscribe_roles"),
+            ("share-cursor room=staff:1 user=ann roles=a,b", "true,rule:namespace[prefix staff:].shared_cursor_roles"),
+            ("token room=staff:1", "true,rule:token"), ("token room=staff:2", "allowed:false"),
+        ]
+        await expect(cases) { action, parameters in
+            let all = parameters.merging(["action": action == "token" ? "subscribe" : action]) { $1 }
+            return await AccessQuery.answer(all, token: action == "token" ? Array("\(token)\r\n".utf8) : nil, setup)
+        }
+    }
+
+    @Test func `a revocation needs a user, and lasts from a second to ten years`() async {
+        let cases = [
+            ("revoke user=", "invalid(whose"), ("revoke user=a", "done(2592000000)"),
+            ("revoke user=a undo=", "done(0)"), ("revoke user=a for=1s", "(1000)"), ("revoke user=a for=0s", "invalid"),
+            ("revoke user=a for=3660d", "done("), ("revoke user=a for=3661d", "invalid(for how long"),
+        ]
+        await expect(cases) { await RevocationRequest.run($1) { .done("\($0.period?.milliseconds ?? 0)") } }
+    }
+
+    @Test func `a node whose file names its cluster does not found another`() async throws {
+        let text = "gossip.discovery = 'localhost'\ncluster.id = '00000000-0000-0001-0000-000000000002'"
+        try await NodeScene().run(text) { node in
+            let founding = FoundingRequest(node, await StopRequest(node.logger, handlesSignals: false))
+            let cases = [("bootstrap nodes=0", "invalid("), ("bootstrap nodes=1", "refused(cluster.id")]
+            await expect(cases) { await founding.answer($1) }
+        }
+    }
+
+    @Test("systemd is told when the node is up and when it stops")
+    func systemd() async {
+        // In a separate process, no other test sees the variable.
+        await #expect(processExitsWith: .success) {
+            let (name, listener) = ("vencejo-\(getpid())", socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue), 0))
+            // The address family, and a name in the abstract namespace.
+            let address = withUnsafeBytes(of: sa_family_t(AF_UNIX)) { Array($0) } + Array("\0\(name)".utf8)
+            _ = address.withUnsafeBytes {
+                bind(listener, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
+            }
+            setenv("NOTIFY_SOCKET", "@" + name, 1)
+            Systemd.reportUp()
+            Systemd.reportStopping()
+            for expected in ["READY=1\nSTATUS=Running", "STOPPING=1\nSTATUS=Draining"] {
+                var bytes = [UInt8](repeating: 0, count: 64)
+                let count = recv(listener, &bytes, 64, Int32(MSG_DONTWAIT))
+                guard bytes.prefix(max(0, count)).elementsEqual(expected.utf8) else { exit(1) }
+            }
+        }
+    }
+}
