@@ -1,0 +1,398 @@
+"""What the operator's commands send and print, and how they exit.
+
+Usage: operating.py VENCEJO
+"""
+
+import base64
+import json
+import tarfile
+import time
+
+import tomllib
+from stand_ins import Cluster, Down, Node, closed_port, member, partition, report, run_all
+
+HEALTHY = dict(healthy=True, reason="", missingCopies=0)
+REDIS_MODE = dict(VENCEJO_CLUSTER_BACKPLANE="redis", VENCEJO_REDIS_URL=f"redis://127.0.0.1:{closed_port()}")
+
+
+def event(time, kind="node"):
+    return dict(time=time, kind=kind, text=f"at {time}")
+
+
+def test_a_local_cluster_gives_up_on_a_node_that_never_starts():
+    cluster = Cluster(Down("n1"))
+    cluster.write("file")
+    cluster.run("cluster --data file", 1, """
+        n1 | vencejo: n1 does not start: the directory file/n1 cannot be used: file is a file: name another directory
+        n1 stopped with exit code 1; restarting it in 1 s
+        …restarting it in 2 s
+        …n1 does not start (exit code 1): giving up
+        stopped""")
+
+
+def test_bootstrap_asks_the_first_node_once_and_waits_for_all_replicas():
+    def founded(*replicas):
+        partitions = [partition("n1", replicas)]
+        return report("n1", clusterID="c", nodes=[member("n1"), member("n2")], partitions=partitions, health=HEALTHY)
+
+    def cluster(answers):
+        return Cluster(Node("n1", answers), settings='gossip.discovery = "127.0.0.1"')
+
+    cluster({"/status": [report("n1"), founded("n1"), founded("n1", "n2")], "/bootstrap": {}}).run(
+        "bootstrap --nodes 2", 0, """
+        waiting: n1 is founding the cluster
+        waiting: the nodes are receiving their replicas
+        cluster c is ready""", "n1 POST /bootstrap?nodes=2")
+    cluster({"/status": founded()}).run("bootstrap --nodes 3", 0, "cluster c exists already", "")
+    refusing = cluster({"/bootstrap": [(503, "not yet"), (409, "never")]})
+    refusing.run("bootstrap --nodes 1 --timeout 0s", 1, "vencejo: still waiting after 0s: not yet")
+    refusing.run("bootstrap --nodes 1", 1, "vencejo: n1: never")
+    Cluster(Node("n1")).run("bootstrap --nodes 1", 78, sent="")
+
+
+def test_status_shows_every_figure_and_trouble():
+    skews = [member(f"n{n + 1}", clockSkewMilliseconds=skew) for n, skew in enumerate([999, 1000, -1500])]
+    alarm = dict(name="A", severity="critical", text="t", labels={}, since=1000, command="df", runbook="book")
+    both = dict(conditions=[alarm], warnings=["shared"], nodes=skews)
+    first = Node(
+        "n1", ready=False, reason="catching up", diskHealthy=False, diskProblem="slow", events=[event(2000)],
+        health=HEALTHY | dict(healthy=False, reason="mild"), **both)
+    second = Node(
+        "n2", {"/nodes/n3/status": (502, "no link")}, placementEpoch=7, controlLeader="n1", events=[event(1000)],
+        partitions=[partition("n2"), partition("n1"), partition("n1"), partition(None, role="none")],
+        connections=4, publishesAccepted=5, messagesSent=6, logBytes=1536, degraded=True, clusterID="c",
+        health=dict(healthy=False, reason="bad", missingCopies=1), **both)
+    Cluster(first, second, Down("n3"), Down("n4")).run("status --events", 1, """
+        Cluster vencejo, …: 3 of 4 partitions have an owner, placement version 7, control leader n1, id c
+
+        NODE  STATE      OWNS  REPLICAS  CONNECTIONS  PUBLISHES  MESSAGES      LOG  ZONE  GATEWAY
+        n1    disk slow     0         0            0          0         0      0 B  z     n1-gateway
+        n2    degraded      1         3            4          5         6  1.5 KiB  z     n2-gateway
+        n3    no answer     -         -            -          -         -        -  z     n3-gateway
+
+        n1 is not ready: catching up
+
+        n1: its disk is slow, so others own its partitions. Check the disk's latency and I/O limits
+
+        n3 does not answer: connection refused (n3-admin); unknown
+
+        The cluster is not healthy: bad
+        Do not stop or replace another node until it is.
+
+        n4 is in cluster.toml, but not in the cluster
+
+        n2: its clock is 1.0 s ahead of the cluster's time
+
+        n3: its clock is 1.5 s behind the cluster's time
+        warning: shared
+
+        A (critical, since 1970-01-01T00:00:01…Z): t
+          Run `df`, and see book
+
+        00:00:01.000  n2  node  at 1000
+        00:00:02.000  n1  node  at 2000""")
+
+
+def test_status_succeeds_only_if_a_node_can_safely_be_stopped():
+    for status, fields in [
+        (0, dict(health=HEALTHY, ready=False)), (1, dict(ready=False)), (1, dict(clusterID="other")),
+        (1, dict(health=HEALTHY | dict(missingCopies=1))), (1, dict(health=HEALTHY | dict(hasConflict=True))),
+        (1, dict(health=HEALTHY | dict(hasFullDisks=True))), (1, dict(region=region("fenced"))),
+        (1, dict(health=HEALTHY | dict(healthy=False), mode="redis")),
+    ]:
+        Cluster(Node("n1", clusterID="c"), Node("n2", **fields)).run("status", status, "Cluster …")
+    for status, state in (0, "up"), (1, "down"):
+        upgrading = Node("n1", featureLevel=1, nodes=[member("n1"), member("n2", state)])
+        Cluster(upgrading, Down("n2")).run("status", status, "Cluster …")
+    Cluster(Node("n1", {"/status": (503, "n1 is waiting for n2")}), Node("n2", {"/status": (401, "who?")})).run(
+        "status", 1, "n1 is waiting for n2 (n1-admin)\nn2 does not answer: who? (n2-admin)")
+
+
+def test_the_newest_member_list_counts_and_requests_are_forwarded():
+    stale = Node("n1", {"/nodes/b/undrain": [(502, "no link"), (504, "late")]}, nodes=[member("gone")])
+    members = [member(name) for name in ("n2", "b", "a", "n1")]
+    cluster = Cluster(stale, Node("n2", {"/nodes/b/undrain": {}}, nodes=members, placementEpoch=1))
+    cluster.run("undrain gone", 64, 'vencejo: "gone" is not a node of this cluster, which has n1, n2, a, b')
+    cluster.run("undrain b", 0, "b is back in service", "n1 POST /nodes/b/undrain\nn2 POST /nodes/b/undrain")
+    cluster.run("undrain b", 1, "vencejo: b is unreachable: late", "n1 POST /nodes/b/undrain")
+    cluster.run("undrain n2", 1, "vencejo: n2: unknown")
+    stale.name, stale.answers["/undrain"] = "n9", {}
+    cluster.run("undrain n1", 1, "vencejo: n1 is unreachable: n1-admin is not n1 any more")
+
+
+def test_a_command_goes_to_the_next_node_unless_it_was_refused():
+    first, second = Node("n1", {"/forget": [(503, "busy"), (409, "it is up")]}), Node("n2", {"/forget": {}})
+    cluster = Cluster(first, second, settings='admin.password = "for-commands-only"')
+    cluster.run("forget x", 0, sent="n1 POST /forget?node=x\nn2 POST /forget?node=x")
+    cluster.run("forget x", 1, "vencejo: it is up", "n1 POST /forget?node=x")
+    assert first.login == "Bearer for-commands-only"
+    for command in "forget x", "rooms":
+        Cluster(Down("n1")).run(command, 1, "…connection refused (n1-admin)\nIs the cluster running? Try: …")
+
+
+def test_changes_are_sent_as_typed():
+    plan = {"moves": [{"partition": 3, "from": ["a", "b"], "to": ["c", "d"]}]}
+    paths = ["/move", "/revoke", "/stay", "/weight", "/follow", "/detach"]
+    cluster = Cluster(Node("n1", dict.fromkeys(paths, {}) | {"/rebalance": plan}))
+    for line, target in [
+        ("move 3 n2", "move?partition=3&node=n2"), ("leave n2 --cancel", "stay?node=n2"),
+        ("weight n2 5", "weight?node=n2&weight=5"), ("revoke é&1", "revoke?user=%c3%a9%261&for=30d"),
+        ("revoke a --for 2h --undo", "revoke?user=a&for=2h&undo=1"), ("rebalance", "rebalance"),
+        ("region follow", "follow"), ("region detach", "detach"),
+    ]:
+        cluster.run(line, 0, sent=f"n1 POST /{target}")
+    cluster.run("rebalance --dry-run", 0, """
+        PARTITION  NOW  THEN  COPIES TO
+                3  a b  c d   c d
+
+        1 partitions: 2 replicas to move, 1 owners to change (nothing was done)""", "n1 POST /rebalance?dry-run=1")
+
+
+def test_drain_fails_unless_everything_has_moved():
+    def drain(state="empty", **fields):
+        figures = dict(owners=0, clients=0, moved=5, cut=0, budgetMilliseconds=9000, elapsedMilliseconds=2000)
+        return report("n1", drain=figures | fields | dict(state=state))
+
+    for reports, status, printed in [
+        ([drain("busy", owners=1, clients=3)] * 2 + [drain()], 0, "n1 busy: 1 leaderships, 3 clients left, 2 s of 9 s\n"
+            "n1 is empty after 2000 ms: 5 clients moved, 0 were cut off, 0 leaderships left"),
+        ([drain(cut=1)], 1, "…1 were cut off, 0 …"), ([drain(owners=1)], 1, "…1 leaderships left"),
+        ([report("n1")], 1, "…undrained in the meantime"), ([(500, "oops")], 1, "…stopped responding: oops"),
+    ]:
+        node = Node("n1", {"/drain": {}, "/status": [report("n1"), *reports]})
+        Cluster(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
+
+
+def test_health_asks_the_named_node_without_a_password():
+    node = Node("n1", {"/health/ready": (503, "no"), "/health/live": "yes"})
+    cluster = Cluster(node, Down("n2"), settings='admin.password = "for-commands-only"')
+    cluster.run("health live", 0, '"yes"', VENCEJO_NODE="n1")
+    cluster.run("health --node n1", 1, '{"error": "no"}')
+    assert node.login is None
+    cluster.run("health live", 64, "Error: which node? --node n1|n2…")
+    cluster.run("health --node n2", 1, "vencejo: no node answers at n2-admin: connection refused")
+    node.name = "n2"
+    cluster.run("health live --node n1", 1, "vencejo: the node at n1-admin is n2, not n1")
+
+
+def test_hot_ranks_the_partitions_of_all_nodes():
+    def load(id, operations, **fields):
+        return dict(id=id, isKeys=False, operations=operations, bytes=2048, share=0.126, hot=False, rooms=[]) | fields
+
+    keys = load(2, 30, isKeys=True, hot=True, keys=[dict(name="k", rate=9)])
+    first = Node("n1", load=dict(partitions=[load(0, 10), load(1, 20)], imbalance=0.5))
+    Cluster(first, Node("n2", load=dict(partitions=[keys]))).run("hot --top 2", 0, """
+        PARTITION  OWNER       OPERATIONS/S  BYTES/S  OF ITS NODE  ROOMS OR KEYS
+        2 (keys)   n2     HOT            30  2.0 KiB         13 %  k 9/s
+        1          n1                    20  2.0 KiB         13 %
+
+        The most loaded node is 50 % above the mean.""")
+
+
+def test_lists_say_what_they_leave_out():
+    room = dict(name="a", node="n1", partition=0, messages=1, bytes=2, log_bytes=9, table_bytes=3, scheduled_bytes=0)
+    rooms = dict(rooms=[room | dict(rate=4, byte_rate=5, subscribers=6)], total=2, partitions=[0])
+    row = dict(kind="user", name="ann", used=2, limit=3, roleLimits=dict(staff=9))
+    first = Node("n1", {"/rooms": rooms, "/quotas": dict(quotas=[row], uncounted=["n2"], refused={})})
+    cluster = Cluster(first, Node("n2"))
+    cluster.run("rooms --limit 1 --sort rate --match a*", 1, """
+        ROOM  SIZE  MESSAGES  TABLE  SCHEDULED  PUBLISHES/S  BYTES/S  SUBSCRIBERS  PARTITION  OWNER
+        a      2 B         1    3 B          -            4      5 B            6          0  n1
+        1 of 2 rooms; --limit shows more
+        vencejo: n2 did not list its rooms: its version is too old for this
+        vencejo: the rooms of 1 partitions are not listed""", "n1 GET /rooms?sort=rate&limit=1&match=a%2a\n…")
+    rooms["partitions"] = [0, 1]
+    cluster.run("rooms", 0)
+    cluster.run("rooms", 1, sent="n1 GET /rooms?sort=size&limit=10000\n…", **REDIS_MODE)
+    cluster.run("quotas --user a&", 1, """
+        QUOTA  NAME   USED         LIMIT
+        user   "ann"     2  3 (staff: 9)
+        vencejo: the clients of n2 are not counted…""", "n1 GET /quotas?user=a%26")
+
+
+def test_clients_are_paged_and_disconnected():
+    def page(id, minutes, user, rooms, **fields):
+        since, state = int(time.time() - minutes * 60) * 1000, dict(channels=dict.fromkeys(rooms, {}))
+        one = dict(user=user, node="n1", address="ip", connected_at_ms=since, lag_bytes=7, state=state)
+        return dict(result=dict(connections={id: one}, **fields))
+
+    pages = [page("x", 150, "ann", "abcde", total=2, cursor="x"), page("y", 3000, "", "abcd", total=1)]
+    cluster = Cluster(Node("n1", {"/clients": pages, "/disconnect": dict(result=dict(num_clients=2, unreached=["b"]))}))
+    cluster.run("clients --all", 0, """
+        CLIENT  NODE  USER  ADDRESS  AGE  LAG  ROOMS
+        x       n1    ann   ip        2h    7  a b c d and 1 more
+        y       n1    -     ip        2d    7  a b c d""", "…&cursor=\nn1 GET /clients?sort=id&limit=10000&cursor=x")
+    printed = "2 connections were closed\nvencejo: this excludes the clients of b, which did not answer"
+    sent = "n1 POST /disconnect?user=u&room=r&address=a&client=c&code=3011&reason=why"
+    filters = "--user u --room r --address a --client c"
+    cluster.run(f"clients --disconnect --reconnect --reason why {filters}", 1, printed, sent)
+
+
+def test_events_of_old_and_new_nodes_are_merged():
+    new = Node("n1", {"/events": dict(events=[event(2000), event(4000)])})
+    old = Node("n2", events=[event(3000), event(5000, "disk")])
+    Cluster(new, old, Down("n3")).run("events --last 2 --kind node --since 1970-01-01T00:00:01Z", 0, """
+        1970-01-01T00:00:03.000  n2  node  at 3000
+        1970-01-01T00:00:04.000  n1  node  at 4000
+        vencejo: events of n3 are missing: …""", "n1 GET /events?kind=node&since=1000&limit=2\n…")
+    Cluster(Down("n1")).run("events", 1, "…vencejo: no node answers")
+
+
+def test_a_trace_reports_its_holes():
+    def page(*records, skipped=0, started=False):
+        return dict(records=records, skipped=skipped, started=started)
+
+    stored = dict(time=1, node="n1", step="committed", problem=False, message_id="m", room="r", user="u", detail="d")
+    sent = stored | dict(time=2, step="sent", correlation_id="c", via="ws", detail="\n")
+    Cluster(Node("n1", {"/trace": [page(sent, stored, skipped=1, started=True), page()]})).run(
+        "trace --user u --problems --for 1ms", 0, """
+        vencejo: n1 skipped 1 records: narrow the trace
+        Tracing on n1 for 1ms. Press Ctrl-C to stop.
+        00:00:00.001  n1  -             committed     r  [u]  d  id m
+        00:00:00.002  n1  c             sent          r  [u ws]  ?""", "…&user=u&problems=true&log=false&stop=true")
+    Cluster(Node("n1", {"/trace": (429, "too many")})).run("trace", 1, "vencejo: n1 is not traced: too many")
+    Cluster(Node("n1", {"/trace": page(started=True)})).run("trace --for 2s", 1, "…n1 is traced again")
+
+
+def test_a_bundle_is_private_and_lists_what_is_missing():
+    answers = {"/health/ready": (503, "no"), "/metrics": (503, "busy"), "/settings": "https://hook.example/token"}
+    cluster = Cluster(Node("n1", answers), Down("n2"))
+    cluster.run("bundle -o b.tar", 1, "Wrote b.tar …n1/metrics.txt is missing: busy…n2 is missing: connection ref…")
+    cluster.run("bundle -o b.tar", 1, "vencejo: cannot create b.tar: File exists…")
+    path = cluster.directory / "b.tar"
+    with tarfile.open(path) as archive:
+        files = {file.name.split("/", 1)[1]: archive.extractfile(file).read() for file in archive}
+        assert all(file.mode == 0o600 and abs(file.mtime - time.time()) < 3600 for file in archive)
+    assert path.stat().st_mode & 0o777 == 0o600 and path.read_bytes().endswith(bytes(1024))
+    assert json.loads(files["manifest.json"])["files"] == list(files)[:-1] and "n1/health-ready.json" in files
+    assert files["n1/settings.json"] == b'"https://hook.example/..."'
+
+
+def test_a_gossip_key_changes_only_if_no_node_is_cut_off():
+    rings = dict(n1=["a"], n2=["b", "a"])
+    cluster = Cluster(*(Node(name, {"/gossip/keys": dict(node=name, keys=keys)}) for name, keys in rings.items()))
+    unchanged = "n1 GET /gossip/keys\nn2 GET /gossip/keys"
+    cluster.run("keys use B", 1, "n1 has no key b: install it there first\nNothing was changed…", unchanged)
+    cluster.run("keys remove A", 1, "n1 encrypts with a: use another key first\nNothing was changed…", unchanged)
+    cluster.run("keys remove a --force", 0, sent='…n2 POST /gossip/keys {"operation":"remove","fingerprint":"a"}')
+    key = cluster.run("keys install", 0, "key …\nn2    b              b a").split()[1]
+    assert len(key) == 64 and key in cluster.nodes[0].requests[1]
+
+
+def test_a_takeover_succeeds_only_when_the_cluster_has_the_rooms():
+    def state(name, **fields):
+        return dict(state=name, rooms=1, consumers=2, messages=3, **fields)
+
+    answers = [{}, state("copying"), state("done", pauseMilliseconds=4), {}, state("redis", failure="why")]
+    cluster = Cluster(Node("n1", mode="redis"), Node("n2", {"/takeover": answers}))
+    cluster.run("takeover finish", 0, "…1 rooms with 2 named consumers, 3 messages copied.… for 4 ms.", "n2 POST …")
+    cluster.run("takeover finish", 1, "vencejo: the rooms are still in Redis: why")
+    cluster.run("takeover begin --node n1", 1, "…set backplane = …", **REDIS_MODE)
+
+
+def region(role="standby", progress=(), **fields):
+    figures = dict(partitions=2, writable=0, copying=0, lagMilliseconds=10_000, lagBytes=2048, completeUntil=1000)
+    pairing = dict(peerID="p", peerAddress="there", silenceMilliseconds=0, hasSameNamespaces=True)
+    usual = dict(role=role, generation=1, revision=1, problems=[], diverged=[], progress=figures | dict(progress))
+    return usual | pairing | fields
+
+
+def standby(*regions):
+    reports = [report("n1", partitions=[partition("n1")] * 2, region=one) for one in regions]
+    return Cluster(Node("n1", {"/status": reports, "/promote": {}}))
+
+
+def test_a_standby_is_current_only_if_nothing_is_missing():
+    standby(region()).run("region", 0, "Region: standby, generation 1, paired with there …Lag: 10.0 s, 2.0 KiB")
+    for state, printed in [
+        (region(progress=dict(lagMilliseconds=10_001)), "Lag: 10.001 s, 2.0 KiB"), (region(peerID=None), "not paired"),
+        (region(progress=dict(copying=1)), "has yet to copy 1 of 2 partitions (2.0 KiB)"),
+        (region(progress=dict(partitions=1)), "(id p)\n  The lag is unknown: 1 partitions have no owner that answers"),
+        (region(silenceMilliseconds=4000), "size unknown\n  The other cluster has not been heard for 4 s"),
+        (region(hasSameNamespaces=False, problems=["odd"]), "warning: odd"), (region("fenced"), "region follow"),
+    ]:
+        standby(state).run("region status", 1, "…" + printed)
+
+
+def test_promote_says_what_is_lost_and_waits_for_every_partition():
+    partly, done = region("primary", dict(writable=1)), region("primary", dict(writable=2), generation=2)
+    standby(region(), region(), region(), partly, done).run("promote --force", 0, """
+        Writes that the old primary accepted after 1970-01-01T00:00:01…Z may be missing (about 2.0 KiB or more).
+        The primary still answers. A promotion without --force loses nothing.
+        This cluster is the primary, in generation 2, after … ms.
+        Keep clients away…""", "n1 POST /promote?force=true")
+    standby(region(), region(revision=2)).run("promote", 1, "vencejo: cancelled…", "n1 POST /promote")
+    standby(done).run("promote --force", 0, "This cluster is already the primary.", "")
+    behind = standby(region(progress=dict(partitions=1, copying=1)))
+    behind.run("promote --dry-run", 1, "…not ready for a switch-over", "")
+    loss = '"mayBeMissing":{"incompletePartitions":2,"knownBytes":2048,"writesAfter":0}'
+    behind.run("promote --dry-run --force --json", 0, '{"generation":1,' + loss + ',…"promoted":false}', "")
+
+
+def test_tokens_have_all_claims_and_explain_judges_them():
+    cluster = Cluster(Down("n1"), settings="""
+        auth = {token_audience = "app", token_issuer = "us", token_roles = "groups"}
+        namespace = [{prefix = "", class = "guaranteed", publish_roles = ["staff"]}]""")
+    secret = dict(VENCEJO_AUTH_TOKEN_SECRET="0123456789abcdef" * 2, VENCEJO_AUTH_API_KEY="k" * 32)
+
+    def claims(token):
+        return json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))
+
+    cluster.run("token", 78, "vencejo: auth.token_secret is empty…")
+    token = cluster.run("token --user ann --role staff --room a", 0, **secret)
+    now, usual = claims(token)["iat"], dict(aud="app", iss="us")
+    assert claims(token) == dict(usual, iat=now, exp=now + 3600, sub="ann", channels=["a"], groups=["staff"])
+    assert claims(cluster.run("token --ttl 0 --subscription b", 0, **secret)).keys() == {*usual, "iat", "channel"}
+    for client in f"--token {token}", "--user ann --role staff", "--backend":
+        cluster.run(f"explain publish a {client}", 0, "allowed by …", **secret)
+    cluster.run("explain publish a --user ann --json", 1, '{"allowed":false…', **secret)
+
+
+def test_commands_refuse_what_they_cannot_use():
+    cluster = Cluster(Down("n1"), Down("n2"))
+    cluster.write("d/n2/wal/precious")
+    cluster.write("audit", '{"previous":"abc"}\n')
+    for line, status, printed in [
+        ("audit audit", 0, "1 lines, none changed\nThere were lines before these…"),
+        ("audit audit audit", 1, "…the preceding lines have been changed"), ("log check d/n2", 2, "…no wal and meta"),
+        ("log compare d/n2 d/n2", 2, "…no wal and meta"), ("recover --lost n1", 64, "…which node?…"),
+        ("recover --lost n1 --node n2 --data d", 1, "vencejo: d/n2 is not a data directory…"),
+        ("adopt --original-is-off", 64, "…which node?…"), ("serve --node n3", 78, "…there are n1, n2"),
+        ("adopt --original-is-off --node n2 --data d", 1, "vencejo: nothing was done: …d/n2…"),
+        ("backup --to b --keep 1", 64, "…need --to DIR…"), ("backup --to b --since last", 64, "…need --to DIR…"),
+        ("backup --to b --every 1h", 64, "…--every needs…"), ("backup check audit", 1, "vencejo: …"),
+        ("restore redis://127.0.0.1:0", 64, "…is not a backup…"), ("export x", 64, "…no node with a resp_port…"),
+        ("history a --url nonsense", 64, "…is not a URL…"),
+        ("cluster --nodes 33 --fresh --data d", 64, "…between 2 (as in …) and 32…"),
+        ("config check", 0, "cluster.toml: good. Mode cluster, nodes n1, n2, 2 partitions, replicas of each: 2.…"),
+        ("cluster --fresh --data d", 1, "vencejo: d/n2 does not look like a node's data directory: not deleted"),
+    ]:
+        cluster.run(line, status, printed)
+    cluster.run("config check --config a", 78, "a: …", VENCEJO_CONFIG="cluster.toml")
+    cluster.run("config check", 78, "b: …name the file with --config.", VENCEJO_CONFIG="b")
+    assert [path.name for path in (cluster.directory / "d").rglob("*")] == ["n2", "wal", "precious"]
+
+
+def test_init_uses_every_option_and_renews_only_certificates():
+    cluster = Cluster()
+    options = "--name ours --origin https://a.example --proxy 192.0.2.9 --config-dir /c --data-dir /d"
+    cluster.run(f"init a.example b.example --to out {options}", 0, "…expire in 730 days.…")
+
+    def read():
+        return {f"{path.parent.name}/{path.name}": path.read_text() for path in cluster.directory.glob("out/*/*")}
+
+    old = read()
+    file = tomllib.loads(old["n2/cluster.toml"])
+    chosen = [file["cluster"]["name"], file["auth"]["origins"], file["gateway"]["trusted_proxies"], file["tls"]["keys"]]
+    assert chosen == ["ours", ["https://a.example"], ["192.0.2.9"], ["/c/server.key"]]
+    assert file["node"][1]["data_dir"] == "/d/n2" and "VENCEJO_NODE=n2\n" in old["n2/commands.env"]
+    secrets = {line.split("=", 1)[1] for line in old["n1/secrets.env"].splitlines()}
+    assert sorted(map(len, secrets)) == [44] + [64] * 6 and old["n1/secrets.env"] == old["n2/secrets.env"]
+    cluster.run("init n2=b.example --to out --certificates-only", 0)
+    changed = {name for name, text in read().items() if text != old[name]}
+    assert changed == {"n2/mesh.crt", "n2/mesh.key", "n2/server.crt", "n2/server.key"}
+    cluster.write("out/ca/mesh-ca.key", old["ca/server-ca.key"])
+    cluster.run("init n2=b.example --to out --certificates-only", 1, "…cannot read a CA…")
+
+
+run_all(globals())
