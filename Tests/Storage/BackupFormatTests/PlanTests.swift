@@ -103,11 +103,22 @@ import Testing
         #expect(BackupPlan(Self.cut, since: other, from: [Self.source("n2")]).parts.first?.content.after == nil)
     }
 
+    @Test("a cut takes each group from the leader with the highest term, and names the groups without one")
+    func filling() {
+        var cut = Self.cut
+        cut.keyPartitions = 1
+        let marks = [2, 3, 1].map { (term: Term) in ("n\(term)", [GroupCut(group: .control, index: 9, term: term)]) }
+        #expect(cut.fill(from: marks) == [GroupID(rawValue: 1)])
+        #expect(cut.leaders == ["n3"] && cut.groups == marks[1].1)
+    }
+
     @Test("a checkpoint is read as it was written, and rejects path traversal in file names")
     func checkpoint() throws {
         var checkpoint = Self.source("n2").checkpoint
         #expect(try Checkpoint(decoding: checkpoint.encoded()) == checkpoint)
-        checkpoint.groups[0].files[0].name = "../identity"
-        #expect(throws: DecodeError.self) { try Checkpoint(decoding: checkpoint.encoded()) }
+        for name in ["../identity", "a/../../identity", "..", ""] {
+            checkpoint.groups[0].files[0].name = name
+            #expect(throws: DecodeError.self) { try Checkpoint(decoding: checkpoint.encoded()) }
+        }
     }
 }

@@ -186,6 +186,21 @@ import Testing
         }
     }
 
+    @Test("the position passes commands without keys once all before them are applied, and is lost with a single one")
+    func positions() throws {
+        var writer = writer()
+        take(&writer, "INCR k", 10)
+        take(&writer, "INCR k", 20)
+        writer.flush()
+        writer.advance(to: CommandTests.position(30), database: 2, isInTransaction: false)
+        #expect(writer.applied?.offset == 0)
+        try answer(&writer, CommandTests.queued + "-CROSSSLOT\r\n")
+        var lost = writer
+        #expect(throws: TargetFailure.self) { try lost.reconnect(found: self.writer().mark) }
+        try answer(&writer, "+OK\r\n:1\r\n:2\r\n+OK\r\n+OK\r\n")
+        #expect(writer.applied?.offset == 30)
+    }
+
     @Test("commands that a transaction does not allow are run one by one")
     func oneByOne() throws {
         var writer = writer()

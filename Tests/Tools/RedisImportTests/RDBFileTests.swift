@@ -109,6 +109,22 @@ import Testing
         #expect(try commands(18, nodes).flatMap { $0.dropFirst(2) } == words)
     }
 
+    @Test("large values in compact or old encodings keep their elements and scores")
+    func encodings() throws {
+        let packed = RDBFile.string(RDBFile.listpack(["member", "7"]))
+        let rows: [(type: UInt8, content: [UInt8], command: String)] = [
+            (17, packed, "ZADD k 7 member"), (16, packed, "HSET k member 7"), (20, packed, "SADD k member 7"),
+            (3, RDBFile.join([1], RDBFile.string("member"), RDBFile.string("1.5")), "ZADD k 1.5 member"),
+            (18, RDBFile.join([1, 1], RDBFile.string("element")), "RPUSH k element"),
+            (11, RDBFile.string([2, 0, 0, 0, 2, 0, 0, 0, 5, 0, 0, 1]), "SADD k 5 256"),
+            // "ab", and a long back-reference.
+            (0, [0xc3, 6, 12, 1, 97, 98, 7 << 5, 1, 1], "APPEND k abababababab"),
+        ]
+        for (type, content, command) in rows {
+            #expect(try commands(type, content, limit: 7, size: 1000).map { $0.joined(separator: " ") } == [command])
+        }
+    }
+
     @Test("a large stream comes with its entries, its IDs, its groups, and its pending entries")
     func largeStream() throws {
         func node(_ ms: UInt64) -> [UInt8] {

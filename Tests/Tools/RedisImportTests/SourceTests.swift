@@ -107,6 +107,8 @@ import Testing
             }
             #expect(file == snapshot && reader.keys == 1 && reader.isComplete)
         }
+        var damaged = ExportReader()
+        #expect(throws: SourceError.file(.wrongChecksum)) { try damaged.take(reply.map { $0 == 118 ? 119 : $0 }) }
         var reader = ExportReader()
         #expect(throws: SourceError.refused("NOPERM")) { try reader.take(Array("-NOPERM\r\n".utf8)) }
     }
@@ -177,7 +179,9 @@ import Testing
             file a.0.incr.aof seq 0 type h
             """
         #expect(AOFManifest.files(of: text) == ["a.1.base.rdb", "a.1.incr.aof", "a.2.incr.aof"])
-        #expect(AOFManifest.files(of: "file ../x seq 1 type b") == nil)
+        for text in ["file ../x seq 1 type b", "file a seq 1 type x", "file a seq 1 type b\nfile b seq 2 type b"] {
+            #expect(AOFManifest.files(of: text) == nil)
+        }
         #expect(AOFManifest.files(of: "something else") == nil)
     }
 }

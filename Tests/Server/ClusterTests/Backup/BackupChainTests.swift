@@ -94,7 +94,10 @@ extension RealProcesses {
                 try await publish(4...5)
                 let until = try await moment()
                 await cluster.kill(0)
+                let leftover = cluster.nodes[0].data + "/backup/7"
+                try FileManager.default.createDirectory(atPath: leftover, withIntermediateDirectories: true)
                 _ = try await cluster.startForBackups()
+                #expect(try await eventually(within: 30) { access(leftover, F_OK) != 0 }, "old checkpoints are removed")
                 try await publish(6...200)
                 let files = [base, try await next(cluster, folder, isFull: false)]
                 let checked = try await cluster.succeed(["backup", "check", folder])

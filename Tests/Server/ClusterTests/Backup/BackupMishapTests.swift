@@ -1,3 +1,5 @@
+import BackupFormat
+import ClusterConfiguration
 import Foundation
 import Glibc
 import Primitives
@@ -50,7 +52,7 @@ extension RealProcesses {
             #expect(!["first", "/a.backup", "/tmp/first"].contains(where: BackupJob.suggestsDirectory))
         }
 
-        @Test("a backup removes abandoned partial files, and fails if its directory cannot be synced")
+        @Test("a backup removes abandoned and expired files, and fails on an unsynced directory or a damaged log")
         func partialFiles() async throws {
             try await ProcessCluster.runForBackups { cluster, folder in
                 close(try PartialFile(folder + "/killed.backup").descriptor)
@@ -65,6 +67,41 @@ extension RealProcesses {
                     }
                 }
                 #expect(BackupFiles.list(folder).count == 1)
+                try await checkRetention(cluster, folder)
+                try await checkRefusals(cluster)
+            }
+        }
+
+        private func checkRetention(_ cluster: ProcessCluster, _ folder: String) async throws {
+            let (old, metrics) = (BackupFiles.list(folder), cluster.directory + "/backup.prom")
+            try await cluster.succeed(["backup", "--to", folder, "--keep", "1", "--metrics-file", metrics])
+            #expect(BackupFiles.list(folder).map(old.contains) == [false])
+            let size = try BackupKeys().read(try #require(BackupFiles.list(folder).first), "").bytes
+            #expect(try String(contentsOfFile: metrics, encoding: .utf8).hasSuffix("bytes{cluster=\"test\"} \(size)\n"))
+            func recorded() async throws -> Double? { try await cluster.metric("backup_size_bytes", of: 0) }
+            #expect(try await eventually(within: 30) { try await recorded() == Double(size) })
+        }
+
+        private func checkRefusals(_ cluster: ProcessCluster) async throws {
+            let configuration = try ClusterConfiguration.load(path: cluster.configurationPath, environment: [:])
+            let (nodes, admin) = (try await BackupNodes(configuration), cluster.admin(0))
+            let cut = try await nodes.cut()
+            let source = try await nodes.checkpoint(of: "n1", 1, isIncrement: false).get()
+            let part = try #require(BackupPlan(cut, from: [source]).parts.last)
+            for file in BackupFiles.list(cluster.nodes[0].data + "/backup/1", ".seg") {
+                try BackupFiles.flip(bit: 800, in: file)
+            }
+            let segment = try #require(part.content.files.last)
+            await #expect(throws: BackupNodes.BadReplica.self) { try await nodes.read(segment, of: part, 1) }
+            let read = "read?id=1&group=0&incarnation=0&offset=0&file="
+            let rows = [
+                ("GET", read + "../a", 400), ("POST", "open?id=2", 503), ("POST", "open?id=3", 409),
+                ("POST", "close?id=1", 200), ("GET", read + "a", 404), ("POST", "mark?id=4", 409),
+                ("POST", "inventory", 400),
+            ]
+            for (method, target, status) in rows {
+                let response = try await admin.send(method, "/backup/" + target, json: [], timeout: .seconds(30))
+                #expect(Int(response.status) == status, "\(target)")
             }
         }
 

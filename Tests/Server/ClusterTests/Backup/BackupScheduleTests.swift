@@ -86,6 +86,12 @@ extension RealProcesses {
             }
         }
 
+        @Test("a command gets the backup's name, and its exit code counts even if it has read everything")
+        func exitCode() {
+            let failure = BackupSample.failure { try BackupReceiver("cat; exit $BACKUP_NAME", name: "4").finish() }
+            #expect(failure == "the command failed with exit code 4")
+        }
+
         @Test("a command never sees the end of a backup that was not finished", .timeLimit(.minutes(1)))
         func unfinished() async throws {
             let file = FileManager.default.temporaryDirectory.path + "/vencejo-upload-\(getpid())"

@@ -146,6 +146,8 @@ extension RealProcesses {
                     }
                     _ = try await rooms.call(.publish(commands))
                 }
+                let unstored = Rooms.PublishCommand(room: RoomName("best:a"), body: tagged.encoded()[...])
+                await #expect(throws: RoomRefusal.self) { try await rooms.call(.publish([unstored])) }
                 try await call(cluster, "publish", "later", #","data":1,"delay_ms":600000,"idempotency_key":"k""#)
                 let schedule = try await call(cluster, "scheduled", "later")
                 try await cluster.succeed(["backup", "--to", folder])

@@ -4,6 +4,7 @@ import RESP
 import TestKit
 import Testing
 
+@testable import Import
 @testable import vencejo
 
 extension RealProcesses {
@@ -288,7 +289,64 @@ extension RealProcesses {
                 #expect(result.exit == .code(0), "\(result.lines.suffix(5))")
                 #expect(try await target.call("GET", "precious") == .null)
                 try await Self.expectEqual(source.port, cluster.nodes[0].resp)
+
+                try await target.call("ACL", "SETUSER", "ann", "on", ">own", "~*", "+@all", "-sync")
+                try await target.call("ACL", "SETUSER", "default", "resetpass", ">word")
+                let node = "redis://ann:own@127.0.0.1:\(cluster.nodes[0].resp)"
+                try await checkIncomplete(cluster, in: source.directory, as: node, target)
+                try await checkLostSource(RedisEndpoint(RedisURL(node)), target)
+                let old = RedisEndpoint(try RedisURL("redis://127.0.0.1:\(source.port)"))
+                #expect(try ImportUsers.copy(from: old, to: RedisEndpoint(RedisURL(node))).count == 0, "only default")
             }
+        }
+
+        /// Imports into an empty cluster that leave something out fail, and so does an export that is refused.
+        private func checkIncomplete(
+            _ cluster: ProcessCluster,
+            in folder: String,
+            as node: String,
+            _ target: RedisSocket
+        ) async throws {
+            try Data("*2\r\n$4\r\nNOPE\r\n$1\r\nk\r\n".utf8).write(to: URL(filePath: folder + "/odd.aof"))
+            let rows: [(name: String, reason: String, keys: Int64)] = [
+                ("cut.aof", "ends within a command", 1), ("open.aof", "ends within a command", 1),
+                ("odd.aof", "not imported: NOPE, 1 times, for example k", 0), ("cut.rdb", "ends too early", 0),
+            ]
+            for (name, reason, keys) in rows {
+                try await target.call("FLUSHALL")
+                try await cluster.fail(["import", "\(folder)/\(name)", "--to", node], saying: reason)
+                #expect(try await target.call("DBSIZE") == .integer(keys), "\(name)")
+            }
+            #expect(try await target.call("FUNCTION", "LIST").elements?.isEmpty == true)
+            let wrong = node.replacingOccurrences(of: ":own@", with: ":wrong@")
+            for (path, from, reason) in [
+                ("/odd.aof", node, "NOPERM"), ("", node, "not a regular file"), ("/a", wrong, "WRONGPASS"),
+            ] {
+                try await cluster.fail(["export", folder + path, "--from", from], saying: reason)
+            }
+            #expect(!BackupFiles.list(folder).contains { $0.contains(".partial") })
+        }
+
+        /// What a source has sent before it disappears stays usable, and the import can resume after it.
+        private func checkLostSource(_ node: RedisEndpoint, _ target: RedisSocket) async throws {
+            let source = try RawSocket(listeningOn: 0)
+            let snapshot = Array("+PONG\r\n+OK\r\n+OK\r\n+FULLRESYNC id 0\r\n$10\r\nREDIS0004".utf8) + [0xff]
+            let command = "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$13\r\n4102444800000\r\n"
+            Thread.detachNewThread {
+                let replica = source.accept()
+                source.shutDown()
+                replica?.send(snapshot + command.utf8)
+                replica?.finish()
+                _ = replica?.receiveAll()
+            }
+            let address = "127.0.0.1:\(source.localPort)"
+            var settings = ImportRun.Settings(source: try ImportSource("redis://" + address), endpoints: [node])
+            settings.timeout = 0
+            let run = try ImportRun(settings, stop: ImportStop(), report: ImportReport(json: true))
+            #expect(throws: ImportFailure.self) { try run.run() }
+            #expect(try await target.call("PEXPIRETIME", "k") == .integer(4_102_444_800_000))
+            let progress = try await target.call("GET", "vencejo:import").text
+            #expect(progress == "id \(command.utf8.count) 0 exact \(address)")
         }
     }
 }

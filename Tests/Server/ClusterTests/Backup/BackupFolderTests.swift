@@ -1,0 +1,132 @@
+import BackupFormat
+import ClusterConfiguration
+import Foundation
+import LogFormat
+import LogStorage
+import Logging
+import Primitives
+import TestKit
+import Testing
+
+@testable import Backup
+@testable import BackupEngine
+
+/// Backups and their files, without a running node.
+@Suite(.ownThread) struct BackupFolderTests {
+    private let full = BackupSample(1)
+    private let next = BackupSample(2, since: 1, at: 5000)
+
+    @Test("only an intact and recent chain of the same cluster is continued, and only intact chains pass the check")
+    func continuing() throws {
+        let damaged = full.changed { $0.groups[1].segment[100] ^= 1 }
+        let foreign = [full, next].map { $0.changed { $0.header.clusterID = "other" } }
+        // Whether `--since last` continues it, whether `--since FILE` does, and whether the check passes.
+        let rows: [(chain: [BackupSample], unreadable: String?, expected: [Bool])] = [
+            ([full, next], nil, [true, true, true]), ([next], nil, [false, true, false]),
+            ([damaged, next], nil, [false, false, false]), (foreign, nil, [false, true, true]),
+            ([full, BackupSample(2, since: 1, at: 86_401_499)], nil, [true, true, true]),
+            ([full, BackupSample(2, since: 1, at: 86_401_500)], nil, [false, true, true]),
+            ([full, next], "shop-3.backup", [false, true, false]),
+            ([full, next], "shop-0.backup", [true, true, false]),
+            ([full, next], "shop-eu-3.backup", [true, true, false]),
+        ]
+        for (number, row) in rows.enumerated() {
+            let (folder, keys) = (try TemporaryDirectory(), BackupKeys())
+            let paths = try row.chain.map { try $0.write(in: folder) }
+            if let name = row.unreadable { try folder.write("notes", to: name) }
+            let last = try BackupDirectory(folder.path, keys)?.last(of: "own", at: full.header.site)
+            let named = try BackupDirectory.backup(at: paths[paths.count - 1], keys)
+            let isGood = BackupSample.failure { try BackupCheck(file: folder.path).run(keys: keys) } == "none"
+            #expect([last?.header.id == 2, named != nil, isGood] == row.expected, "row \(number) in \(folder.path)")
+        }
+    }
+
+    @Test("a restore refuses files that contradict themselves, each other or the new cluster")
+    func refusals() throws {
+        let rows: [([BackupSample], String)] = [
+            ([next], "only continues another one"), ([full, BackupSample(2)], "this is a full backup"),
+            ([full, BackupSample(3, since: 2).changed { $0.header.since = 1 }], "continues a backup that is missing"),
+            ([full.changed { $0.header.cut.featureLevel += 1 }], "taken by version 9.9.9"),
+            ([full.changed { $0.header.cut.keyPartitions = 2 }], "needs keys.partitions = 2, the file says 0"),
+            ([full.changed { $0.groups.removeLast() }], "do not match its header"),
+            ([next.changed { $0.header.since = nil }], "entries of its log are missing"),
+            ([full.changed { $0.groups[1].content.cut.index = 2 }], "entries of its log are missing"),
+            ([full.changed { $0.groups[1].content.cut.term = 2 }], "a different entry at the backup's cut"),
+            ([full.changed { $0.groups[1].segment[100] ^= 1 }], "damaged at byte 64 of this file"),
+        ]
+        for (chain, reason) in rows {
+            let folder = try TemporaryDirectory()
+            let failure = BackupSample.failure { try BackupSample.restore(chain, in: folder) }
+            #expect(failure.contains(reason), "\(failure) in \(folder.path)")
+        }
+    }
+
+    @Test("a restore to a point in time reports that time for rooms, and the newest backup's for users")
+    func report() throws {
+        let folder = try TemporaryDirectory()
+        let report = try BackupSample.restore([full, next], in: folder, until: 3000).report
+        #expect([report.time, report.recordsTime, report.id, UInt64(report.backups)] == [3000, 5000, 2, 2])
+        #expect(!BackupDirectory.exists(folder.path + "/data/restoring"))
+    }
+
+    @Test("a metrics file keeps the figures of the last success through failures")
+    func metrics() throws {
+        let folder = try TemporaryDirectory()
+        let metrics = BackupMetrics(path: folder.path + "/file", job: .drill, cluster: "c")
+        // In order: whether the last run failed, its time, the time of the last success, and the figure.
+        func values() throws -> [String] {
+            try String(contentsOfFile: folder.path + "/file", encoding: .utf8).split(separator: "\n")
+                .compactMap { $0.hasPrefix("#") ? nil : Double($0.split(separator: " ")[1]) }
+                .map { abs($0 - Date().timeIntervalSince1970) < 600 ? "now" : "\($0)" }
+        }
+        metrics.noteFailure()
+        #expect(try values() == ["1.0", "now", "0.0"])
+        #expect(try metrics.noteSuccess([.init(name: "a", help: "", value: 2.5)]) && values()[0] == "0.0")
+        metrics.noteFailure()
+        #expect(try values() == ["1.0", "now", "now", "2.5"])
+        #expect(!BackupMetrics(path: folder.path + "/no/file", job: .drill, cluster: "c").noteSuccess([]))
+    }
+
+    @Test("a backup is private, replaces no file, and is not written in the clear for want of a valid key")
+    func files() throws {
+        let folder = try TemporaryDirectory()
+        let (old, new) = (try folder.write("secret", to: "old"), folder.path + "/new")
+        let file = try PartialFile(new)
+        defer { close(file.descriptor) }
+        var status = stat()
+        #expect(fstat(file.descriptor, &status) == 0 && status.st_mode & 0o777 == 0o600)
+        for path in [old, new] {
+            #expect(BackupSample.failure { try PartialFile(path) }.contains(" exists: "))
+            #expect(throws: BackupFailure.self) { try BackupKeySource(keyFile: path, requireEncryption: false).load() }
+        }
+        #expect(throws: BackupFailure.self) { try file.finish { $0 == file.descriptor ? -1 : 0 } }
+        file.remove()
+        #expect(BackupFiles.list(folder.path) == [old])
+    }
+
+    @Test(
+        "the log is held for the next backup within its budget, and while twice min_free_disk stays free",
+        arguments: [(1 << 20, 200, true), (10, 900, false), (1 << 20, 199, false)]
+    )
+    func heldLog(budget: Int, freeMebibytes: Int, isHeld: Bool) async throws {
+        let (folder, group) = (try TemporaryDirectory(), GroupID(rawValue: 1))
+        var (configuration, settings) = (ClusterConfiguration(), LogSettings())
+        (configuration.log.backupHoldSize, configuration.log.minFreeDisk) = (budget, 100 << 20)
+        settings.walFileSize = 4096
+        let store = try LogStore.open(disk: PosixDisk(), directory: folder.path, settings: settings, seed: 1).store
+        let descriptor = SnapshotDescriptor(index: 2, term: 1, membership: Membership(voters: [NodeID(1)]))
+        let entries = [Entry(term: 1, index: 1), Entry(term: 1, index: 2)]
+        try store.installSnapshot(group: group, descriptor: descriptor, state: [], entries: entries)
+        let (hold, writer) = (HeldLog.load(from: store, configuration), LogWriter(store: store, onFailure: { _ in }))
+        let log = HeldLog(hold, configuration, writer, Logger(label: "test"))
+        log.beginCut(behind: [group: 1])
+        log.noteStored(.series)
+        log.drop(group, below: 3)
+        log.tick(.zero, freeBytes: UInt64(freeMebibytes << 20))
+        let first = await withCheckedContinuation { continuation in
+            writer.dropLog(group: group, below: 1) { continuation.resume(returning: try? $0.get()) }
+        }
+        withExtendedLifetime(folder) { writer.stop() }
+        #expect(first == (isHeld ? 1 : 3))
+    }
+}

@@ -1,0 +1,164 @@
+import AdminClient
+import Backup
+import ClusterConfiguration
+import EventLoops
+import Foundation
+import Primitives
+import TestKit
+import Testing
+
+@testable import Restore
+@testable import Rooms
+
+/// What a restore beside a running cluster sends to it, and what it makes of the answers.
+@Suite(.ownThread, .timeLimit(.minutes(5))) struct RestoreTargetTests {
+    private static let hour: UInt64 = 3_600_000
+
+    /// Answers HTTP requests by their bodies, until the listener is shut down.
+    private func serve(_ answer: @escaping @Sendable ([UInt8]) -> (status: Int, body: [UInt8])) throws -> RawSocket {
+        let listener = try RawSocket(listeningOn: 0)
+        Thread.detachNewThread {
+            while let client = listener.accept() {
+                var head: [UInt8] = []
+                while head.suffix(4) != [13, 10, 13, 10], let byte = client.receive(1)?.first { head.append(byte) }
+                let words = String(decoding: head, as: UTF8.self).split(whereSeparator: \.isWhitespace)
+                let length = words.firstIndex(of: "Content-Length:").flatMap { Int(words[$0 + 1]) } ?? 0
+                let (status, body) = answer(client.receiveExactly(length))
+                client.send(Array("HTTP/1.1 \(status) OK\r\nContent-Length: \(body.count)\r\n\r\n".utf8) + body)
+            }
+        }
+        return listener
+    }
+
+    /// A backup from an hour ago. Each message is one letter.
+    private func backup() -> BackupSample {
+        let (hour, time) = (Self.hour, WallClock.now() - Self.hour)
+        func body(_ text: String, ttl: UInt64 = 0, key: [UInt8]? = nil) -> ArraySlice<UInt8> {
+            MessageBody(payload: Array(text.utf8)[...], isJSON: false, timeToLive: ttl, key: key).encoded()[...]
+        }
+        func publish(_ room: String, _ body: ArraySlice<UInt8>, _ terms: TableTerms? = nil) -> [UInt8] {
+            Rooms.PublishCommand(room: RoomName(room), body: body, terms: terms).encoded()
+        }
+        func schedule(_ text: String, due: Timestamp) -> [UInt8] {
+            let message = ScheduledMessage(id: Array(text.utf8), due: due, body: Array(body(text)))
+            return RoomOperation.schedule(RoomName("plain"), message, delay: 0).encoded()
+        }
+        func stream(_ room: String, _ messages: [ArraySlice<UInt8>], until: Timestamp? = nil) -> [UInt8] {
+            var command = StreamCommand(.create, by: Author(.backend))
+            (command.messages, command.closes) = (messages, room == "closed")
+            if let until { command.options.lifetime = .until(until) }
+            return RoomOperation.stream(RoomName(room), command).encoded()
+        }
+        let commands = [
+            publish("plain", body("a")), publish("plain", body("b", ttl: 1000)),
+            publish("plain", body("c", ttl: 3 * hour)), schedule("d", due: time + 1000),
+            schedule("e", due: time + 2 * hour), stream("closed", [body("f")]), stream("empty", []),
+            stream("over", [body("g")], until: time + 1000), publish("board:keyless", body("h")),
+            publish("board", body("i", key: [1]), TableTerms(timeToLive: 3 * hour)),
+            publish("unkeyed", body("j", key: [1]), TableTerms()),
+        ]
+        return BackupSample(1, at: time, commands: commands)
+    }
+
+    /// What a call writes: payloads with their producer's generation and sequence, or their terms, and TTLs in hours.
+    private static func describe(_ call: RestoreCall?) -> [String] {
+        func hours(_ ttl: UInt64) -> String { ttl == 0 ? "" : " \((ttl + hour / 2) / hour)h" }
+        if case .publish(let commands) = call {
+            return commands.map { command in
+                let text = String(decoding: command.body.suffix(1), as: UTF8.self)
+                if let terms = command.terms {
+                    return "\(text) \(terms.conditions.count)/\(terms.keysMax)\(hours(terms.timeToLive))"
+                }
+                let stamp = command.producer.map { "\($0.epoch).\($0.sequence)" } ?? ""
+                return "\(text) \(stamp)\(hours(MessageBody.timeToLive(of: command.body)))"
+            }
+        }
+        guard case .operation(let operations) = call else { return [] }
+        return operations.map {
+            if case .stream(_, let one) = $0 { one.closes ? "close" : "create" } else { "schedule" }
+        }
+    }
+
+    @Test("rooms get what has not expired, for the rest of its time, and whatever they cannot take is counted")
+    func rooms() async throws {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        let restore = try BackupSample.restore([backup()], in: folder).restore
+        var (configuration, keyed) = (ClusterConfiguration(), ClusterConfiguration.Namespace())
+        (keyed.prefix, keyed.isKeyed, keyed.maxKeys) = ("board", true, 9)
+        configuration.namespaces.insert(keyed, at: 0)
+        let tail = Position(epoch: 1, offset: 7)
+        let opened = StreamReceipt(tail: tail, producerNumber: 0, verdict: .applied, isClosed: false)
+        // The counts are those of restored, refused and expired items.
+        let rows: [(room: String, retention: UInt64, refusal: PublishOutcome?, writes: String, counts: [Int])] = [
+            ("plain", 0, nil, "a 8.0, c 8.1 2h, d 8.2, schedule", [4, 0, 1]),
+            ("plain", 2, nil, "c 8.0 2h, d 8.1, schedule", [3, 1, 1]),
+            ("plain", 0, .fenced(currentGeneration: 9), "a 8.0, c 8.1 2h, schedule", [0, 4, 1]),
+            ("closed", 0, nil, "create, f 8.0, close", [1, 0, 0]), ("empty", 0, nil, "create", [0, 0, 0]),
+            ("over", 0, nil, "", [0, 0, 1]), ("board:keyless", 0, nil, "", [0, 1, 0]),
+            ("board", 0, nil, "i 1/9 2h", [1, 0, 0]), ("board", 0, .tableFull, "i 1/9 2h", [0, 1, 0]),
+            ("unkeyed", 0, nil, "j 8.0", [1, 1, 0]),
+        ]
+        for row in rows {
+            let writes = Shared<[String]>([])
+            let node = try serve { body in
+                let parts = Self.describe(try? RestoreCall(decoding: body))
+                writes.change { $0 += parts }
+                var answer = RestoreAnswer()
+                (answer.top, answer.retentionCount) = (tail.offset, row.retention)
+                answer.outcomes = parts.map {
+                    ["create", "close"].contains($0) ? .stream(opened) : row.refusal ?? .appended(tail)
+                }
+                return (200, answer.encoded())
+            }
+            defer { node.shutDown() }
+            let target = AdminRooms([AdminClient(host: "127.0.0.1", port: node.localPort)])
+            let job = RoomRestore.Job(configuration: configuration, target: target, backup: 1, replaces: false)
+            let outcome = try await RoomRestore.run(job, Glob(Array(row.room.utf8)), from: restore)
+            var total = outcome.messages
+            for counts in [outcome.scheduled, outcome.tableKeys] { total.add(counts) }
+            #expect(writes.value.joined(separator: ", ") == row.writes)
+            #expect([total.copied, total.failures, outcome.expired] == row.counts, "\(row)")
+        }
+    }
+
+    @Test("a busy node is asked again, a conflict concerns one room, and other errors end the restore")
+    func statuses() async throws {
+        let statuses = Shared([503, 200, 409, 404])
+        let node = try serve { _ in (statuses.change { $0.isEmpty ? 500 : $0.removeFirst() }, RestoreAnswer().encoded())
+        }
+        defer { node.shutDown() }
+        let rooms = AdminRooms([AdminClient(host: "127.0.0.1", port: node.localPort)])
+        _ = try await rooms.call(.publish([]))
+        await #expect(throws: RoomRefusal.self) { try await rooms.call(.publish([])) }
+        await #expect(throws: BackupFailure.self) { try await rooms.call(.publish([])) }
+    }
+
+    @Test("the node of a drill keeps the settings of the data, but has its own secrets and calls no backend")
+    func isolation() throws {
+        var live = ClusterConfiguration()
+        (live.cluster.id, live.cluster.partitions, live.lifecycle.stream) = ("live", 5, "events")
+        (live.webhooks, live.pusherApps) = ([.init()], [.init()])
+        live.pusherApps[0].webhookURL = "http://backend.example"
+        let (own, other) = (try RestoredNode.standalone(live, "a"), try RestoredNode.standalone(live, "b"))
+        #expect([own.cluster.id, own.lifecycle.stream, own.pusherApps[0].webhookURL] == ["", "", ""])
+        #expect(own.webhooks.isEmpty && own.mode == .standalone && own.cluster.partitions == 5)
+        for secret in [\ClusterConfiguration.auth.tokenSecret, \.resp.password, \.admin.password] {
+            #expect(own[keyPath: secret].text != other[keyPath: secret].text)
+        }
+        let reads = RestoreDrill.Reads(times: [.milliseconds(9), .microseconds(1250), .milliseconds(1)])
+        #expect("\(reads)" == "3, median 1.25 ms, longest 9.0 ms")
+    }
+
+    @Test("a new work directory removes none that is in use, has other files, or is not private")
+    func workDirectories() throws {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        let used = try WorkDirectory(in: folder.path)
+        let names = ["vencejo-restore-a/data/x", "vencejo-restore-b/notes", "vencejo-restore-c/data/x", "other/data/x"]
+        let files = try names.map { try folder.write("", to: $0) }
+        for name in names { chmod("\(folder.path)/\(name.prefix { $0 != "/" })", name == names[2] ? 0o755 : 0o700) }
+        _ = try WorkDirectory(in: folder.path)
+        #expect((files + [used.data]).map { access($0, F_OK) == 0 } == [false, true, true, true, true])
+    }
+}

@@ -1,0 +1,119 @@
+import DiskSimulation
+import Glibc
+import LogFormat
+import Primitives
+import TestKit
+import Testing
+
+@testable import LogStorage
+
+@Suite("Upkeep of a log", .ownThread(nice: 5), .timeLimit(.minutes(5)))
+struct UpkeepTests {
+    private let disk = SimulatedDisk()
+    private var segments: [String] { disk.files.filter { $0.hasSuffix(".seg") } }
+
+    /// Entries 1 to 12 in three segments, and snapshots at 4 and 8.
+    private func sample() throws -> Store {
+        var settings = smallSettings()
+        (settings.mergeFanIn, settings.cleanAfter) = (8, .milliseconds(1))
+        let (store, _) = try openStore(disk, settings: settings)
+        for last: LogIndex in [4, 8, 12] {
+            try store.append([LogItem(group: group(1), entries: sampleEntries(group(1), (last - 3)...last))])
+            try store.beginFile()
+            try store.settle()
+            if last < 12 { try store.saveSnapshot(group: group(1), descriptor: sampleDescriptor(last), state: [1, 2]) }
+        }
+        try store.writeMeta("node", [1])
+        return store
+    }
+
+    @Test("statistics and the check count what is on the disk")
+    func figures() throws {
+        let store = try sample()
+        let (figures, bytes) = (store.statistics, segments.compactMap { disk.bytes(of: $0)?.count }.reduce(0, +))
+        let sizes = [figures.segmentBytes, Int(figures.segmentStoredBytes), store.retained(group: group(1)).bytes]
+        #expect(sizes == [bytes, bytes, bytes])
+        #expect([figures.records, figures.entries, figures.snapshotsWritten] == [3, 12, 2])
+        try store.beginFile()
+        #expect(store.statistics.walFiles == 2 && store.statistics.unflushedBytes == 2 * figures.unflushedBytes)
+        try store.close()
+        let expected = [
+            "segments: 3 files, 3 good blocks, 12 entries; snapshots: 2 good",
+            "group p0.0: entries 1...12, snapshot at 8: good", "the log is good",
+        ]
+        #expect(try Array(LogCheck.run(disk: disk, directory: dataDirectory).lines.dropFirst()) == expected)
+    }
+
+    @Test("the check reports each loss, and how far the log still reaches")
+    func losses() throws {
+        try sample().close()
+        let files = segments
+        let rows: [(loss: (SimulatedDisk) -> Void, expected: String)] = [
+            ({ $0.flipBit(of: files[1], byte: 9) }, "damaged segment; 1...12, faulty"),
+            ({ $0.flipBit(of: files[2], byte: 9) }, "damaged segment; 1...8, faulty"),
+            ({ $0.destroy(files[0]) }, "missing entries; 5...12, faulty"),
+            ({ $0.flipBit(of: "data/meta/node", byte: 20) }, "damaged meta file; 1...12"),
+            (
+                { disk in disk.files.filter { $0.hasSuffix(".wal") }.forEach(disk.destroy) },
+                "missing file; 1...12, faulty"
+            ),
+        ]
+        for (loss, expected) in rows {
+            let copy = disk.fork()
+            loss(copy)
+            let report = try LogCheck.run(disk: copy, directory: dataDirectory)
+            let logs = report.groups.map { "\($0.firstIndex)...\($0.lastIndex)\($0.isFaulty ? ", faulty" : "")" }
+            #expect("\(report.damages.first?.kind.rawValue ?? ""); \(logs.joined())" == expected)
+        }
+    }
+
+    @Test("a segment or snapshot of a later version stops the node", arguments: [(".seg", 60), (".snap", 68)])
+    func laterVersion(suffix: String, checksumOffset: Int) throws {
+        try sample().close()
+        let file = try #require(disk.files.last { $0.hasSuffix(suffix) })
+        disk.tamper(file) { bytes in
+            bytes[8] = 2
+            let sum = CRC32C.checksum(Array(bytes[..<checksumOffset]))
+            bytes.replaceSubrange(checksumOffset..<(checksumOffset + 4), with: withUnsafeBytes(of: sum) { Array($0) })
+        }
+        let name = String(file.dropFirst("data/groups/1.0/".count))
+        #expect(throws: StorageError.unsupported(file: name, value: 2)) { try openStore(disk) }
+    }
+
+    @Test("damage that appears in a running log is reported, and keeps its group out of checkpoints")
+    func laterDamage() throws {
+        let store = try sample()
+        let snapshots = disk.files.filter { $0.hasSuffix(".snap") }
+        disk.flipBit(of: snapshots[1], byte: 9)
+        #expect(try store.newestSnapshot(group: group(1))?.descriptor.index == 4)
+        disk.flipBit(of: snapshots[0], byte: 9)
+        #expect(throws: StorageError.self) { try store.newestSnapshot(group: group(1)) }
+        disk.flipBit(of: segments[0], byte: 100)
+        #expect(throws: StorageError.self) { try store.read(group: group(1), each: [1], maxBytes: 1) }
+        #expect(try store.checkpoint(to: "copy").groups.isEmpty)
+        try store.close()
+        #expect(throws: StorageError.self) { try LogFingerprints.read(disk: disk, directory: dataDirectory) }
+    }
+
+    @Test("the writer erases dropped entries on its own")
+    func cleaning() async throws {
+        let store = try sample()
+        let writer = LogWriter(store: store, onFailure: { Issue.record("\($0)") })
+        defer { writer.stop() }
+        #expect(try await WriterTests.answer { writer.dropLog(group: group(1), below: 7, completion: $0) } == 5)
+        #expect(try await eventually(within: 60) { store.retained(group: group(1)).firstIndex == 7 })
+    }
+
+    @Test("the files of a log are not for other users, and an exceeded quota counts as a full disk")
+    func realDisk() throws {
+        let (directory, disk) = (try TemporaryDirectory(), PosixDisk())
+        try disk.makeDirectory(directory.path + "/wal")
+        try disk.replace(directory.path + "/file", in: directory.path, with: [1, 2])
+        for name in ["/wal", "/file"] {
+            var status = stat()
+            #expect(stat(directory.path + name, &status) == 0 && status.st_mode & 0o027 == 0)
+        }
+        #expect(throws: DiskError.self) { try disk.contents(of: directory.path + "/file", limit: 1) }
+        #expect(StorageError(DiskError(.write, "a", EDQUOT)) == .full(DiskError(.write, "a", EDQUOT)))
+    }
+}
