@@ -206,4 +206,22 @@ struct EncoderTests {
         #expect(!Disconnect(code: 1009, reason: "").reconnects && Disconnect(code: 1006, reason: "").reconnects)
         #expect(Disconnect.all.allSatisfy { $0.reason.utf8.count <= 123 })
     }
+
+    @Test("a publisher's tags cannot fake a change to another row")
+    func rowTags() {
+        let tags = slice(#"{"vencejo.key":"b","vencejo.removed":"true","c":"d"}"#)
+        let row = OutgoingPublication(data: [49], tags: tags, key: [97])
+        #expect(string(row.tagged.tags) == #"{"c":"d","vencejo.key":"a"}"#)
+    }
+
+    @Test("the client reads the server's notices")
+    func notices() throws {
+        var out: [UInt8] = []
+        PushEncoder.appendDropped(channel: [97], count: 4, reason: "", to: &out)
+        PushEncoder.appendGap(channel: [97], epoch: 1, first: 2, last: 3, reason: "r", to: &out)
+        PushEncoder.appendPublication(channel: [97], .init(data: [0], form: .binary, tags: slice("{}")), to: &out)
+        let pushes = try ServerMessage.decode(out).map { if case .push(_, let push) = $0 { "\(push)" } else { "" } }
+        #expect(pushes.prefix(2) == ["dropped(count: 4)", #"gap(from: 2, to: 3, reason: "r")"#])
+        #expect(pushes.last?.contains("data: [65, 65, 61, 61], offset: 0, time: 0, id: [], tags: [123, 125]") == true)
+    }
 }

@@ -87,6 +87,22 @@ struct ProtobufTests {
         )
     }
 
+    @Test("tables, shared cursors and refusals mean the same in both formats")
+    func rareFields() throws {
+        let cases: [(method: UInt64, fields: [[UInt8]], json: String)] = [
+            (5, [number(15, 1), number(16, 2), text(17, "YQ")], #"subscribe":{"type":1,"phase":2,"cursor":"YQ""#),
+            (5, [number(18, 5), message(1001, number(3, 1))], #"subscribe":{"limit":5,"ack":{"shared":true}"#),
+            (7, [text(2, "1"), number(3, 1), text(4, "k")], #"publish":{"data":1,"type":1,"key":"k""#),
+            (7, [text(2, "1"), number(3, 1), number(5, 1)], #"publish":{"data":1,"type":1,"removed":true"#),
+            (10, [number(7, 5)], #"history":{"limit":5"#), (1001, [number(2, 7)], #"ack":{"offset":7"#),
+            (1002, [number(2, 7), text(3, "f"), text(4, "r")], #"nack":{"offset":7,"epoch":"f","reason":"r""#),
+        ]
+        for (method, fields, json) in cases {
+            let decoded = try Self.decode(command(1, method, text(1, "a") + Array(fields.joined())))
+            #expect(try decoded == [decodeOne(#"{"id":1,"\#(json),"channel":"a"}}"#)])
+        }
+    }
+
     @Test("an out-of-bounds field invalidates the command; malformed bytes close the connection")
     func refusals() throws {
         func bad(_ command: [UInt8]) throws -> Bool { try Self.decode(command)[0].method == .invalid(.badRequest) }

@@ -11,6 +11,8 @@ import Testing
             (#"{"name":"a","channel":"a"}"#, "data is missing"),
             (#"{"name":"a","channel":"a","data":"","socket_id":"1."}"#, "socket_id"),
             (#"{"name":"a","channel":"private-encrypted-a","data":"{}"}"#, "ciphertext"),
+            (#"{"name":"a","channels":["a","private-encrypted-a"],"data":{"nonce":1,"ciphertext":1}}"#, "own key"),
+            (#"{"name":"a","channel":"a","data":"","info":"size"}"#, "info may list"),
             ("[", "JSON object"),
         ]
     )
@@ -44,5 +46,21 @@ import Testing
     @Test("Pusher's clients reconnect after exactly those closes after which Centrifugo's do")
     func closeCodes() {
         #expect(Disconnect.all.filter { (4100..<4300).contains($0.forPusher.code) != $0.reconnects }.isEmpty)
+    }
+
+    @Test("names, users and lists are accepted up to their limits")
+    func limits() {
+        let event = #"{"name":"a","data":1,"channels":["a"%]}"#
+        let cases: [(template: String, unit: String, limit: Int, read: ([UInt8]) throws -> Any)] = [
+            ("%", "a", 200, { try PusherChannel($0) }), (#"{"id":"%"}"#, "a", 180, { try PusherUser(userData: $0) }),
+            (#"{"id":1,"user_info":%}"#, "7", 16 << 10, { try PusherUser(userData: $0) }),
+            (#"{"event":"client-%","channel":"a"}"#, "é", 193, { try PusherCommand(decoding: $0) }),
+            (event, #","a""#, 99, { try PusherTrigger.decode(event: $0) }),
+            (#"{"batch":[\#(event)]}"#, #","b""#, 0, { try PusherTrigger.decode(batch: $0) }),
+        ]
+        for (template, unit, limit, read) in cases {
+            let texts = [limit, limit + 1].map { template.replacing("%", with: String(repeating: unit, count: $0)) }
+            #expect(texts.map { (try? read(ascii($0))) != nil } == [true, false], "\(template)")
+        }
     }
 }

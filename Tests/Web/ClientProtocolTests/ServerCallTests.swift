@@ -55,6 +55,17 @@ import Testing
             (.disconnect, #"{"user":"a","disconnect":{"code":5000}}"#, "disconnect must be"),
             (.connections, #"{"limit":10001}"#, "limit must be a whole number up to 10000"),
             (.connections, #"{"cursor":"a","sort":"lag"}"#, "a cursor lists connections by id"),
+            (.disconnect, #"{"user":"a","disconnect":{"kode":4000}}"#, "disconnect must be"),
+            (.publish, #"{"publish_at_ms":7258118400001}"#, "publish_at_ms must be before"),
+            (.publish, #"{"publish_at_ms":true}"#, "publish_at_ms must be a whole"),
+            (.publish, #"{"publish_at_ms":1800000000000,"publish_at":"2028-02-29T07:30Z"}"#, "publish_at and"),
+            (.publish, #"{"delay_ms":316224000001}"#, "delay_ms must be"),
+            (.publish, #"{"channel":"a","data":1,"delay_ms":1,"producer":{"id":"p","epoch":1,"seq":1}}"#, "a sched"),
+            (.scheduled, #"{"limit":1001}"#, "limit must be"), (.unschedule, #"{"channel":"a"}"#, "schedule_id is"),
+            (.mapPublish, #"{"channel":"a","key":"","data":1}"#, "key must be"),
+            (.mapPublish, #"{"channel":"a","key":"k"}"#, "the key's value"),
+            (.mapPublish, #"{"key_mode":"if_old"}"#, "key_mode must"),
+            (.mapReadState, #"{"cursor":"!"}"#, "cursor must"),
         ]
     )
     func refusals(_ method: ServerMethod, _ body: String, _ start: String) {
@@ -74,6 +85,8 @@ import Testing
         #expect(batch(#"{"presence_stats":{"channel":"a"}}"#, 1001).hasPrefix("commands must be a list of at most"))
         #expect(batch(#"{"history":{"channel":"a"}}"#, 32).isEmpty)
         #expect(batch(#"{"presence":{"channel":"a"}}"#, 33).hasPrefix("a batch may have at most 32 commands"))
+        #expect(batch(#"{"map_read_state":{"channel":"a"}}"#, 33).hasPrefix("a batch may have at most 32 commands"))
+        #expect(problem(.subscribe, #"{"info":\#(Self.list("1", 8192))}"#).hasPrefix("info must be"))
     }
 
     @Test("null clears a member's data, and so does leaving it out")

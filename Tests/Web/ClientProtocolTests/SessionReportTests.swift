@@ -80,4 +80,15 @@ import Testing
         #expect(report.connections.count == 3 && report.hasTooManyRooms)
         #expect(report.rooms.values.sorted() == [1, 1, 1, 2])
     }
+
+    @Test("each field of a connection is reported under its own name")
+    func connection() throws {
+        var (part, record) = (SessionReport(), ConnectionRecord())
+        (record.node, record.shard, record.since, record.lastHeard, record.lag) = ("n", 1, 2, 3, 4)
+        (record.roundTrip, record.roles, record.info) = (5, ["a", "b"], ascii("6"))
+        part.list([record])
+        let text = json(.connections, try sum([part], .connections, "{}"))
+        #expect(text.contains(#""shard":1,"address":"","connected_at_ms":2,"last_heard_at_ms":3,"#))
+        #expect(text.contains(#""n/1","last_ping":3,"lag_bytes":4,"ping_ms":5,"roles":["a","b"],"conn_info":6,"#))
+    }
 }

@@ -28,6 +28,7 @@ import WebSocket
         var queuedBytes = 0
         var hasEnded: Bool { false }
         var isFromLoopback: Bool { false }
+        var peerAddress = ""
         var isPaused = false
         var hasFailedWrite = false
         var isClosed: Bool { handler == nil }

@@ -94,4 +94,36 @@ import Tokens
         #expect(error.code == UInt32(code) && error.message.contains(message) && error.isTemporary == isTemporary)
         #expect(refusal?.cause.contains(message) == true, "the operator is told, too")
     }
+
+    @Test("each member of a result is accepted up to its limit, and refused or ignored above it")
+    func limits() {
+        let cases: [(Hook, members: String, unit: String, limit: Int, isIgnored: Bool)] = [
+            (.connect, #""user":"%""#, "a", 254, false), (.connect, #""info":%"#, "7", 4096, false),
+            (.connect, #""channels":["%"]"#, "a", 255, false), (.connect, #""channels":[""%]"#, #","a""#, 127, false),
+            (.connect, #""meta":%"#, "7", 65_536, true), (.connect, #""subs":{"a":{"data":%}}"#, "7", 65_536, true),
+            (.connect, #""roles":[""%]"#, #","a""#, 511, true), (.subscribe, #""data":%"#, "7", 65_536, false),
+            (.connect, #""caps":[{"channels":[""%]}]"#, #","a""#, 511, true),
+            (.publish, #""key":"%""#, "a", 255, false),
+            (.publish, #""tags":{"a":"%"}"#, "a", 16_376, false), (.refresh, #""meta":%"#, "7", 65_536, false),
+        ]
+        for (hook, members, unit, limit, isIgnored) in cases {
+            let ignored = [limit, limit + 1].map { count -> Int? in
+                let text = "{\"result\":{\(members.replacing("%", with: String(repeating: unit, count: count)))}}"
+                guard hook != .connect else { return try? read(text).ignored.count }
+                return try? BackendAnswer.read(Array(text.utf8), at: hook).unsupported.count
+            }
+            #expect(ignored == [0, isIgnored ? 1 : nil], "\(members)")
+        }
+    }
+
+    @Test("an empty answer extends nothing, and a long reason is cut to fit a close frame")
+    func defaults() throws {
+        let empty = Array("{}".utf8)
+        for hook in [Hook.refresh, .subRefresh] { #expect(try BackendAnswer.read(empty, at: hook).isExpired) }
+        let reason = String(repeating: "é", count: 60)
+        let refusal = #expect(throws: ConnectRefusal.self) {
+            try read(#"{"disconnect":{"code":5000,"reason":"\#(reason)é"}}"#)
+        }
+        #expect(refusal?.answer == .disconnect(Disconnect(code: 3507, reason: reason)))
+    }
 }

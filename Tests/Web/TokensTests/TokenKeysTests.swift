@@ -129,6 +129,7 @@ import Testing
             (String(repeating: "a", count: 1 << 20), .malformed),
             (try token(#"{"sub":"ann","sub":"bob"}"#), .malformed), (try token(#"["ann"]"#), .malformed),
             (try token(#"{"sub":"ann"}"#, secret: "another"), .signature),
+            (try token("{}" + String(repeating: " ", count: 12 << 10)), .malformed),
         ]
         for (token, reason) in cases { #expect(refusal(of: token, by: own) == reason, "\(token.prefix(200))") }
         #expect(refusal(of: good, by: own) == nil)
@@ -217,6 +218,8 @@ import Testing
         for text in [
             lines.joined(separator: #"\n"#), lines.joined(separator: " "), lines.dropFirst().dropLast().joined(),
             lines.dropFirst().dropLast().joined(separator: "\r\n"),
+            // PKCS #1 lacks the first 24 bytes, which name the algorithm.
+            "-----BEGIN RSA PUBLIC KEY-----\(lines.dropFirst().dropLast().joined().dropFirst(32))-----END ",
         ] {
             #expect(refusal(of: token, by: try keys(secret: "", file: text)) == nil, "\(text)")
         }

@@ -1,11 +1,15 @@
 import Access
+import ClientProtocol
 import Gateway
+import Hubs
 import Locks
 import Primitives
+import Rooms
 import Sessions
 import TestKit
 import Testing
-import VencejoClient
+
+@testable import VencejoClient
 
 @Suite(.serialized, .ownThread)
 struct ReconnectTests {
@@ -105,6 +109,63 @@ struct ReconnectTests {
         var events = client.subscribe("a", options).dropFirst().makeAsyncIterator()
         #expect(await events.next() == .dropped(count: 1))
         await client.close()
+        await node.stop()
+    }
+
+    @Test("a redirect never leaves TLS")
+    func secureRedirects() throws {
+        let url = try NodeURL("wss://a.test")
+        let ports = ["ws://b.test:1/", "http://b.test:1/", "wss://b.test:2/", "/path"].map { url.following($0)?.port }
+        #expect(ports == [nil, nil, 2, 443])
+    }
+
+    @Test("after a reconnect, only a publish with an idempotency key is sent again", .timeLimit(.minutes(3)))
+    func pendingRequests() async throws {
+        let node = try await TestNode.start { $0.pingInterval = .milliseconds(100) }
+        var settings = ClientSettings()
+        (settings.requestsInFlight, settings.requestMilliseconds) = (2, 120_000)
+        let client = try await VencejoClient.connect(node.url, settings: settings)
+        await node.onLoop { broker, _ in broker.isSilent = true }
+        let publishes = ["", "k"].map { key in Task { try await client.publish("a", [49], idempotencyKey: key) } }
+        #expect(await node.eventually { broker, edge in broker.silenced.count == 2 && edge.metrics.lastPong > 0 })
+        await #expect(throws: ClientFailure.tooManyRequests) { try await client.ping() }
+        let body = ArraySlice(#"{"address":"127.0.0.1","disconnect":{"code":4000}}"#.utf8)
+        let call = try #require(try SessionCall(.disconnect, body))
+        await node.onLoop { broker, shard in
+            broker.isSilent = false
+            _ = shard.edge.execute(call)
+        }
+        await #expect(throws: ClientFailure.self) { try await publishes[0].value }
+        #expect(try await publishes[1].value.position?.offset == 1)
+        await client.close()
+        await node.stop()
+    }
+
+    @Test("a subscription is retried and renewed, and a request without a reply times out", .timeLimit(.minutes(3)))
+    func subscriptions() async throws {
+        let node = try await TestNode.start { $0.broadcastRoom = "" }
+        let client = try await VencejoClient.connect(node.url)
+        await node.onLoop { broker, _ in broker.nextError = .noQuorum }
+        var events = client.subscribe("a", SubscriptionOptions(acknowledgement: .init(cursor: "c"))).makeAsyncIterator()
+        let start = RoomPosition(epoch: 0xabc0, offset: 0)
+        #expect(await events.next() == .subscribed(position: start, wasRecovering: false, recovered: false))
+        await node.onLoop { broker, _ in
+            broker.rooms[0].live = []
+            broker.directives.append(.resubscribe(SessionID(slot: 0, generation: 1), RoomName("a")))
+        }
+        #expect(await events.next() == .subscribed(position: start, wasRecovering: true, recovered: true))
+        for (room, code, message) in [("a", UInt32(105), "already subscribed"), ("#bob", 103, "permission denied")] {
+            let first = await client.subscribe(room).first { _ in true }
+            #expect(first == .ended(.server(code: code, message: message, isTemporary: false)))
+        }
+        client.unsubscribe("a")
+        #expect(await node.eventually { broker, _ in broker.rooms[0].live.isEmpty && broker.consumers.count == 2 })
+        var settings = ClientSettings()
+        (settings.requestMilliseconds, settings.connectMilliseconds) = (1, 60_000)
+        let hasty = try await VencejoClient.connect(node.url, settings: settings)
+        await node.onLoop { broker, _ in broker.isSilent = true }
+        await #expect(throws: ClientFailure.timeout) { try await hasty.publish("a", [49]) }
+        for client in [client, hasty] { await client.close() }
         await node.stop()
     }
 }

@@ -89,4 +89,25 @@ import Testing
         let fits = ["abcd", "e"].map { Array($0.utf8).withUnsafeBytes { buffer.add(part: $0) } }
         #expect(fits == [true, false] && buffer.body.count == 4)
     }
+
+    @Test("callers can neither add header lines nor set the client's own, and a redirect to a page drops the body")
+    func messages() {
+        let fields = [("A", "1\r\nB: 2"), ("Host", "h"), ("C", " "), ("D", "1"), ("d", "2")]
+        let message = HTTPMessage(method: "POST", target: "/", fields: fields, body: [1])
+        #expect(message.headerLines(closing: false).hasPrefix("User-Agent: vencejo\nC;\nd: 2\nContent-Type:\n"))
+        let redirects = [301, 302, 303, 307].map { message.redirected(to: "/", by: $0) }
+        #expect(redirects.map { "\($0.method) \($0.body.count)" } == ["POST 1", "GET 0", "GET 0", "POST 1"])
+    }
+
+    @Test("the routes to a private address alternate until one gets a regular answer, which is then kept")
+    func fallback() throws {
+        let url = try #require(HTTPURL("http://fallback.test"))
+        let fallback = ProxyFallback(server: url, proxy: url)
+        let routes = [403, 407, 500, 404, 500].map { (status: UInt16) -> Bool in
+            let response = HTTPClient.Response(status: status, body: [], headers: [:])
+            _ = fallback.note(.success(response), isDirect: fallback.route.isDirect)
+            return fallback.route.isDirect
+        }
+        #expect(routes == [true, false, true, true, true] && fallback.route.isSettled)
+    }
 }

@@ -140,4 +140,30 @@ import Testing
         #expect(node.receiver.requests.joined().map(\.room) == rooms)
         #expect(node.broker.rooms.filter { !$0.live.isEmpty }.map(\.name) == [node.forwarder.homeRoom])
     }
+
+    @Test("the next event says how many messages were removed or had expired before it")
+    func missed() {
+        let (node, session) = (Node(events: 1), SessionID(slot: 0, generation: 1))
+        node.run(seconds: 1)
+        let stale = Publication(offset: 5, timestamp: 1, body: MessageBody(payload: [49], timeToLive: 1).encoded()[...])
+        node.forwarder.handle([
+            .gap(session, 0, Gap(from: 2, to: 4, reason: .trimmed)), .publications(session, 0, [stale]),
+        ])
+        for offset: UInt64 in [6, 7] { node.deliver(ForwarderTests.body, at: offset, in: "orders") }
+        node.run(seconds: 1)
+        let events = node.receiver.requests.joined().map { String(decoding: $0.json, as: UTF8.self) }
+        #expect(events.map { $0.contains(#""missed":4"#) } == [false, true, false])
+        #expect(node.edge.metrics.forwarders.values.flatMap { [$0.missed, $0.delivered] } == [4, 3])
+    }
+
+    @Test("a dead letter is only removed once a retry has succeeded")
+    func failedRetry() {
+        let node = Node(events: 1)
+        node.run(seconds: 1) { _ in response(410) }
+        for (offset, status, changes) in [(UInt64(2), 500, 1), (3, 200, 2)] {
+            node.deliver(RoomForwarder.retry, at: offset, in: "$webhook:shop")
+            node.run(seconds: 1) { _ in response(status) }
+            #expect(node.broker.terms.count == changes)
+        }
+    }
 }
