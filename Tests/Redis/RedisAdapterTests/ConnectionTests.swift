@@ -231,4 +231,26 @@ import Testing
         }
         await server.stop()
     }
+
+    @Test("a server that refuses a step of the handshake is not used, and the status has its reason")
+    func handshakes() async throws {
+        let cases: [([String: String], String)] = [
+            (["SELECT": "-ERR no database"], "no database"), (["PING": "-LOADING wait"], "LOADING wait"),
+            (["HELLO": "%1\r\n+role\r\n+replica", "ROLE": "-NOPERM role"], "is a replica"),
+            (["HELLO": "-ERR unknown", "AUTH": "-ERR invalid password"], "invalid password"),
+            (["ROLE": "*1\r\n+sentinel"], "is not a master"),
+            (["CLUSTER": "-ERR disabled"], "not a Redis Cluster node"),
+        ]
+        for (replies, reason) in cases {
+            let server = try await FakeRedis { replies[$0[0]].map { $0 + "\r\n" } ?? FakeRedis.handshake($0) }
+            try await AdapterScene.run(port: server.port) {
+                ($0.password, $0.database, $0.retryAttempts, $0.replicas) = ("pw", 1, 0, [$0.server])
+                if replies["CLUSTER"] != nil { $0.backplane.topology = .cluster }
+            } _: { node in
+                let isTold = try await eventually(within: 30) { try await node.status.reason.contains(reason) }
+                #expect(isTold, "\(reason)")
+            }
+            await server.stop()
+        }
+    }
 }

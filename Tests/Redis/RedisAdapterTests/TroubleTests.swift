@@ -192,4 +192,26 @@ struct TroubleTests {
             for sentinel in sentinels { await sentinel.stop() }
         }
     }
+
+    @Test("independent servers share the keys, and the status sums them up")
+    func sharded() async throws {
+        let servers = [try Server.redis.make(), try Server.redis.make()]
+        let second = RedisAddress(host: "127.0.0.1", port: servers[1].port)
+        try await Server.run(servers) {
+            try await AdapterScene.run(port: servers[0].port) {
+                ($0.otherServers, $0.backplane.topology, $0.retryAttempts) = ([second], .sharded, 0)
+            } _: { node in
+                try await node.awaitUp()
+                _ = try await node.request((0..<64).map { RESPCommand("SET", RESPArgument("key\($0)"), "1") }).get()
+                #expect(try servers.allSatisfy { try $0.command(["KEYS", "key*"]).contains("key") })
+                var status = try await node.status
+                #expect(status.connections["publisher"] == 2 && status.attempts == 2 && status.masters.count == 2)
+                servers[1].kill()
+                #expect(try await eventually { node.events.contains { "\($0)".hasPrefix("fallback(\"\(second): ") } })
+                status = try await node.status
+                #expect(!status.isUp && status.isFallback && status.breaker != .closed && status.breakerOpenings > 0)
+                #expect(status.reason.hasPrefix("\(second): ") && node.events.count { "\($0)".hasPrefix("up") } == 1)
+            }
+        }
+    }
 }

@@ -1,9 +1,10 @@
 import Hubs
 import Primitives
 import RESP
-import RedisBackplane
 import Rooms
 import Testing
+
+@testable import RedisBackplane
 
 @Suite struct RouterTests {
     private func history(_ node: RoutedNode) -> [String] {
@@ -183,5 +184,83 @@ import Testing
             #expect(plain.stream(of: room) == Array("p:stream:\(name)".utf8))
             #expect(plain.message("x".utf8, in: room) == Array("p:message:\(name.count):\(name):x".utf8))
         }
+    }
+}
+
+@Suite struct RoutingPartsTests {
+    private let a = RedisAddress(host: "a", port: 1)
+    private let b = RedisAddress(host: "b", port: 1)
+    /// The first half of the slots is on `a`, the second on `b`.
+    private let slots = RESPValue.array(
+        [("0", "8191", "a"), ("8192", "16383", "b")].map {
+            .array([text($0), text($1), .array([text($2), text("1")])])
+        }
+    )
+
+    @Test("discovery asks the masters in turn, reports the cluster's state, and ignores overtaken answers")
+    func discovery() throws {
+        var discovery = ClusterDiscovery(seeds: [a])
+        let times: [(UInt64, Bool)] = [
+            (0, false), (999, false), (1000, false), (1499, true), (1500, true), (2500, false),
+        ]
+        let queries = times.compactMap {
+            discovery.queryIfDue(at: .zero + .milliseconds($0), connected: [a, b], isUrgent: $1)
+        }
+        try #require(queries.map(\.server) == [a, b, a, b])
+        let answers = [
+            (0, "cluster_slots_assigned:16380"), (2, "cluster_state:fail"), (1, ""), (3, "cluster_state:ok"),
+        ]
+        let problems = try answers.map { index, info in
+            _ = try discovery.onReply(to: queries[index], .success([slots, text(info)]))
+            return discovery.problem.map { String($0.prefix(12)) }
+        }
+        #expect(problems == ["4 hash slots", "Redis Cluste", "Redis Cluste", nil])
+    }
+
+    @Test("a request to two masters completes once, repeating what a migration has refused until its deadline")
+    func requests() throws {
+        let (one, two, again): (RedisResult, RedisResult, RedisResult) =
+            (.success([.integer(1)]), .success([.integer(2)]), .success([.error("TRYAGAIN")]))
+        let cases: [(deadline: Instant, rounds: [[RedisResult]], RedisResult)] = [
+            (.distantFuture, [[again, two], [one]], .success([.integer(1), .integer(2)])),
+            (.distantFuture, [[.failure(.timeout), two]], .failure(.timeout)),
+            (.zero, [[one, again]], .failure(.unavailable("a slot is still moving (TRYAGAIN)"))),
+        ]
+        var settings = BackplaneSettings()
+        settings.topology = .cluster
+        let table = ServerTable([a], settings: settings, now: .zero, wall: 0)
+        table.apply(try SlotMap(clusterSlots: slots, from: a))
+        for (deadline, rounds, wanted) in cases {
+            var results: [RedisResult] = []
+            let commands = [RESPCommand("GET", "a"), RESPCommand("GET", "b")]
+            let request = RoutedRequest(commands, deadline: deadline) { results.append($0) }
+            for replies in rounds {
+                for (part, reply) in zip(request.nextRound(table), replies) {
+                    _ = request.onReply(to: part, reply, table)
+                }
+            }
+            #expect(results == [wanted])
+        }
+    }
+
+    @Test("a fetch follows its room to a new master")
+    func movedFetch() {
+        let cluster = ModelCluster(seed: 1)
+        cluster.nodes[0].router.receive(publish("r", 1))
+        cluster.run(20)
+        cluster.importer = 2
+        cluster.migrate("*")
+        cluster.assign(to: 2)
+        #expect(cluster.nodes[0].fetch("r")?.publications.count == 1)
+    }
+
+    @Test("held messages leave early, returned ones first, at either limit", arguments: zip([2, 99], [99, 4]))
+    func held(limit: Int, byteLimit: Int) {
+        var held = HeldPublishes(limit: limit, byteLimit: byteLimit)
+        let released = ["a", "b", "c", "d"].map { name in
+            held.add((RoomName(name), [1, 2]), to: 0, wasReturned: name == "b")
+            return held.take { _ in false }.map(\.room.description).joined()
+        }
+        #expect(released == ["", "ba", "", "cd"])
     }
 }

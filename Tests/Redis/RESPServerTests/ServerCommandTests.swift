@@ -1,0 +1,289 @@
+import Hubs
+import LocalRESP
+import Locks
+import Primitives
+import RESP
+import RESPGateway
+import Rooms
+import TestKit
+import Testing
+import Tracing
+
+@testable import RESPServer
+
+/// Plays exchanges of the form `COMMAND → reply`, separated by line breaks or `|`. The prefix `b>` changes to client b,
+/// which connects when it is first used. `…` matches any text, and line breaks in replies count as spaces.
+private final class Dialogue {
+    private let port: Int
+    private var clients: [Character: RESPClient] = [:]
+
+    init(_ port: Int) { self.port = port }
+
+    func client(_ name: Character) throws -> RESPClient {
+        if clients[name] == nil { clients[name] = try RESPClient(port) }
+        return clients[name]!
+    }
+
+    func play(_ script: String, at location: SourceLocation = #_sourceLocation) throws {
+        var name: Character = "a"
+        for exchange in script.replacing(" | ", with: "\n").split(separator: "\n") {
+            var parts = exchange.split(separator: "→ ", omittingEmptySubsequences: false)
+            if parts[0].dropFirst().hasPrefix("> ") { (name, parts[0]) = (parts[0].first!, parts[0].dropFirst(3)) }
+            if !parts[0].isEmpty { try client(name).raw(parts[0] + "\r\n") }
+            let reply = try client(name).reply().split(whereSeparator: \.isNewline).joined(separator: " ")
+            let pattern = parts[1].map { $0 == "…" ? "*" : #"\[*"#.contains($0) ? "\\\($0)" : "\($0)" }.joined()
+            if Glob(Array(pattern.utf8)).matches(Array(reply.utf8)) { continue }
+            Issue.record("\(exchange), but got \(reply)", sourceLocation: location)
+        }
+    }
+}
+
+@Suite("What the server reports and refuses", .ownThread) struct ServerCommandTests {
+    @Test("CLIENT LIST describes clients, filters select them, and an invalid filter kills nobody")
+    func clients() async throws {
+        let server = try await LocalRESPServer.start()
+        let dialogue = Dialogue(server.port)
+        let script = """
+            CLIENT SETNAME one → OK | CLIENT SETINFO lib-name py → OK | CLIENT SETINFO LIB-VER 1.2 → OK
+            CLIENT SETINFO color red → -ERR… | CLIENT SETINFO lib-ver "a b" → -ERR… | HELLO 3 SETNAME "a b" → -ERR…
+            CLIENT SETNAME \(String(repeating: "x", count: 4097)) → -ERR client name too long
+            CLIENT NO-EVICT ON → OK | CLIENT NO-TOUCH ON → OK | CLIENT INFO → … flags=eT … | CLIENT NO-EVICT OFF → OK
+            CLIENT PAUSE 1 READ → -ERR… | CLIENT PAUSE -1 → -ERR… | CLIENT PAUSE 20 ALL → OK | PING back → back
+            SELECT 3 → OK | WATCH x y → OK | MULTI → OK | SET x 1 → QUEUED
+            b> SUBSCRIBE c → … | PSUBSCRIBE p → … | PSUBSCRIBE q → …
+            c> CLIENT LIST ID 1 → … flags=xT db=3 sub=0 psub=0 ssub=0 multi=1 … lib-name=py lib-ver=1.2 watch=2
+            CLIENT LIST ID 2 → … flags=P db=0 sub=1 psub=2 ssub=0 multi=-1 … cmd=psubscribe user=default …
+            CLIENT KILL ID 0 → -ERR… | CLIENT KILL TYPE x → -ERR… | CLIENT KILL USER x → -ERR No such user 'x'
+            CLIENT KILL DB 16 → -ERR… | CLIENT KILL SKIPME x → -ERR… | CLIENT KILL NOT-COLOR red → -ERR syntax error
+            """
+        try dialogue.play(script)
+        for (filter, ids) in [
+            ("ID 1 2", "12"), ("NOT-ID 1", "23"), ("TYPE pubsub", "2"), ("DB 0 TYPE normal", "3"), ("NAME one", "1"),
+            ("LIB-NAME py", "1"), ("LIB-VER 1.2", "1"), ("FLAGS T", "1"), ("FLAGS xP", ""), ("IP 127.0.0.1", "123"),
+            ("IP 127.0.0", ""), ("ADDR 127.0.0.1:0", ""), ("LADDR 127.0.0.1:0", "123"), ("IDLE 9999", ""),
+        ] {
+            let lines = try dialogue.client("c")("CLIENT LIST \(filter)").split(separator: "\n")
+            #expect(lines.map { $0.prefix(4).suffix(1) }.joined() == ids, "\(filter)")
+        }
+        try dialogue.play("c> CLIENT KILL ID 3 SKIPME no → :1 | → end")
+        await server.stop()
+    }
+
+    @Test("CONFIG SET checks and applies values, and SLOWLOG and MONITOR show commands faithfully")
+    func configuration() async throws {
+        let server = try await LocalRESPServer.start()
+        let script = #"""
+            CONFIG SET maxclients 0 → …between… | CONFIG SET timeout x → …integer | CONFIG SET big-key-bytes x → -…
+            CONFIG SET timeout 0 timeout 0 → …duplicate parameter | CONFIG SET timeout 0 hz → -ERR wrong number…
+            CONFIG SET lazyfree-lazy-expire 1 → -ERR… | CONFIG SET lazyfree-lazy-expire YES → OK
+            CONFIG GET LAZYFREE-LAZY-EXPIRE → [lazyfree-lazy-expire yes] | CONFIG SET proto-max-bulk-len 2mb → OK
+            CONFIG SET client-query-buffer-limit 1 → OK | CONFIG GET client-query-* → [… 1048576]
+            CONFIG SET client-output-buffer-limit "normal 3mb 2mb 10 replica 6 5 4" → OK
+            CONFIG GET client-output-* → [… normal 3145728 2097152 10 slave 6 5 4 pubsub 33554432 8388608 60]
+            CLIENT SETNAME me → OK | CONFIG SET slowlog-log-slower-than 0 → OK
+            DEL\#(String(repeating: " k", count: 32)) → :0 | SLOWLOG GET -2 → -ERR…
+            SLOWLOG GET -1 → [[… [DEL\#(String(repeating: " k", count: 30)) ... (2 more arguments)] 127.0.0.1:… me] […
+            CONFIG SET slowlog-max-len 1 → OK | SLOWLOG LEN → :1 | MULTI → OK | MONITOR → QUEUED | EXEC → [-ERR…
+            SELECT 2 → OK | CONFIG SET maxclients 2 → OK | b> MONITOR → OK | a> SAVE → OK | ECHO "\"\\\r\n\x01" → …
+            b> → … [2 127.0.0.1:…] "ECHO" "\"\\\r\n\x01" | c> → -ERR max number of clients reached
+            """#
+        try Dialogue(server.port).play(script)
+        #expect(server.node.settings.request.bulk == 2 << 20)
+        await server.stop()
+    }
+
+    @Test("the cluster and Sentinel listeners report failed nodes, epochs, offsets and this node's subscribers")
+    func topology() async throws {
+        let server = try await LocalRESPServer.start(keyPartitions: 4, roles: [.cluster, .sentinel])
+        var topology = ListenerRoleTests.topology(owners: [0, 0, 1, nil])
+        for index in 0..<3 { topology.nodes[index].id = "n\(index)" }
+        (topology.nodes[2].isAlive, topology.partitions[1].epoch) = (false, 8)
+        server.node.setTopology(topology)
+        server.node.setReplication(RESPReplication(offset: 78, replicas: [.init(id: "n2", offset: 70, lag: 3)]))
+        let cluster = """
+            CLUSTER NODES → n0 … 8 connected 0-8191 n1 … 7 connected 8192-12287 n2 … slave,fail n0 0 0 9 disconnected
+            CLUSTER SHARDS → … master replication-offset :78 health online] [id n2 … replica …:70 health failed]]] […
+            CLUSTER INFO → …_ok:12288 …_fail:4096 cluster_known_nodes:3 cluster_size:2 cluster_current_epoch:9 …
+            CLUSTER REPLICAS n0 → [n2 … disconnected] | CLUSTER REPLICAS n1 → [] | CLUSTER REPLICAS n9 → -ERR Unknown…
+            INFO replication → … connected_slaves:1 …state=wait_bgsave,…007 master_replid2:… master_repl_offset:78 …
+            SET b 1 → OK | CLUSTER GETKEYSINSLOT 3300 5 → [b] | CLUSTER COUNTKEYSINSLOT 16384 → -ERR Invalid or out…
+            WATCH b f → -CROSSSLOT… | WATCH d → -MOVED 11298 10.0.0.2:6479 | ASKING → OK | INFO cluster → …enabled:1
+            b> SUBSCRIBE one → … | SSUBSCRIBE two → … | c> SUBSCRIBE one → …
+            a> PUBSUB CHANNELS → [one] | PUBSUB CHANNELS t* → [] | PUBSUB SHARDCHANNELS → [two]
+            PUBSUB NUMSUB one two → [one :2 two :0] | c> UNSUBSCRIBE → … | a> PUBSUB NUMSUB one → [one :1]
+            """
+        try Dialogue(server.port).play(cluster)
+        let sentinel = """
+            SENTINEL MASTER mymaster → … runid n0 flags master … config-epoch 7 num-slaves 2 …-sentinels 2 quorum 2 …
+            SENTINEL REPLICAS mymaster → … flags slave …-status ok master-host 10.0.0.1 … slave,s_down …-offset 70 …
+            SENTINEL SENTINELS mymaster → [[name n1 …] [name n2 … | SENTINEL CKQUORUM mymaster → OK 2 usable…
+            SENTINEL MASTER → -ERR wrong number… | INFO sentinel → …,address=10.0.0.1:6379,slaves=2,sentinels=3
+            ACL SETUSER ann on nopass +sentinel → OK | AUTH ann x → OK | SENTINEL FAILOVER mymaster → -NOPERM…
+            """
+        try Dialogue(server.port(1)).play(sentinel)
+        topology.nodes[1].isAlive = false
+        server.node.setTopology(topology)
+        try Dialogue(server.port(1)).play("SENTINEL CKQUORUM mymaster → -NOQUORUM 1 usable…")
+        await server.stop()
+    }
+
+    @Test("INFO adds up its figures over the key partitions, and no transaction spans two of them")
+    func figures() async throws {
+        var actions = LocalRESPServer.actions()
+        actions.persistence = { RESPPersistence(lastSave: 0, lastDuration: 4000, saves: 6) }
+        actions.process = {
+            var process = ProcessStatistics()
+            (process.residentBytes, process.peakBytes, process.totalMemory) = (1536, 3 << 20, 5 << 30)
+            (process.userSeconds, process.systemSeconds) = (1.5, 0.025)
+            return process
+        }
+        let server = try await LocalRESPServer.start(keyPartitions: 2, actions: actions)
+        let echo = try #require(RESPMetrics.commandNames.firstIndex(of: "echo"))
+        try await server.onLoop { _, edge in
+            for time in [UInt64](repeating: 3, count: 98) + [100, 1000] {
+                edge.metrics.count(echo, microseconds: time, reply: [UInt8]())
+            }
+        }
+        let script = """
+            SET a 1 EX 1000 → OK | SET b 1 → OK | GET a → 1 | GET b → 1 | GET c → nil | GET → -ERR… | LPOP a → -WRONG…
+            INFO stats → …received:1 total_commands_processed:8 …input_bytes:67 total_net_output_bytes:147 \
+            … keyspace_hits:2 keyspace_misses:1 … total_error_replies:2 … commands_cache:6 commands_pubsub:0 …
+            INFO errorstats → … errorstat_ERR:count=1 errorstat_WRONGTYPE:count=1 | INFO keyspace → …keys=2,expires=1,…
+            INFO commandstats → …rejected_calls=1,… | INFO all → …echo:calls=100,usec=1394,usec_per_call=13.94,…
+            INFO latencystats → …_echo:p50=4.000,p99=128.000,p99.9=1024.000…
+            LATENCY HISTOGRAM echo → [echo [calls :100 histogram_usec [:4 :98 :128 :99 :1024 :100]]]
+            INFO cpu → …_sys:0.025000 used_cpu_user:1.500000 … | MEMORY STATS → […:3145728 total.allocated :1536 …
+            INFO persistence → …rdb_last_bgsave_time_sec:4 rdb_current_bgsave_time_sec:-1 rdb_saves:6 …
+            EVAL return(1) 1 b → :1 | SCRIPT EXISTS 930269f31393d0be681588b6ab08dccee7d6bb67 → [:0]
+            SCRIPT LOAD return(1) → … | SCRIPT EXISTS 930269f31393d0be681588b6ab08dccee7d6bb67 x → [:1 :0]
+            INFO memory → …_rss:1536 …_rss_human:1.50K …_peak_human:3.00M …_memory_human:5.00G …_cached_scripts:1
+            MSET a 2 b 2 → -CROSSSLOT… | MULTI → OK | SET a 2 → QUEUED | SET b 2 → QUEUED | EXEC → -CROSSSLOT…
+            WATCH a → OK | MULTI → OK | SET b 2 → QUEUED | EXEC → -CROSSSLOT… | MULTI → OK | DBSIZE → … | EXEC → -ERR…
+            SCAN x → -ERR invalid cursor | SCAN 9 → [0 []] | DEL b → :1 | RANDOMKEY → a | CONFIG RESETSTAT → OK
+            INFO stats → …received:0 total_commands_processed:1 … total_error_replies:0 … | LATENCY HISTOGRAM echo → []
+            """
+        try Dialogue(server.port).play(script)
+        await server.stop()
+    }
+
+    @Test("the sum of two shards' metrics has every counter, and the larger of their maximums")
+    func sums() {
+        let gauges: [WritableKeyPath<RESPMetrics, Int>] = [
+            \.connections, \.subscribers, \.blocked, \.trackers, \.trackedKeys, \.trackedItems, \.trackedPrefixes,
+        ]
+        let counters: [WritableKeyPath<RESPMetrics, UInt64>] = [
+            \.connectionsTotal, \.rejectedConnections, \.refusals[4], \.moved, \.cut, \.commandsTotal, \.publishes,
+            \.commandsByUse[2], \.deliveries, \.batches, \.batchesReadOnly, \.bigReplies, \.unknownOutcomes,
+            \.slowNormal, \.slowSubscribers, \.queryBufferOverflows, \.protocolErrors, \.patternsRefused, \.bytesIn,
+            \.bytesOut, \.flushes, \.commandsPerSecond, \.commands[0].calls, \.commands[0].microseconds,
+            \.commands[0].rejected, \.commands[0].failed,
+        ]
+        func metrics(times factor: Int) -> RESPMetrics {
+            var metrics = RESPMetrics()
+            (metrics.commands, metrics.errors) = ([RESPMetrics.CommandCount()], ["ERR": UInt64(factor)])
+            metrics.commands[0].durations[31] = UInt32(factor)
+            for (row, path) in gauges.enumerated() { metrics[keyPath: path] = (row + 1) * factor }
+            for (row, path) in counters.enumerated() { metrics[keyPath: path] = UInt64((row + 1) * factor) }
+            (metrics.largestInput, metrics.largestOutput) = (min(factor, 2), min(factor, 2))
+            return metrics
+        }
+        var sum = metrics(times: 1)
+        sum.add(metrics(times: 2))
+        #expect("\(sum)" == "\(metrics(times: 3))")
+        let process = ProcessStatistics.read()
+        #expect((1 << 20..<process.totalMemory).contains(process.residentBytes))
+        #expect(process.peakBytes > process.residentBytes / 2)
+    }
+
+    @Test("administrative commands and the use of channels are audited, without values or password hashes")
+    func audit() async throws {
+        let trail = Lock<[String]>([])
+        var actions = LocalRESPServer.actions()
+        actions.audit = { command, _, _ in trail.withLock { $0.append(command) } }
+        actions.commandAudit = CommandAudit(keyPrefixes: []) { record in trail.withLock { $0.append(record.what) } }
+        actions.auditChannel = { use in trail.withLock { $0.append("\(use.isPublish) \(use.isPattern)") } }
+        let server = try await LocalRESPServer.start(actions: actions)
+        let client = try RESPClient(server)
+        let verbatim = [
+            "CLIENT KILL ID 99", "CLIENT PAUSE 0", "CLIENT UNPAUSE", "SLOWLOG RESET", "SCRIPT FLUSH", "FLUSHDB",
+            "FUNCTION DELETE x", "FUNCTION FLUSH", "CONFIG RESETSTAT", "SAVE", "BGSAVE", "SYNC", "CLUSTER FAILOVER",
+        ]
+        let others = ["CLIENT LIST", "CONFIG SET timeout 0 hz 100", "ACL SETUSER ann on >secret", "ACL DELUSER ann"]
+        for line in verbatim + others + ["PUBLISH c x", "SUBSCRIBE c", "PSUBSCRIBE c"] { _ = client(line) }
+        let changes = ["CONFIG SET timeout hz", "ACL SETUSER ann on resetchannels -@all", "ACL DELUSER ann"]
+        let wanted = verbatim + changes + ["true false", "false false", "false true"]
+        #expect(trail.withLock { $0 } == wanted)
+        await server.stop()
+    }
+
+    @Test("failures of the cluster become the errors that clients act on, and nothing in doubt is acknowledged")
+    func failures() async throws {
+        let outcomes = Lock<[RESPUserOutcome]>([.failed("no quorum"), .outdated])
+        var actions = LocalRESPServer.actions()
+        actions.changeUsers = { _, _, done in done(outcomes.withLock { $0.popLast() } ?? .done) }
+        let server = try await LocalRESPServer.start(keyPartitions: 2, actions: actions)
+        let scripts: [(RequestError, String)] = [
+            (.diskFull, "SET a 1 → -MISCONF… | PUBLISH c x → -MISCONF… | WAITAOF 1 0 1 → [:0 :0]"),
+            (.busy, "SET a 1 → -LOADING too much… | PUBLISH c x → -LOADING too much… | PUBSUB NUMPAT → -LOADING…"),
+            (.noMemory, "SET a 1 → -OOM…"), (.tooLong, "SET a 1 → -ERR too long…"), (.timeout, "FLUSHALL → end"),
+            (.standby(primary: "p"), "SET a 1 → -READONLY… at p | PUBLISH c x → -READONLY… at p"),
+            (.noQuorum, "SUBSCRIBE c → -LOADING… | WATCH a → -LOADING… | ACL SETUSER ann on → -ERR no quorum"),
+        ]
+        for (failure, script) in scripts {
+            try await server.onLoop { broker, _ in broker.failure = failure }
+            try Dialogue(server.port).play(script)
+        }
+        let long = [Array("SET".utf8), [97], [UInt8](repeating: 120, count: 5 << 20)]
+        #expect(try RESPClient(server).call(long) == "-LOADING no quorum for these keys, nothing was done")
+        await server.stop()
+    }
+
+    @Test("a staged script does not run with permissions that its user has lost since")
+    func stagedScript() async throws {
+        let server = try await LocalRESPServer.start()
+        let dialogue = Dialogue(server.port)
+        try dialogue.play("ACL SETUSER ann on nopass ~* +@all → OK | AUTH ann x → OK | MULTI → OK")
+        try dialogue.client("a").send([Array("EVAL".utf8), [UInt8](repeating: 32, count: 2 << 20), [48]])
+        try dialogue.play("→ QUEUED | b> ACL SETUSER ann -set → OK | a> EXEC → -EXECABORT…permissions have changed…")
+        await server.stop()
+    }
+
+    @Test("a subscriber gets the messages that it has missed unless they have expired, and a trace says which")
+    func missedMessages() async throws {
+        let server = try await LocalRESPServer.start()
+        let dialogue = Dialogue(server.port)
+        try dialogue.play("SUBSCRIBE news → [subscribe news :1]")
+        let steps = try await server.onLoop { _, edge -> [TraceStep]? in
+            let recorder = TraceRecorder(node: "n1", capacity: 10) { 1000 }
+            _ = recorder.poll("trace", TraceFilter(room: "news"), at: .zero)
+            edge.tracer = ChannelTracer(edge, recorder)
+            for (text, ttl, isWritable) in [("old", UInt64(1), true), ("first", 0, false), ("second", 0, true)] {
+                let body = MessageBody(payload: Array(text.utf8)[...], isJSON: false, timeToLive: ttl).encoded()
+                edge.session(at: 0)?.output.setWritable(isWritable)
+                let publication = Publication(offset: 1, timestamp: 900, body: body[...])
+                edge.handle([.publications(SessionID(slot: 0, generation: 0), 0, [publication])])
+            }
+            edge.session(at: 0)?.noteOverflow()
+            return recorder.poll("trace", TraceFilter(), at: .zero)?.records.map(\.step)
+        }
+        #expect(steps == [.dropped, .queued, .sent, .refused])
+        try dialogue.play("→ [message news first] | → [message news second]")
+        try dialogue.play("b> INFO stats → …query_buffer_limit_disconnections:1 … pubsub_messages_delivered:2 …")
+        await server.stop()
+    }
+
+    @Test("ACL LOG merges only a user's refusals within a minute, and a second pause never weakens the first")
+    func merging() {
+        var log = AccessLog()
+        for (user, time) in [(UInt8(1), Timestamp(0)), (2, 1), (1, 59_999), (2, 60_001)] {
+            log.add(.init(reason: .key, context: .multi, object: [], user: [user], client: "", time: time), limit: 9)
+        }
+        #expect(log.entries.map(\.count) == [1, 2, 1])
+        let node = RESPNode(settings: RESPSettings(), actions: LocalRESPServer.actions(), now: .zero, wall: 0)
+        let pauses = [(UInt64(0), UInt64(9), true), (1, 5, false), (9, 12, false)].map { now, end, isAll in
+            node.pause(RESPNode.Pause(until: Instant(nanoseconds: end), isAll: isAll), at: Instant(nanoseconds: now))
+            return node.pause.map { "\($0.until.nanoseconds) \($0.isAll)" }
+        }
+        #expect(pauses == ["9 true", "9 true", "12 false"])
+    }
+}
