@@ -69,4 +69,16 @@ import Testing
             try #require(try partition.read("a", from: 1).map(\.0) == Array(head.first..<head.next))
         }
     }
+
+    @Test("a backlog counts the messages after the cursor, and says whether retention would have removed some")
+    func figures() throws {
+        var partition = try Partition(level: 4, NamespacePolicy(retentionCount: 10))
+        try partition.store("hook", holding)
+        try partition.publish("a", Array(repeating: "x", count: 20))
+        for (offset, count): (UInt64, UInt64) in [(9, 11), (10, 10), (20, 0)] {
+            try partition.store("hook", at: offset, holding)
+            let expected = ConsumerBacklog(messages: count, bytes: 51 * count, exceedsRetention: count > 10)
+            #expect(partition.state.backlog(of: Array("hook".utf8), in: room) == expected)
+        }
+    }
 }

@@ -26,4 +26,13 @@ import Testing
     func newEpoch() {
         #expect(merged(update(10, failures: 3), update(2, epoch: 2)) == [update(2, epoch: 2)])
     }
+
+    @Test("each consumer of each room has its own position, until the batch is taken")
+    func owners() {
+        var (batch, updates) = (CursorBatch(), [update(1), update(2), update(3)])
+        (updates[1].room, updates[2].consumer) = (RoomName("other"), [2])
+        for update in updates { batch.note(update) }
+        let (found, taken) = (batch.update(of: [2], in: RoomName("r")), batch.take())
+        #expect(found == updates[2] && taken == updates && batch.update(of: [2], in: RoomName("r")) == nil)
+    }
 }

@@ -127,4 +127,63 @@ extension Partition {
         }
         #expect(deleted == [0, 1])
     }
+
+    @Test("a producer learns of gaps and newer generations, and may repeat the write that closed the stream")
+    func producers() throws {
+        var partition = try Partition()
+        try partition.write(.create)
+        // The generation and the sequence, then the verdict, the producer's number and the stream's last offset.
+        let steps: [(UInt64, UInt64, String)] = [
+            (1, 3, "sequenceGap 0 0"), (1, 0, "applied 0 1"), (1, 1, "applied 1 2"), (1, 0, "unchanged 1 2"),
+            (1, 5, "sequenceGap 2 2"), (2, 1, "generationWithoutStart 0 2"), (0, 0, "fenced 1 2"),
+            (1, 2, "applied 2 3 closed"), (1, 2, "unchanged 2 3 closed"), (1, 5, "closed 0 3 closed"),
+        ]
+        for (epoch, sequence, expected) in steps {
+            let (stamp, before) = (ProducerStamp(id: [1], epoch: epoch, sequence: sequence), partition.effects.count)
+            try partition.write(.append, ["x"]) { ($0.producer, $0.closes) = (stamp, sequence == 2) }
+            var seen = ""
+            if case .published(_, _, _, .stream(let got), _) = partition.effects[before] {
+                seen = "\(got.verdict) \(got.producerNumber) \(got.tail.offset)" + (got.isClosed ? " closed" : "")
+            }
+            #expect(seen == expected)
+        }
+    }
+
+    @Test("a command must match its stream's type and state, and nobody owns a room that had messages before")
+    func verdicts() throws {
+        var (own, used) = (try Partition(), try Partition())
+        try own.write(.create)
+        try used.publish("s", ["other"])
+        let verdicts = [
+            try own.write(.create), try own.write(.create) { $0.closes = true },
+            try own.write(.create) { $0.options.lifetime = .until(.max) },
+            try own.write(.append, ["x"]) { $0.options.contentType = "text/plain" },
+            try own.write(.append) { ($0.closes, $0.options.contentType) = (true, "text/plain") },
+            try own.write(.append) { $0.closes = true }, try own.write(.create), try own.write(.delete, by: bob),
+            try own.write(.delete), try used.write(.append, ["x"]), try used.write(.delete),
+            try used.write(.append, by: .unknown) { $0.closes = true },
+        ]
+        let expected: [StreamReceipt.Verdict?] = [
+            .unchanged, .mismatch, .mismatch, .mismatch, .applied, .unchanged, .mismatch, .forbidden, .applied,
+            .applied, .forbidden, .forbidden,
+        ]
+        try own.restart()
+        #expect(verdicts == expected && own.stream?.isDeleted == true)
+        let create = StreamCommand(.create, by: Author(ann, limits: UserLimits(rooms: 1)))
+        _ = try own.send(RoomOperation.stream(RoomName("1"), create).encoded())
+        #expect(try own.send(RoomOperation.stream(RoomName("2"), create).encoded()) == .tooManyRoomsOfUser)
+    }
+
+    @Test("a publish restarts a time to live; reads do so after a tenth of it, or after a minute at most")
+    func touches() throws {
+        for (seconds, interval): (UInt32, UInt64) in [(10, 1000), (3600, 60_000)] {
+            var partition = try Partition()
+            try partition.write(.create, by: .backend) { $0.options.lifetime = .idle(seconds: seconds) }
+            partition.now += 9000
+            try partition.publish("s", ["x"])
+            let (status, due) = (partition.stream ?? StreamStatus(), partition.now + interval + 1)
+            let expiry: Timestamp = due + interval + UInt64(seconds) * 1000
+            #expect(status.expiry == expiry && status.needsTouch(at: due) && !status.needsTouch(at: due - 1))
+        }
+    }
 }

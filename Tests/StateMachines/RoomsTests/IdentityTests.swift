@@ -221,4 +221,51 @@ extension Partition {
         try partition.store("3", CursorDetails(author: ann))
         #expect((0...3).filter { partition.state.cursor(Array("\($0)".utf8), in: room) != nil } == [0, 2, 3])
     }
+
+    @Test(
+        "an idempotency key is known to the end of its window, and no longer",
+        arguments: [UserKey.backend, .anonymous]
+    )
+    func keyWindow(user: UserKey) throws {
+        var partition = try Partition(level: 4, limits: RoomLimits(keyWindow: 1000))
+        var outcomes: [PublishOutcome?] = []
+        for pause: UInt64 in [0, 1000, 1] {
+            partition.now += pause
+            try partition.entry { $0.housekeeping() }
+            outcomes.append(try partition.publish(key: "k", by: Author(user)))
+        }
+        #expect(outcomes == [.appended(partition.at(1)), .duplicate(partition.at(1)), .appended(partition.at(2))])
+    }
+
+    @Test("forwarded messages are appended once and in order, separately for each source and stream")
+    func forwarded() throws {
+        var partition = try Partition(level: 5)
+        func send(_ source: UInt32, _ stream: UInt64, _ number: UInt64, after: UInt64 = 0) throws -> PublishOutcome? {
+            var command = PublishCommand(room: room, body: [1])
+            command.forward = ForwardStamp(source: PartitionID(source), stream: stream, number: number, previous: after)
+            let outcome = try partition.send(command.encoded())
+            if case .appended? = outcome { return nil }
+            return outcome
+        }
+        let first = try [send(1, 7, 3), send(1, 7, 3), send(1, 7, 6, after: 4), send(2, 7, 3), send(1, 8, 1)]
+        #expect(first == [nil, .duplicateUnknownOffset, .sequenceGap(expected: 4), nil, nil])
+        // The oldest stream of source 2 makes way for the last of these.
+        for stream: UInt64 in 100..<356 { _ = try send(2, stream, 1) }
+        try partition.restart()
+        let later = try [send(1, 7, 4, after: 3), send(1, 7, 4), send(2, 100, 1), send(2, 355, 1)]
+        #expect(later == [nil, .duplicateUnknownOffset, .duplicateUnknownOffset, .duplicateUnknownOffset])
+    }
+
+    @Test("a lineage keeps the epochs that retained messages may have")
+    func lineage() {
+        var lineage = EpochLineage()
+        for (epoch, end): (UInt64, UInt64) in [(1, 3), (2, 3), (3, 7)] {
+            lineage.close(at: Position(epoch: epoch, offset: end))
+        }
+        #expect([1, 3, 9].map(lineage.end(of:)) == [3, 7, 7])
+        lineage.close(at: Position(epoch: 4, offset: 9), retainingFrom: 7)
+        var publications = [3, 7, 8, 10].map { Publication(offset: $0, timestamp: 0, body: []) }
+        lineage.mark(&publications)
+        #expect(publications.map(\.formerEpoch) == [3, 3, 4, 0])
+    }
 }

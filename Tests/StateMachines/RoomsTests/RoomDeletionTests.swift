@@ -356,4 +356,37 @@ private func newPartition(
             }
         }
     }
+
+    @Test("a room is only overdue when its keys and producers have expired, and never with a table or a stream")
+    func overdue() throws {
+        var partition = try newPartition()
+        try partition.publish("plain", ["1"])
+        try partition.publish("key", ["1"], key: "k")
+        try partition.publish("producer", ["1"], producer: ProducerStamp(id: [1], epoch: 1, sequence: 0))
+        _ = try partition.send(PublishCommand(RoomName("table"), MessageBody(payload: [49], key: [1])).encoded())
+        var stream = StreamCommand(.create)
+        stream.messages = [[1]]
+        _ = try partition.send(RoomOperation.stream(RoomName("stream"), stream).encoded())
+        let found = ([10_001, 300_001, 86_400_001] as [UInt64]).map { pause in
+            partition.state.overdueRooms(at: partition.now + pause, limit: 9).map(\.description).sorted()
+        }
+        #expect(found == [["plain"], ["key", "plain"], ["key", "plain", "producer"]])
+    }
+
+    @Test("a room that is recreated during a sweep does not get its former messages", arguments: [false, true])
+    func recreatedInSweep(isNoticed: Bool) throws {
+        var partition = try newPartition(tail: 0)
+        for room in ["a", "b"] { try partition.publish(room, ["old"]) }
+        var (seen, sweep) = (partition.state, try #require(LogSweep(partition.state, at: partition.now)))
+        for entry in partition.log[2...] { try sweep.consume(entry, seen) }
+        _ = try partition.send(RoomOperation.clear(RoomName("a")).encoded())
+        _ = try partition.end(["a"])
+        try partition.publish("a", ["new"])
+        if isNoticed {
+            seen = partition.state
+            for entry in partition.log[4...] { try sweep.consume(entry, seen) }
+        }
+        try partition.entry { sweep.write(into: &$0, seen) }
+        #expect(try ["a", "b"].flatMap { try partition.read($0, from: 1).map(\.1) } == ["new", "old"])
+    }
 }

@@ -123,4 +123,19 @@ extension Partition {
             #expect(copy.digest == partition.state.digest && copy.retainedBytes == partition.state.retainedBytes)
         }
     }
+
+    @Test("a part brings its room's former epochs, and is refused at the limit on rooms")
+    func formerEpochs() throws {
+        var partition = try Partition(limits: RoomLimits(roomsPerPartition: 1))
+        let cursor = RoomPart.Cursor(consumer: [1], offset: 2, isOfFormerEpoch: true)
+        var part = RoomPart(room: RoomName("a"), epoch: 50, first: 4, cursors: [cursor])
+        part.lineage.close(at: Position(epoch: 40, offset: 2))
+        _ = try partition.send(part.encoded())
+        try partition.restart()
+        let state = partition.state
+        #expect(state.lineage(of: part.room) == part.lineage && state.isCursorOfFormerEpoch([1], in: part.room))
+        try partition.store("a", epoch: 51, 1..<2)
+        #expect(partition.state.lineage(of: part.room).isEmpty)
+        #expect(try partition.send(RoomPart(room: RoomName("b"), epoch: 1, first: 1).encoded()) == .limitReached)
+    }
 }

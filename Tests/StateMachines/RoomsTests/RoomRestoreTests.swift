@@ -64,4 +64,34 @@ import Testing
         (answer.publications, answer.scheduledIDs, answer.outcomes) = (Self.messages("ab"), [[1]], [.tableFull])
         #expect(try RestoreAnswer(decoding: answer.encoded()) == answer)
     }
+
+    @Test("a tally counts each kind of state, and its checksum follows the content but not the epochs")
+    func tallies() throws {
+        var partition = try Partition(level: 4, NamespacePolicy(retentionCount: 3))
+        func tallies() -> [StateTally] {
+            StateKind.allCases.prefix(6).map { kind in
+                var tally = StateTally()
+                tally.add(kind, of: partition.state)
+                return tally
+            }
+        }
+        func changed(by change: () throws -> Void) rethrows -> [StateKind] {
+            let before = tallies()
+            try change()
+            return zip(StateKind.allCases, zip(before, tallies())).filter { $1.0.checksum != $1.1.checksum }.map(\.0)
+        }
+        for key in ["1", "2", "3", "4"] { try partition.publish("a", ["x"], key: key) }
+        try partition.store("c", CursorDetails())
+        let later = ScheduledMessage(id: [1], due: 1, body: [1])
+        _ = try partition.send(RoomOperation.schedule(RoomName("a"), later, delay: 5).encoded())
+        let rows = [1, 2, 2].map { PublishCommand(RoomName("t"), MessageBody(payload: [49], key: [$0])).encoded() }
+        for row in rows { _ = try partition.send(row) }
+        #expect(tallies().map(\.count) == [2, 6, 4, 1, 1, 2])
+        let changes = [
+            try changed { try partition.store("c", at: 2, CursorDetails()) },
+            try changed { _ = try partition.send(rows[0]) },
+            try changed { try partition.entry { $0.recover(epochSeed: 77) } },
+        ]
+        #expect(changes == [[.cursors], [.rooms, .messages, .tableKeys], []])
+    }
 }

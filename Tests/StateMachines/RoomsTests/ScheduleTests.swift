@@ -177,4 +177,24 @@ extension Partition {
         #expect(try partition.texts() == ["4"] && partition.head("a") == RoomHead(epoch: epoch, first: 4, next: 5))
         #expect(try partition.perform(.clear(RoomName("unknown"))) == .removed(0) && partition.state.roomCount == 1)
     }
+
+    @Test("an owner releases only what it has rooms for, and the rest in order when a room is free")
+    func blocked() throws {
+        var partition = try make(limits: RoomLimits(roomsPerPartition: 2))
+        try partition.publish("other", ["1"])
+        for (id, room) in [("1", "a"), ("2", "b"), ("3", "other"), ("4", "b")] {
+            try partition.schedule(id, in: room, after: 0)
+        }
+        let first = partition.state.takeReleases(at: partition.now, limit: 100) { _, _ in 0 }
+        #expect(first.releases.map(\.command.room.description) == ["a", "other"] && first.units == 4)
+        try partition.write(first.releases)
+        #expect(partition.state.blockedCount == 2 && !partition.state.isReleaseDue(at: partition.now))
+        try partition.perform(.clear(room))
+        _ = try partition.end(["a"])
+        #expect(partition.state.isReleaseDue(at: partition.now))
+        let second = partition.state.takeReleases(at: partition.now, limit: 3) { _, _ in 2 }
+        try partition.write(second.releases)
+        try partition.pass(0)
+        #expect(try partition.texts("b") == ["2", "4"] && second.releases.count == 1)
+    }
 }

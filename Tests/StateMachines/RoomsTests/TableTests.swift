@@ -218,4 +218,44 @@ extension Partition {
         partition.now += 5000
         #expect(try partition.end(["t"]) == 1 && partition.state.tableBytes == 0)
     }
+
+    @Test("a page ends at its limit of rows or bytes, has at least one row, and leaves out expired ones")
+    func pages() throws {
+        var table = KeyedTable()
+        for key: UInt8 in 1...3 {
+            let body = MessageBody(payload: [49], timeToLive: key == 3 ? 500 : 0, key: [key]).encoded()
+            table.apply(Publication(offset: UInt64(key), timestamp: 1, body: body[...]), timeToLive: key == 2 ? 9 : 0)
+        }
+        let room = RoomName("t")
+        let cases: [(query: TableQuery, time: Timestamp, offsets: [UInt64], next: [UInt8]?)] = [
+            (TableQuery(room: room, limit: 9, bytes: 120), 9, [1, 2], [2]),
+            (TableQuery(room: room, limit: 9, bytes: 119), 9, [1], [1]),
+            (TableQuery(room: room, after: [1], limit: 9, bytes: 1), 9, [2], [2]),
+            (TableQuery(room: room, limit: .max, bytes: .max), 10, [1, 3], nil),
+            (TableQuery(room: room, limit: 2), 10, [1], [2]), (TableQuery(room: room, limit: 0), 9, [], nil),
+            (TableQuery(room: room, only: [2]), 9, [2], nil), (TableQuery(room: room, only: [2]), 10, [], nil),
+        ]
+        for (query, time, offsets, next) in cases {
+            let received = try roundTrip(query.encode, TableQuery.init(from:))
+            let sent = TablePage(received, of: table, Position(epoch: 5, offset: 3), at: time)
+            let page = try roundTrip(sent.encode, TablePage.init(from:))
+            #expect(page == sent && page.publications.map(\.offset) == offsets && page.next == next, "\(query)")
+        }
+        #expect(table.deadline(of: [1]) == nil && table.deadline(of: [2]) == 10)
+    }
+
+    @Test("large rows replace earlier ones, and a cleared key counts as new at the limit")
+    func largeRows() throws {
+        var partition = try Partition()
+        for (key, size) in [("a", 100_000), ("b", 100_000), ("c", 100_000), ("c", 300_000)] {
+            try partition.set(key, String(repeating: "1", count: size))
+        }
+        let sizes = try partition.rows().map(\.utf8.count)
+        #expect(sizes == [100_002, 100_002, 300_002] && partition.state.tableBytes == 500_009)
+        _ = try partition.send(RoomOperation.clearTable(RoomName("t")).encoded())
+        let epoch = partition.head("t").epoch
+        try partition.set("x", "1", TableTerms([.epoch(epoch)]))
+        #expect(try partition.set("a", "1", TableTerms(keysMax: 1)) == .tableFull)
+        #expect(try partition.set("y", "1", TableTerms([.epoch(epoch - 1)])) == .unmet(condition: 0))
+    }
 }

@@ -162,4 +162,17 @@ struct AccessSelectorTests {
         #expect(run("return {redis.acl_check_cmd('get', 'a'), redis.acl_check_cmd('get', 'b')}") == "[1, nil]")
         #expect(run("return {redis.call('incr', 'b'), redis.acl_check_cmd('incr', 'b')}", limits: []) == "[1, 1]")
     }
+
+    @Test("keys may only be invalidated by a user who may write all that match")
+    func removal() throws {
+        let cases = [
+            ("~*", "a*", true), ("~a*", "ab*", true), ("~ab*", "a*", false), ("%R~a*", "ab*", false),
+            ("%W~a*", "ab", true), ("%R~a*", "ab", false), ("~a?", "a*", false), ("~a?", "ab", true),
+            ("~b", "a", false),
+        ]
+        for (rules, keys, expected) in cases {
+            #expect(try selector(rules).mayRemove(NamePattern(keys)) == expected, "\(rules) \(keys)")
+        }
+        for rule in ["~a\tb", "&a\nb", "+get|a\0"] { #expect(throws: AccessRuleError.syntax) { try selector(rule) } }
+    }
 }

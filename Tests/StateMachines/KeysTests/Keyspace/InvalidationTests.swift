@@ -114,4 +114,18 @@ import Testing
         )
         #expect(backlog.oldest(for: 0, after: 15) == 1)
     }
+
+    @Test("a category without rules is scanned in bounded steps, which spare longer prefixes and other databases")
+    func withoutRules() throws {
+        var pair = makePair(["c:a1", "c:a2", "c:b", "c:long:a1", "d"] + (0..<5000).map { "many:\($0)" })
+        pair.log { $0.categories(KeyCategories(["c:", "c:long:", "many:"].map { InvalidationTests.category($0) })) }
+        func named(_ prefix: String, _ keys: NamePattern? = nil, in database: Int? = nil) -> CategoryInvalidation {
+            CategoryInvalidation(category: Array(prefix.utf8), keys: keys, database: database)
+        }
+        let first = [named("d"), named("c:", NamePattern("c:*1")), named("c:", in: 1)]
+        let replies = try [first, [named("c:")], [named("many:")], [named("many:")]].map { step in
+            pair.write(try InvalidationStep.batch(step).withUnsafeBytes { try KeyBatch(decoding: $0) }.items[0])
+        }
+        #expect(replies == ["[3, 1]", "[1, 2]", "[0, 4097]", "[1, 903]"] && names(pair) == "c:long:a1 d")
+    }
 }

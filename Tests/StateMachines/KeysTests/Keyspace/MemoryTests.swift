@@ -284,4 +284,27 @@ import Testing
         #expect(restored?.memoryLimit == limit)
         #expect(restored?.keyspace.configuration.maxMemory == 5 << 20)
     }
+
+    @Test("each feature level keeps its costs, because replicas of different versions must evict alike")
+    func costs() {
+        let (short, long) = ("SET k 0123456789 EX 9", "SET k " + String(repeating: "x", count: 129))
+        for (level, expected): (UInt16, [String]) in [(1, ["171", "290"]), (2, ["67", "226"]), (5, ["70", "229"])] {
+            var redis = KeyspaceSession(level: level)
+            let replies = [short, "MEMORY USAGE k", long, "MEMORY USAGE k"].map { redis($0) }
+            #expect([replies[1], replies[3]] == expected)
+        }
+    }
+
+    @Test("the deadlines of deleted keys are dropped, and the other keys still expire", arguments: [1, 5] as [UInt16])
+    func staleDeadlines(level: UInt16) throws {
+        var pair = PartitionPair(level: level)
+        for line in ["SET stays v", "SET goes v PX 50"] { _ = pair(line) }
+        for number in 0..<1100 { for line in ["SET \(number) v EX 99", "DEL \(number)"] { _ = pair(line) } }
+        pair.other = try KeyPartition(partition: PartitionID(0), snapshot: pair.owner.encodeSnapshot())
+        pair.log { $0.expire() }
+        #expect(pair.other.keyspace.databases[0].expires.rowCount == 1)
+        pair.time += 50
+        pair.log { $0.expire() }
+        #expect(pair.other.keyspace.databases[0].objects.keys == [Array("stays".utf8)])
+    }
 }

@@ -450,3 +450,12 @@ local t = {} for i = 1, 201 do t[i] = 'local a' .. i end return loadstring(table
 
 local t = {} for i = 1, 300 do t[i] = 'a' .. i end return loadstring('local ' .. table.concat(t, ','))
 --> true nil "[string \034local a1,a2,a3,a4,a5,a6,a7,a8,a9,a10,a11,a12,a13,a14,a15,a16,a1...\034]:1: main function has more than 200 local variables"
+
+return select(2, loadstring('a = 1\r\n\n\rb = = 2', '=x')), select(2, loadstring('function f(a, 1) end', '=x'))
+--> true "x:3: unexpected symbol near '='" "x:1: <name> or '...' expected near '1'"
+
+local t = {} setmetatable(t, {__index = t}) return pcall(function() return t.x end)
+--> true false "user_script:1: loop in gettable"
+
+return pcall(function() return setmetatable({}, {__lt = rawequal}) < setmetatable({}, {__lt = rawget}) end)
+--> true false "user_script:1: attempt to compare two table values"

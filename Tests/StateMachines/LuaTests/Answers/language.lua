@@ -230,3 +230,9 @@ return {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 2
 --[[ a long
 comment ]] return --[==[ x ]==] 1
 --> true 1
+
+local t, i = {}, 1 t[i], i = 'a', 2 local u = t t.x, t = 'b', {} return u, t, i
+--> true {[1]="a" ["x"]="b"} {} 2
+
+local function f(...) local a = (...) return a, (...) end return f(1, 2), '\a\b\v', loadstring('return 1 +\r\n\n\r nil + 1', 'x')
+--> true 1 "\007\008\011" function

@@ -159,3 +159,9 @@ return ('x = 1 -- c'):match('^(.-)%s*%-%-'), ('a,b,,c'):gsub(',', ';'), ('/a/b/c
 
 return (' a b '):gsub('^%s+', ''), ('abc'):gsub('', ''), ('a'):gsub('a*', 'x'), ('baac'):gsub('a*', 'x')
 --> true "a b " "abc" "xx" "xbxxcx" 4
+
+return ('aZ[{'):lower(), ('`az{A'):match('%l+'), ('ab'):match('a?ab'), ('(a'):match('%b()'), ('ab'):find('%f[%A]'), ('aba'):match('(ab)%1'), ('a'):gsub('a', 5), ('a'):gsub('a', {a = 1.5})
+--> true "az[{" "az" "ab" nil 3 nil "5" "1.5" 1
+
+return string.format('%x %.0d|%05f %d', 2 ^ 63, 0, math.huge, 2 ^ 63), pcall(string.match, 'a', 'a)')
+--> true "8000000000000000 |  inf -9223372036854775808" false "invalid pattern capture"

@@ -66,3 +66,6 @@ local a = {} for i = 1, 5000 do a[i] = i end local s = 0 for _, v in ipairs(a) d
 
 local t = {} for i = 1, 1000 do t['k' .. i] = i end for i = 1, 1000, 2 do t['k' .. i] = nil end local n, s = 0, 0 for k, v in pairs(t) do n = n + 1 s = s + v end return n, s, t.k2, t.k3
 --> true 500 250500 2 nil
+
+local n = 0 table.foreach({1, 2, a = 4}, function(_, v) n = n + v end) return n, table.foreachi({5, 6, 7}, function(i, v) if v > 5 then return i end end)
+--> true 7 2
