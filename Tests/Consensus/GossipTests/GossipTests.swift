@@ -412,6 +412,8 @@ import Testing
         let done = try #require(a.seen { $0.held.first })
         done(nil)
         #expect(try await first.keys.count == 2)
+        try await a.onLoop { $0.replaceInitialKeyring(old) }
+        #expect(await a.gossip.keyring().keys.count == 2, "stored keys outlast a reload of the configured ones")
         await #expect(throws: GossipError.keyring(.isPrimary(old.primary.fingerprint))) {
             try await a.gossip.change(.remove(old.primary.fingerprint))
         }

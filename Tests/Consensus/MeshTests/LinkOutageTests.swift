@@ -14,4 +14,14 @@ import Testing
         }
         #expect(logged == [3, 13, 73])
     }
+
+    @Test("a silent peer is probed after a second, one probe at a time, and again five seconds after a failure")
+    func probes() {
+        var outage = LinkOutage(since: .zero)
+        let probed = (UInt64(0)..<30).filter { second in
+            if second == 10 { outage.fail("refused", at: .zero + .seconds(second)) }
+            return outage.startProbe(at: .zero + .seconds(second))
+        }
+        #expect(probed == [1, 15])
+    }
 }

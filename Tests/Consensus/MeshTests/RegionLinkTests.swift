@@ -1,4 +1,3 @@
-import Cluster
 import EventLoops
 import Locks
 import Logging
@@ -8,11 +7,13 @@ import SystemOpenSSL
 import TestKit
 import Testing
 
+@testable import Cluster
+
 @Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct RegionLinkTests {
     private final class End: Sendable {
         let received = Lock<[[UInt8]]>([])
         let links: RegionLinks
-        private let shard: Shard
+        let shard: Shard
 
         init(_ node: UInt64, _ settings: RegionLinkSettings, on shard: Shard) {
             let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -66,6 +67,15 @@ import Testing
                 #expect(try await eventually { receiver.received.withLock { $0 == messages } })
                 #expect(try await sender.statistics().dropped == 1)
             }
+            let counts = try await dialler.statistics()
+            #expect([counts.bytesSent, counts.bytesReceived] == [600_003, 600_003])
+            // A peer that is removed from the settings loses its links.
+            try await dialler.shard.loop.submit {
+                var settings = dialler.links.settings
+                settings.peers = []
+                dialler.links.use(settings)
+            }.get()
+            #expect(try await dialler.statistics().linkedNodes == 0)
         }
     }
 
@@ -79,6 +89,47 @@ import Testing
             acceptor throws in
             #expect(try await eventually { try await dialler.statistics().problems.joined().contains(reason) })
             #expect(try await acceptor.statistics().linkedNodes == 0)
+        }
+    }
+
+    @Test("a peer that never answers is given up, with the reason")
+    func silence() async throws {
+        let silent = try RawSocket(listeningOn: 0)
+        let peers = [try GossipSeed("127.0.0.1", defaultPort: silent.localPort)]
+        try await withPair(dialler: { ($0.peers, $0.timeout) = (peers, .milliseconds(50)) }) { dialler, _ throws in
+            #expect(try await eventually { try await dialler.statistics().problems.joined().contains("for 50 ms") })
+        }
+        withExtendedLifetime(silent) {}
+    }
+
+    @Test("a handshake refuses a mesh, the own cluster, and a proof that is early or made for another connection")
+    func handshake() throws {
+        let settings = RegionLinkSettings(secret: [1], tls: try TLSContext(), version: 1, messageLimit: 1)
+        func hello(_ node: UInt64, _ label: String = RegionHandshake.label) -> Hello {
+            Hello(
+                protocolVersion: 1,
+                cluster: label,
+                name: "n",
+                node: NodeID(node),
+                incarnation: 1,
+                features: 0,
+                nonce: []
+            )
+        }
+        var dialler = RegionHandshake(role: .dialler, own: hello(2), settings)
+        let answer = try dialler.receive(.hello(hello(1)), channel: [7]) { _ in false }
+        let proof = try #require(answer)
+        let cases: [([HandshakeFrame], UInt8, String)] = [
+            ([.hello(hello(2)), proof], 7, "linked"), ([.hello(hello(2)), proof], 8, "secret differs"),
+            ([proof], 7, "out of order"), ([.hello(hello(2, "test"))], 7, "mesh_port"),
+            ([.hello(hello(3))], 7, "same cluster"),
+        ]
+        for (frames, channel, expected) in cases {
+            var (acceptor, outcome) = (RegionHandshake(role: .acceptor, own: hello(1), settings), "")
+            do {
+                for frame in frames { _ = try acceptor.receive(frame, channel: [channel]) { $0 == NodeID(3) } }
+            } catch { outcome = error.reason }
+            #expect((acceptor.peer == nil ? outcome : "linked").contains(expected))
         }
     }
 }

@@ -209,4 +209,15 @@ struct GossipTests {
         conversation.pass(.seconds(3), answering: true)
         #expect(!conversation.sent.contains { $0.to == address(2) && $0.transport == .datagram })
     }
+
+    @Test("a new address is gossiped with a higher incarnation, and a full queue keeps the newest messages")
+    func moving() {
+        var talk = Conversation(members: 2)
+        for place in [1, 9] { talk.node.move(to: address(place), now: .zero) }
+        talk.pass(.seconds(1), answering: true)
+        #expect(talk.messages.contains(.alive(claim(1, incarnation: 2, at: 9))))
+        var queue = BroadcastQueue(capacity: 2)
+        for number in 1...3 { queue.queue(.alive(claim(number)), about: NodeID(UInt64(number))) }
+        #expect(queue.broadcasts.map(\.subject.rawValue) == [3, 2])
+    }
 }

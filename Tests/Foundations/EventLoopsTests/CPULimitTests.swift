@@ -26,4 +26,13 @@ import Testing
             #expect(CPULimit.processors(root: root.path) == (quota > 0 ? min(quota, allowed) : allowed))
         }
     }
+
+    @Test("the smallest quota of nested cgroups applies, each by its own period")
+    func nested() throws {
+        let root = try TemporaryDirectory()
+        try root.write("0::/a/b\n", to: "proc/self/cgroup")
+        try root.write("800000 100000\n", to: "sys/fs/cgroup/a/b/cpu.max")
+        try root.write("30000 10000\n", to: "sys/fs/cgroup/a/cpu.max")
+        #expect(CPULimit.processors(root: root.path) == 3)
+    }
 }

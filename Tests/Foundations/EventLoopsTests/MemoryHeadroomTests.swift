@@ -70,4 +70,19 @@ import Testing
         let headroom = MemoryHeadroom.measure(root: root.path, addressSpace: addressSpace)
         #expect(headroom == MemoryHeadroom(free: expected, resident: 307_200_000))
     }
+
+    @Test("the total memory is the least of the machine's, that of any enclosing cgroup, and the address space")
+    func total() throws {
+        let root = try TemporaryDirectory()
+        try root.write("MemTotal: 9 kB\nMemAvailable: 1 kB\n", to: "proc/meminfo")
+        try root.write("0::/a/b\n", to: "proc/self/cgroup")
+        var totals = [nil, 9000].map { MemoryHeadroom.total(root: root.path, addressSpace: $0) }
+        for (file, limit) in [
+            ("a/b/memory.max", 99_000), ("a/memory.max", 8000), ("memory/memory.limit_in_bytes", 7000),
+        ] {
+            try root.write("\(limit)\n", to: "sys/fs/cgroup/" + file)
+            totals.append(MemoryHeadroom.total(root: root.path, addressSpace: nil))
+        }
+        #expect(totals == [9216, 9000, 9216, 8000, 7000])
+    }
 }

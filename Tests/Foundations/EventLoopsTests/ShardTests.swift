@@ -1,10 +1,11 @@
-import EventLoops
 import Glibc
 import Locks
 import NIOCore
 import Primitives
 import Synchronization
 import Testing
+
+@testable import EventLoops
 
 @Suite struct ShardTests {
     @Test("random numbers do not repeat when more are fetched from the kernel")
@@ -180,5 +181,26 @@ import Testing
         defer { try? shards.shutDownBlocking() }
         #expect(shards[0].pin(toCPU: 0) == 0)
         #expect(shards[0].pin(toCPU: 100_000) != 0)
+    }
+
+    @Test("a sleeping shard ticks when it is woken or resumed, and a stopped one is not stalled")
+    func waking() throws {
+        let shards = Shards(count: 1)
+        defer { try? shards.shutDownBlocking() }
+        let (shard, ticks) = (shards[0], SharedCounter())
+        try shard.loop.submit {
+            shard.atEveryTick { _, _ in
+                ticks.increment()
+                shard.postponeTick(for: .seconds(1000))
+            }
+            shard.startTicking()
+        }.wait()
+        #expect(blockUntil { ticks.value == 1 })
+        shard.loop.execute { shard.wake() }
+        #expect(blockUntil { ticks.value == 3 }, "one at once, and one after a period")
+        shard.loop.execute { shard.resumeTicking() }
+        #expect(blockUntil { ticks.value == 4 })
+        try shard.loop.submit { shard.stopTicking() }.wait()
+        #expect(shards.stalled(longerThan: .zero, at: .distantFuture).isEmpty)
     }
 }

@@ -85,7 +85,7 @@ import Testing
         #expect(commands("  set  a\t\"b c\"  \n") == [["set", "a", "b c"]])
         #expect(commands("set \"a\\x41\\n\\t\\\"\\\\\\q\" 'b\\'\\n'\n") == [["set", "aA\n\t\"\\q", "b'\\n"]])
         #expect(commands("set \"\" ''\n") == [["set", "", ""]])
-        #expect(commands("set \"\\xzz\"\n") == [["set", "xzz"]])
+        #expect(commands("set \"\\xzz\\r\\b\\a\"\n") == [["set", "xzz\r\u{8}\u{7}"]])
         #expect(run("set \"a\n").error == .unbalancedQuotes)
         #expect(run("set 'a\n").error == .unbalancedQuotes)
         #expect(run("set \"a\"b\n").error == .unbalancedQuotes)

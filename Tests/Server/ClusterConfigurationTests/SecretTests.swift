@@ -31,6 +31,9 @@ import Testing
         for setting in [
             "auth.origins = ['https://example.org']\nauth.connect_url = '\(url)'", "auth.token_keys = '\(url)'",
             "gateway.rpc_url = '\(url)'", "gateway.rpc_routes = ['a=\(url)']", "gateway.rpc_routes = '\(url)'",
+            "auth.origins = ['*']\nauth.refresh_url = '\(url)'", "region.tls_key = '\(url)'",
+            "auth.origins = ['*']\nnamespace = [{ prefix = '', publish_url = '\(url)' }]",
+            "redis = { sentinels = ['\(url)'], replicas = ['\(url)'], tls_key_file = '\(url)' }",
             "http_client.proxy = '\(url)'",
             "webhook = [{ name = 'a', room = 'r', url = '\(url)' }]",
         ] {

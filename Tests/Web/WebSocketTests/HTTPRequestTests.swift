@@ -268,4 +268,20 @@ struct HTTPRequestTests {
         }
         #expect(accepted > 0)
     }
+
+    @Test("a response has a length only if its status allows a body, and a malformed status line is refused")
+    func statusLines() {
+        var out: [UInt8] = []
+        for status in [HTTPStatus.continue, .noContent, .notModified] {
+            HTTPResponse.append(status, keepAlive: true, to: &out)
+        }
+        let expected = ["100 Continue", "204 No Content", "304 Not Modified"].map { "HTTP/1.1 \($0)\r\n\r\n" }
+        #expect(out == ascii(expected.joined()))
+        let codes = ["200", "20", "2000", "2x0 OK", "099 OK"].map { status in
+            var parser = HTTPResponseParser()
+            return ascii("HTTP/1.1 \(status)\r\n\r\n").withUnsafeBytes { try? parser.parse($0)?.status.rawValue }
+        }
+        #expect(codes == [200, nil, nil, nil, nil])
+        #expect(HTTPDate.rfc3339(milliseconds: 784_111_777_005) == "1994-11-06T08:49:37.005Z")
+    }
 }

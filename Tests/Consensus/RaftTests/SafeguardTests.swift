@@ -1,0 +1,140 @@
+import Primitives
+import Testing
+
+@testable import Raft
+
+/// Rules that only matter at a bound, or after a rare failure. The replica is node 1 of three.
+@Suite struct SafeguardTests {
+    private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
+
+    private func replica(_ restored: RestoredReplica = RestoredReplica()) -> RaftNode {
+        var settings = RaftSettings(maxPendingReads: 1)
+        settings.leasePromise = .milliseconds(100)
+        let (id, all) = (NodeID(1), Membership(voters: [NodeID(1), NodeID(2), NodeID(3)]))
+        return RaftNode(id: id, group: .control, membership: all, restored: restored, settings: settings, seed: 1)
+    }
+
+    /// Has committed entry 1 of term 1 with node 2.
+    private func leader() throws -> RaftNode {
+        var node = replica()
+        node.campaign()
+        try node.hear(.preVoteReply(granted: true))
+        try node.hear(.voteReply(granted: true))
+        try node.hear(.appendReply(AppendReply(index: 1)))
+        return node
+    }
+
+    @Test("a lease needs a quorum, is renewed at half time, ends before the promises, and with the membership")
+    func lease() throws {
+        var node = try leader()
+        node.takesLeases = true
+        let admitted = [node.readIndex(context: 7), node.readIndex(context: 8)]
+        try node.settle()
+        try node.hear(.heartbeatReply(context: 2))
+        var states = [node.useLease(at: at(1))]
+        try node.hear(.heartbeatReply(context: 1))
+        for time: UInt64 in [45, 46, 89, 90] { states.append(node.useLease(at: at(time))) }
+        _ = node.proposeMembership(.setLearners([NodeID(4)]))
+        try node.settle()
+        try node.hear(.appendReply(AppendReply(index: 2)))
+        states.append(node.useLease(at: at(1)))
+        #expect(admitted == [true, false])
+        #expect(states == [.none, .leased, .renewing, .leased, .none, .none])
+    }
+
+    @Test("a vote waits for a promise to end, even for one from before a restart", arguments: [true, false])
+    func promise(hasRestarted: Bool) throws {
+        var node = replica(RestoredReplica(hardState: HardState(term: hasRestarted ? 1 : 0)))
+        if !hasRestarted { try node.hear(.heartbeat(commit: 0, context: 1)) }
+        var sent = [try node.hear(.vote(VoteRequest(lastIndex: 0, lastTerm: 0, isTransfer: true)), term: 2)]
+        let isWaiting = node.awaitsPromise
+        for time: UInt64 in [10, 109, 110] {
+            node.advance(to: at(time))
+            sent.append(try node.settle())
+        }
+        #expect(isWaiting && sent == [[], [], [], [.voteReply(granted: true)]])
+    }
+
+    @Test("a leader reports its progress, and is not moved by impossible messages or by strangers")
+    func figures() throws {
+        var node = try leader()
+        let recovery = node.proposeMembership(.recover(voters: [NodeID(1)]))
+        _ = node.propose([1])
+        try node.hear(.appendReply(AppendReply(index: 3)))
+        try node.hear(.heartbeat(commit: 0, context: 0))
+        try node.hear(.heartbeatReply(context: 0), from: 9, term: 5)
+        let status = node.status()
+        #expect(recovery == .busy && status.role == .leader && status.anomalies.malformedMessages == 2)
+        #expect([status.uncommittedBytes] + status.peers.map(\.inflightBytes) == [25, 0, 25, 0])
+        var counts = [0, 1, 9].map { node.upToDateVoters(within: $0) { _ in true } }
+        counts.append(node.upToDateVoters(within: 9) { _ in false })
+        node.onPeerDamaged(NodeID(2))
+        counts.append(node.upToDateVoters(within: 9) { _ in true })
+        #expect(counts == [1, 2, 2, 1, 1] && node.isDamaged(NodeID(2)))
+    }
+
+    @Test("entries that a snapshot is about to replace are not acknowledged, unless it is abandoned")
+    func abandonedSnapshot() throws {
+        var node = replica()
+        let request = AppendRequest(previousIndex: 0, previousTerm: 0, commit: 0, entries: [Entry(term: 1, index: 1)])
+        node.step(RaftMessage(from: NodeID(2), to: node.id, term: 1, body: .append(request)))
+        _ = node.prepareSnapshot(SnapshotDescriptor(index: 9, term: 1, membership: node.membership))
+        let during = try node.hear(.append(request))
+        node.abandonSnapshot()
+        let after = try node.hear(.append(request))
+        #expect([during, after] == [[], [.appendReply(AppendReply(index: 1))]])
+    }
+
+    @Test("entries from disk that differ from the log are not applied, and are read again at the next tick")
+    func mismatchedRead() throws {
+        let starts = [TermStart(index: 1, term: 1)]
+        var node = replica(RestoredReplica(hardState: HardState(term: 2, commit: 1), lastIndex: 1, termStarts: starts))
+        var (ready, applied) = (Ready(), [LogIndex]())
+        for term: Term in [2, 1] {
+            node.tick()
+            node.takeReady(into: &ready)
+            node.onEntriesRead(try #require(ready.logReads.first), entries: [Entry(term: term, index: 1)])
+            try node.settle()
+            applied.append(node.appliedIndex)
+        }
+        #expect(applied == [0, 1] && node.anomalies.mismatchedReads == 1)
+    }
+
+    @Test("an offer of the leadership lasts half an election timeout, and unanimity ends when a voter reconnects")
+    func expiries() {
+        var (transfer, tally, ticks) = (LeadershipTransfer(), VoteTally(), 0)
+        transfer.receiveOffer(electionTicks: 10)
+        for _ in 0..<10 where transfer.hasOffer {
+            transfer.tick()
+            ticks += 1
+        }
+        let members = replica().membership
+        for voter in members.voters { _ = tally.record(.doubtful, from: voter) }
+        let before = tally.result(in: members, excused: [])
+        tally.ruleOutUnanimity()
+        #expect(ticks == 5 && [before, tally.result(in: members, excused: [])] == [.won, .pending])
+    }
+}
+
+extension RaftNode {
+    @discardableResult
+    fileprivate mutating func hear(_ body: RaftMessage.Body, from: UInt64 = 2, term: Term = 1) throws -> [RaftMessage
+        .Body]
+    {
+        step(RaftMessage(from: NodeID(from), to: id, term: term, body: body))
+        return try settle()
+    }
+
+    /// Writes and applies everything, and returns what is sent.
+    @discardableResult
+    fileprivate mutating func settle() throws -> [RaftMessage.Body] {
+        var (ready, sent) = (Ready(), [RaftMessage]())
+        while takeReadyIfAny(into: &ready) {
+            sent += ready.messages + ready.messagesAfterAppend
+            if ready.mustSync { onAppended(term: term, index: lastIndex) }
+            for entry in ready.committed where entry.kind == .membership { try applyMembership(entry.data) }
+            if let last = ready.committed.last { onApplied(last.index) }
+        }
+        return sent.map(\.body)
+    }
+}

@@ -1,0 +1,42 @@
+import SystemOpenSSL
+import TestKit
+import Testing
+
+@Suite(.enabled(if: Certificates.canBeMade, "needs openssl")) struct VerificationTests {
+    /// Shakes hands in memory, and returns the names on the certificates of the server and the client.
+    private func names(_ client: TLSContext, to host: String, _ server: TLSContext) -> String {
+        do {
+            let ends = try [TLSSession(connecting: client, to: host), TLSSession(accepting: server)]
+            var plain: [UInt8] = []
+            try ends[0].start()
+            for turn in 0..<6 {
+                try ends[turn % 2].takeOutput().withUnsafeBytes { try ends[1 - turn % 2].receive($0, into: &plain) }
+            }
+            return ends.compactMap { $0.peer?.name }.joined(separator: " ")
+        } catch { return "refused" }
+    }
+
+    @Test("a client gets and checks the certificate for its host, and a server checks those of clients")
+    func handshakes() throws {
+        let files = try Certificates()
+        let authority = files.path("ca.crt")
+        let own = ["server", "client", "ca"].map {
+            (certificate: files.path($0 + ".crt"), key: files.path($0 + ".key"))
+        }
+        let open = try TLSContext(serving: own)
+        let anonymous = try TLSContext(authorities: authority)
+        let byHost = ["127.0.0.1", "node", "127.0.0.2", "other"].map { names(anonymous, to: $0, open) }
+        #expect(byHost == ["server", "client", "refused", "refused"])
+
+        let known = try TLSContext(authorities: authority, certificate: own[1].certificate, key: own[1].key)
+        let required = try TLSContext(serving: own, clientAuthorities: authority)
+        let optional = try TLSContext(serving: own, clientAuthorities: authority, needsClientCertificate: false)
+        let foreign = try TLSContext(serving: own, clientAuthorities: own[0].certificate, needsClientCertificate: false)
+        let pairs = [(known, required), (anonymous, required), (anonymous, optional), (known, foreign)]
+        #expect(pairs.map { names($0, to: "127.0.0.1", $1) } == ["server client", "refused", "server", "refused"])
+
+        try files.openssl(["req", "-x509", "-key", "ca.key", "-subj", "/CN=long", "-days", "90", "-out", "long.crt"])
+        let mixed = try TLSContext(serving: [(files.path("long.crt"), own[2].key), own[0]])
+        #expect(mixed.expiry.secondsLeft < 3 * 86_400, "the certificate that expires first counts")
+    }
+}
