@@ -100,6 +100,7 @@ package struct Scenario: Equatable, Sendable {
         let faults = Fault.allCases.filter { fault in
             switch fault {
             case _ where isAlone && (fault.needsMajority || fault.isBetweenNodes): false
+            case .join where isAlone: random.chance(1, in: 4)
             case .regionLink, .forcedPromotion: random.chance(1, in: 2)
             case .restoredMajority where features.contains(.standby): random.chance(1, in: 3)
             case .restoredMajority, .permanent, .changedLog: random.chance(1, in: 6)

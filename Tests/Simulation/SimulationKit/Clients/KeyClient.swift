@@ -38,7 +38,7 @@ final class KeyClient: Client {
     private var lease: Lease?
     private var lookedAt = Instant.zero
 
-    override init(_ simulation: Simulation) {
+    init(_ simulation: Simulation, isLeaser: Bool = false) {
         let random = simulation.clientRandom.below(6)
         role =
             switch random {
@@ -48,7 +48,7 @@ final class KeyClient: Client {
             default: .popper
             }
         if simulation.swarm.broker.keyMemory.bytes > 0, simulation.clientRandom.chance(1, in: 3) { role = .filler }
-        if simulation.swarm.keepsTime, simulation.clientRandom.chance(1, in: 3) { role = .leaser }
+        if isLeaser { role = .leaser }
         most = simulation.clientRandom.pick(10...40) * (role.isLeaser ? 5 : 1)
         super.init(simulation)
     }
@@ -133,7 +133,7 @@ final class KeyClient: Client {
             } else {
                 let life = simulation.clientRandom.pick(20...500) + (isAlone ? 0 : 2 * Int(tolerance.milliseconds))
                 let key = "lease\(number)-\(command)"
-                let isPatient = simulation.clientRandom.chance(1, in: 2)
+                let isPatient = simulation.clientRandom.chance(isAlone ? 7 : 4, in: 8)
                 lease = Lease(key: key, life: .milliseconds(UInt64(life)), asked: simulation.now, isPatient: isPatient)
                 line = ["SET", key, "1", "PX", String(life)]
             }

@@ -14,6 +14,9 @@ enum Workload {
         for feature in Feature.allCases where simulation.scenario.has(feature) {
             clients += self.clients(for: feature, simulation)
         }
+        if swarm.keyPartitions > 0, swarm.keepsTime {
+            clients += (0..<2).map { _ in KeyClient(simulation, isLeaser: true) }
+        }
         return clients
     }
 

@@ -33,8 +33,10 @@ extension SimulatedCluster {
             let rest = chosen.filter { $0 != index }
             if isEnough(rest), faultRandom.chance(3, in: 4) { chosen = rest }
         }
-        if chosen.count < order.count, !isPlaced { sometimes.note(.abandonedWhileChanging) }
-        return chosen
+        guard chosen.count < order.count else { return chosen }
+        if !isPlaced { sometimes.note(.abandonedWhileChanging) }
+        // A clone may have to meet every member before it starts.
+        return chosen.filter { nodes[$0].isRunning || !nodes[$0].wasCloned }
     }
 
     /// The future voters of changes that may advance before the failures are detected, because all new voters are
