@@ -91,4 +91,19 @@ struct LongCommandTests {
         #expect(bytes == 0)
         await server.stop()
     }
+
+    @Test("A tracking client gets the invalidation for a long read or script after the reply")
+    func tracked() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        _ = client("HELLO 3")
+        #expect(client("CLIENT TRACKING ON") == "OK")
+        let value = [UInt8](repeating: 7, count: 4_200_000)
+        for read in [command("HEXISTS", "k", value: value), command("EVAL", "return 0", "1", "k", value: value)] {
+            client.raw(read)
+            #expect(client.reply() == ":0")
+            #expect(client.reply().contains("invalidate [k]"))
+        }
+        await server.stop()
+    }
 }

@@ -30,10 +30,12 @@ extension RESPConnection {
     }
 
     /// Invalidates what a long command has read for a tracking client, because the invalidation for a later change may
-    /// have overtaken the reply.
+    /// have overtaken the reply. This one is held back until the reply is written.
     private func forgetReads(_ row: Int, _ arguments: [[UInt8]]) {
-        guard tracking.isOn, registry.rows[row].flags.contains(.readonly) else { return }
-        let keys = registry.commands[row].keyPositions(arguments) ?? []
+        let command = registry.commands[row]
+        guard tracking.isOn, command.flags.contains(.readonly) || command.group == .scripting else { return }
+        holdMessages()
+        let keys = command.keyPositions(arguments) ?? []
         let read = tracking.takeAwaitedKeys() + keys.map { arguments[$0.index] }
         if !read.isEmpty { invalidate(.keys(read)) }
     }
