@@ -51,7 +51,6 @@ package final class RESPEdge: @unchecked Sendable {
     private var staying: [RESPConnection] = []
     private var leaving: [RESPConnection] = []
     private var nextSweep = Instant.zero
-    private var commandsAtSweep: UInt64 = 0
     var monitors: [RESPConnection] = []
     /// True if any connection of the node is a monitor.
     var isMonitored = false
@@ -218,8 +217,7 @@ package final class RESPEdge: @unchecked Sendable {
         if trackedKeys.ofShard > 0 { trimTracking() }
         if now >= nextSweep {
             nextSweep = now + .seconds(1)
-            metrics.commandsPerSecond = metrics.commandsTotal &- commandsAtSweep
-            commandsAtSweep = metrics.commandsTotal
+            metrics.endSecond()
             for connection in sessions { connection?.sweep() }
         }
         finishInput()

@@ -80,6 +80,7 @@ package struct RESPMetrics: Sendable {
     package var flushes: UInt64 = 0
     /// Commands in the last whole second.
     package var commandsPerSecond: UInt64 = 0
+    private var commandsBeforeSecond: UInt64 = 0
     /// By the command's row in the `CommandRegistry`.
     package var commands: [CommandCount] = []
     /// Error replies by code.
@@ -106,11 +107,18 @@ package struct RESPMetrics: Sendable {
         if errors[code] != nil || errors.count < 128 { errors[code, default: 0] += 1 }
     }
 
+    /// Called once a second.
+    mutating func endSecond() {
+        commandsPerSecond = commandsTotal &- commandsBeforeSecond
+        commandsBeforeSecond = commandsTotal
+    }
+
     /// Resets what CONFIG RESETSTAT resets.
     mutating func reset() {
         connectionsTotal = 0
         rejectedConnections = 0
         commandsTotal = 0
+        commandsBeforeSecond = 0
         bytesIn = 0
         bytesOut = 0
         bigReplies = 0

@@ -31,6 +31,17 @@ struct LeftoverTests {
         await server.stop()
     }
 
+    @Test("After CONFIG RESETSTAT, the rate of commands counts only later ones")
+    func rate() {
+        var metrics = RESPMetrics()
+        metrics.commandsTotal = 40
+        metrics.endSecond()
+        metrics.reset()
+        metrics.commandsTotal += 8
+        metrics.endSecond()
+        #expect(metrics.commandsPerSecond == 8)
+    }
+
     @Test("Monitoring stops, along with its overhead, after RESET or a disconnect")
     func monitor() async throws {
         let server = try await LocalRESPServer.start()
