@@ -143,6 +143,7 @@ struct AccessTests {
         #expect(log.hasPrefix("[[count :1 reason auth context toplevel object AUTH username nobody"))
         #expect(admin("ACL LOG 1").contains("reason auth") && !admin("ACL LOG 1").contains("reason key"))
         #expect(admin("CONFIG SET acllog-max-len 1") == "OK" && !admin("ACL LOG").contains("reason key"))
+        #expect(admin("CONFIG GET acllog-max-len") == "[acllog-max-len 1]")
         #expect(admin("ACL LOG RESET") == "OK" && admin("ACL LOG") == "[]")
         #expect(admin("ACL GENPASS").utf8.count == 64 && admin("ACL GENPASS 5").utf8.count == 2)
         await server.stop()

@@ -133,6 +133,7 @@ struct ConfigParameter: Sendable {
 
     private func read(_ settings: RESPSettings, _ listener: RESPListenerSettings) -> String? {
         switch name {
+        case "acllog-max-len": String(settings.accessLogLength)
         case "big-key-bytes": String(settings.bigKeys.bytes)
         case "big-key-elements": String(settings.bigKeys.elements)
         case "maxclients": String(settings.maxClients)
