@@ -53,4 +53,15 @@ struct CredentialTests {
         #expect(shown.contains("done") && !shown.contains("s3cret"), "\(shown)")
         await server.stop()
     }
+
+    @Test("MONITOR hides administrative subcommands, and shows other subcommands and QUIT")
+    func administrative() async throws {
+        let server = try await LocalRESPServer.start()
+        let (client, monitor) = (try RESPClient(server), try RESPClient(server))
+        #expect(monitor("MONITOR") == "OK")
+        for command in ["CONFIG SET timeout 0", "client list", "ACL WHOAMI", "QUIT"] { _ = client(command) }
+        #expect(monitor.reply().contains("WHOAMI"))
+        #expect(monitor.reply().contains("QUIT"))
+        await server.stop()
+    }
 }

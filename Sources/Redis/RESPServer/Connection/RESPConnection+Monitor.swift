@@ -19,8 +19,9 @@ extension RESPConnection {
     /// Shows a command to the monitors of the node. Administrative commands are not shown, as in Redis.
     func feedMonitors(_ row: Int, _ arguments: [[UInt8]]) {
         let command = registry.commands[row]
-        if command.flags.contains(.admin) || command.name == "quit" { return }
-        if command.name == "reset", client.has(.monitor) { return }
+        let subcommand = arguments.count > 1 ? command.subcommand(arguments[1]) : nil
+        if command.flags.contains(.admin) || subcommand?.flags.contains(.admin) == true { return }
+        if client.has(.monitor), command.name == "reset" || command.name == "quit" { return }
         let words = CommandSecrets.redacted(arguments).map(RESPConnection.quoted)
         showMonitors("\(client.database) \(client.address)", words)
     }
