@@ -170,6 +170,7 @@ import Testing
             (".slotcount 15495", "2"), (".slotkeys 3300 5", #"["b"]"#),
         ] { #expect(pair.read(line).suffix(ending.count) == ending) }
         #expect(pair.read(".slotkeys 15495 1").count == #"["{a}1"]"#.count)
+        for slot in [3300, 15495] { #expect(pair.read(".slotkeys \(slot) 0") == "[]") }
     }
 
     @Test("exports and listings have the deadlines of keys, and leave out what has expired")

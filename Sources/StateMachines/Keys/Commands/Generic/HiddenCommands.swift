@@ -111,10 +111,11 @@ extension Keyspace {
         let limit = try call.integer(2)
         var found: [[UInt8]] = []
         databases[call.database].objects.forEach { _, key, _ in
+            guard Int64(found.count) < limit else { return false }
             if Int64(HashSlot.slot(of: key)) == slot { found.append(key) }
-            return Int64(found.count) < limit
+            return true
         }
         reply.array(found.count)
-        for key in found.prefix(Int(clamping: max(0, limit))) { reply.bulk(key) }
+        for key in found { reply.bulk(key) }
     }
 }
