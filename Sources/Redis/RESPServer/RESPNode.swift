@@ -15,7 +15,6 @@ package final class RESPNode: Sendable {
         var shards: [RESPEdge] = []
         var lastClient: UInt64 = 0
         var clients = 0
-        var peakClients = 0
         var pause: Pause?
         var slowlog: Deque<SlowCommand> = []
         var slowlogID: UInt64 = 0
@@ -24,7 +23,6 @@ package final class RESPNode: Sendable {
         var accessLog = AccessLog()
         /// The number of subscribers of each name, by `Subscriptions.Kind`.
         var subscribers: [[[UInt8]: Int]] = [[:], [:], [:]]
-        var statisticsReset: Timestamp
         var monitors = 0
     }
 
@@ -54,14 +52,11 @@ package final class RESPNode: Sendable {
     let started: Instant
     let patterns = PatternUsage()
 
-    package init(settings: RESPSettings, actions: RESPActions, now: Instant, wall: Timestamp) {
+    package init(settings: RESPSettings, actions: RESPActions, now: Instant) {
         self.actions = actions
         started = now
         let initial = RedisUser(defaultUserOf: settings, digest: actions.digest)
-        state = RankedLock(
-            .registry,
-            State(settings: settings, users: UserRegistry(initial: initial), statisticsReset: wall)
-        )
+        state = RankedLock(.registry, State(settings: settings, users: UserRegistry(initial: initial)))
     }
 
     // MARK: Shards
@@ -149,12 +144,7 @@ package final class RESPNode: Sendable {
         for shard in shards { shard.loop.execute { shard.adoptMessageLimits() } }
     }
 
-    func resetStatistics(at wall: Timestamp) {
-        state.withLock {
-            $0.statisticsReset = wall
-            $0.bigKeys = BigKeys()
-        }
-    }
+    func resetStatistics() { state.withLock { $0.bigKeys = BigKeys() } }
 
     // MARK: Topology
 
@@ -197,7 +187,6 @@ package final class RESPNode: Sendable {
         state.withLock { state in
             guard state.clients < state.settings.maxClients else { return nil }
             state.clients += 1
-            state.peakClients = max(state.peakClients, state.clients)
             state.lastClient += 1
             return state.lastClient
         }

@@ -53,8 +53,7 @@ package final class LocalRESPServer: Sendable {
         let node = RESPNode(
             settings: settings,
             actions: actions ?? LocalRESPServer.actions(started: started),
-            now: MonotonicClock.now(),
-            wall: started
+            now: MonotonicClock.now()
         )
         let brokers = shards.all.map { LocalRESPBroker(loop: $0, keyPartitions: keyPartitions) }
         let edges = shards.all.map { RESPShard(node: node, loop: $0, broker: brokers[$0.index]) }

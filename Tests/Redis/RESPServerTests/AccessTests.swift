@@ -188,7 +188,7 @@ struct AccessTests {
         )
         var nodes: [Int: RESPNode] = [:]
         for count in [300, 3000] {
-            let node = RESPNode(settings: RESPSettings(), actions: actions, now: .zero, wall: 0)
+            let node = RESPNode(settings: RESPSettings(), actions: actions, now: .zero)
             let all = (0..<count).map { RESPUserChange(name: Array("u\($0)".utf8), rules: Array("on +@all".utf8)) }
             node.setUsers(all, revision: 1)
             nodes[count] = node

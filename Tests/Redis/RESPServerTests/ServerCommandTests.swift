@@ -279,7 +279,7 @@ private final class Dialogue {
             log.add(.init(reason: .key, context: .multi, object: [], user: [user], client: "", time: time), limit: 9)
         }
         #expect(log.entries.map(\.count) == [1, 2, 1])
-        let node = RESPNode(settings: RESPSettings(), actions: LocalRESPServer.actions(), now: .zero, wall: 0)
+        let node = RESPNode(settings: RESPSettings(), actions: LocalRESPServer.actions(), now: .zero)
         let pauses = [(UInt64(0), UInt64(9), true), (1, 5, false), (9, 12, false)].map { now, end, isAll in
             node.pause(RESPNode.Pause(until: Instant(nanoseconds: end), isAll: isAll), at: Instant(nanoseconds: now))
             return node.pause.map { "\($0.until.nanoseconds) \($0.isAll)" }

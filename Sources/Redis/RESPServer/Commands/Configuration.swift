@@ -377,7 +377,7 @@ extension CommandContext {
         askShards { shard in
             shard.metrics.reset()
         } then: { _ in
-            self.shard.node.resetStatistics(at: self.shard.wall)
+            self.shard.node.resetStatistics()
             self.ask(
                 Array(0..<self.listenerRole.keyPartitions),
                 self.batch([Array(".resetstat".utf8)]),

@@ -63,8 +63,7 @@ final class NodeRESPServer: Sendable {
         node = RESPNode(
             settings: NodeRESPServer.settings(configuration, own: own, me),
             actions: actions,
-            now: MonotonicClock.now(),
-            wall: WallClock.now()
+            now: MonotonicClock.now()
         )
     }
 

@@ -132,7 +132,7 @@ extension SimulatedCluster {
             persistence: { RESPPersistence(lastSave: 0) },
             digest: { $0 }
         )
-        let redis = RESPNode(settings: RESPSettings(), actions: actions, now: now, wall: node.wall)
+        let redis = RESPNode(settings: RESPSettings(), actions: actions, now: now)
         for (shard, broker) in node.brokers.enumerated() {
             configuration.shard = shard
             let seed = SplitMix64.mix(~seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
