@@ -143,6 +143,7 @@ struct AccessTests {
         #expect(log.hasPrefix("[[count :1 reason auth context toplevel object AUTH username nobody"))
         #expect(admin("ACL LOG 1").contains("reason auth") && !admin("ACL LOG 1").contains("reason key"))
         #expect(admin("CONFIG SET acllog-max-len 1") == "OK" && !admin("ACL LOG").contains("reason key"))
+        #expect(admin("CONFIG GET acllog-max-len") == "[acllog-max-len 1]")
         #expect(admin("ACL LOG RESET") == "OK" && admin("ACL LOG") == "[]")
         #expect(admin("ACL GENPASS").utf8.count == 64 && admin("ACL GENPASS 5").utf8.count == 2)
         await server.stop()
@@ -187,7 +188,7 @@ struct AccessTests {
         )
         var nodes: [Int: RESPNode] = [:]
         for count in [300, 3000] {
-            let node = RESPNode(settings: RESPSettings(), actions: actions, now: .zero, wall: 0)
+            let node = RESPNode(settings: RESPSettings(), actions: actions, now: .zero)
             let all = (0..<count).map { RESPUserChange(name: Array("u\($0)".utf8), rules: Array("on +@all".utf8)) }
             node.setUsers(all, revision: 1)
             nodes[count] = node

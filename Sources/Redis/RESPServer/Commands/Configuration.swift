@@ -133,6 +133,7 @@ struct ConfigParameter: Sendable {
 
     private func read(_ settings: RESPSettings, _ listener: RESPListenerSettings) -> String? {
         switch name {
+        case "acllog-max-len": String(settings.accessLogLength)
         case "big-key-bytes": String(settings.bigKeys.bytes)
         case "big-key-elements": String(settings.bigKeys.elements)
         case "maxclients": String(settings.maxClients)
@@ -376,7 +377,7 @@ extension CommandContext {
         askShards { shard in
             shard.metrics.reset()
         } then: { _ in
-            self.shard.node.resetStatistics(at: self.shard.wall)
+            self.shard.node.resetStatistics()
             self.ask(
                 Array(0..<self.listenerRole.keyPartitions),
                 self.batch([Array(".resetstat".utf8)]),
