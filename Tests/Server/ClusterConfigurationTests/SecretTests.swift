@@ -48,8 +48,10 @@ import Testing
             #"tls = { certificates = ["a.crt"], keys = ["-----BEGIN PRIVATE KEY----- s3cret"] }"#,
             #"mesh.tls_key = "-----BEGIN EC PRIVATE KEY-----\ns3cret""#,
             #"auth.token_keys = '{"keys":[{"kty":"oct","k":"s3cret"}]}'"#,
+            #"admin.client_key = "-----BEGIN PRIVATE KEY----- s3cret""#,
         ] {
             #expect(throws: ConfigurationError.self) { try load(text) }
+            #expect(shown(text).contains("not the key itself"))
             #expect(!shown(text).contains("s3cret"))
         }
     }

@@ -8,6 +8,7 @@ extension ClusterConfiguration {
     func validateKeyPaths(_ problems: inout ProblemList) {
         var paths = [
             ("auth.token_keys", [auth.tokenKeys]), ("tls.keys", tls.keys), ("region.tls_key", [region.tlsKey]),
+            ("admin.client_key", [admin.clientKey]),
         ]
         if mode == .cluster { paths.append(("mesh.tls_key", [mesh.tlsKey])) }
         if mode == .redis { paths.append(("redis.tls_key_file", [redis.tlsKey])) }
