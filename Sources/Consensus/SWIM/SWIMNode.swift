@@ -156,15 +156,17 @@ package struct SWIMNode: Sendable {
     // MARK: - Commands
 
     /// Exchanges the state with all `addresses`. Repeats this with backoff until another member is known.
-    /// After that, keeps trying addresses that have not answered, at longer intervals.
+    /// After that, keeps trying addresses that have not answered, at longer intervals. They replace the earlier seeds.
     package mutating func join(_ addresses: [GossipAddress], now: Instant) {
         noticePause(now)
+        let earlier = seeds
+        seeds = []
         for address in addresses where address != me.address && !seeds.contains(where: { $0.address == address }) {
             guard seeds.count < settings.maxSeeds else {
                 counters.droppedForBounds += 1
                 continue
             }
-            seeds.append(Seed(address: address))
+            seeds.append(earlier.first { $0.address == address } ?? Seed(address: address))
         }
         joinAttempts = 0
         nextJoinAt = now

@@ -177,6 +177,17 @@ struct GossipTests {
         #expect((6...14).contains(later.count { $0.to == address(3) }), "\(later.count)")
     }
 
+    @Test("seeds that are no longer named make room for new ones")
+    func replacedSeeds() {
+        var settings = SWIMSettings()
+        settings.maxSeeds = 2
+        var conversation = Conversation(settings: settings)
+        conversation.node.join([address(2), address(3)], now: conversation.now)
+        conversation.node.seedAnswered(address(2))
+        conversation.node.join([address(2), address(4)], now: conversation.now)
+        #expect(conversation.node.seeds == [Seed(address: address(2), hasAnswered: true), Seed(address: address(4))])
+    }
+
     @Test(
         "a down member is tried again, by one node of the cluster per interval on average; one that left is not"
     )

@@ -52,6 +52,8 @@ package final class Gossip: @unchecked Sendable {
     private var isDraining = false
 
     private var seeds: [GossipSeed] = []
+    /// The last addresses of each seed. They stay in use while its name cannot be resolved.
+    private var lastResolved: [String: [SocketAddress]] = [:]
     /// The addresses that were last passed to `node.join`.
     private var handedOver: [GossipAddress] = []
     private var isResolving = false
@@ -251,15 +253,14 @@ package final class Gossip: @unchecked Sendable {
         let now = MonotonicClock.now()
         let own = node.me.address
         let living = node.members.filter { $0.state.isLive && $0.address != own }.map(\.address)
-        var unknownSeeds: [GossipAddress] = []
-        for address in resolved.flatMap({ $0.1 }).compactMap({ GossipAddress($0) }) {
-            guard address != own, !living.contains(address), !unknownSeeds.contains(address) else { continue }
-            unknownSeeds.append(address)
-        }
+        for (seed, found) in resolved where !found.isEmpty { lastResolved[seed.description] = found }
+        let all = resolved.flatMap { lastResolved[$0.0.description] ?? [] }.compactMap { GossipAddress($0) }
+        // Live members come last, because the node only keeps a limited number of seeds.
+        let addresses = all.filter { !living.contains($0) } + all.filter { living.contains($0) }
         // The node retries known addresses on its own. Passing them again would reset its backoff.
-        if unknownSeeds != handedOver {
-            handedOver = unknownSeeds
-            node.join(unknownSeeds, now: now)
+        if addresses != handedOver {
+            handedOver = addresses
+            node.join(addresses, now: now)
             drain()
         }
         if living.isEmpty {
