@@ -58,6 +58,7 @@ package struct CommandTranslator {
         switch name {
         // The reply would contain the popped elements, which may be large.
         case "LPOP", "RPOP":
+            guard words.count > 1 else { return .refused(name) }
             let count = words.count > 2 ? Decimal.integer(words[2]) ?? 1 : 1
             let range = name == "LPOP" ? (count, -1) : (0, -1 - count)
             words = [Array("LTRIM".utf8), words[1], Decimal.bytes(of: range.0), Decimal.bytes(of: range.1)]

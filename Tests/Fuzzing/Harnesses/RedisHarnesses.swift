@@ -80,8 +80,10 @@ extension Harness {
             guard reader.isAtBoundary else { throw Refusal() }
         }
         // A value above the limit becomes commands, which do depend on the pieces.
-        var ignored: [SourceReader.Event] = []
-        try? read(Pieces(splitting: input), limit: 48, into: &ignored)
+        var events: [SourceReader.Event] = []
+        try? read(Pieces(splitting: input), limit: 48, into: &events)
+        var translator = CommandTranslator(holdsExpiries: true, limit: 48)
+        for case .command(let words) in events { _ = translator.translate(words, now: Int64(SampleKeys.now)) }
         try Pieces.compare(input) { try read($0, limit: 1 << 20, into: &$1) }
     }
 

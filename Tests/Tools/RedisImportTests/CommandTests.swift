@@ -77,6 +77,7 @@ import Testing
         #expect(translated(&translator, "REPLCONF GETACK *") == "acknowledge")
         #expect(translated(&translator, "LPOP k") == "LTRIM k 1 -1")
         #expect(translated(&translator, "RPOP k 3") == "LTRIM k 0 -4")
+        for name in ["LPOP", "RPOP"] { #expect(translated(&translator, name) == "refused \(name)") }
         #expect(translated(&translator, "SWAPDB 0 1") == "DEL vencejo:import; SWAPDB 0 1")
         #expect(translated(&translator, "MSET a 1 b 2") == "SET a 1; SET b 2")
         #expect(translated(&translator, "DEL a b") == "DEL a; DEL b")
