@@ -50,8 +50,7 @@ package enum DirectoryTree {
     /// Removes `path` and everything in it, if it is empty or looks like a node's data directory. Otherwise, returns
     /// false and removes nothing.
     package static func removeData(_ path: String) -> Bool {
-        let disk = PosixDisk()
-        guard let names = try? disk.list(path) else { return true }
+        guard let names = try? PosixDisk().list(path) else { return access(path, F_OK) != 0 && errno == ENOENT }
         guard names.isEmpty || (names.contains("wal") && names.contains("meta")) else { return false }
         return remove(path)
     }

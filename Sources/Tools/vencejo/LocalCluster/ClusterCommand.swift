@@ -103,7 +103,9 @@ struct ClusterCommand: AsyncParsableCommand {
         for node in configuration.nodes {
             let path = data.map { "\($0)/\(node.id)" } ?? node.dataDirectory
             guard DirectoryTree.removeData(path) else {
-                Output.error("vencejo: \(path) does not look like a node's data directory: not deleted")
+                Output.error(
+                    "vencejo: \(path) is inaccessible or does not look like a node's data directory: not deleted"
+                )
                 throw ExitCode.failure
             }
         }

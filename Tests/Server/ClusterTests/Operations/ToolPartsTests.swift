@@ -99,6 +99,7 @@ import Testing
         #expect(accessOfOthers == 0)
         let removed = ["data", "empty", "missing", "logs", "notes"].filter { DirectoryTree.removeData("\(root)/\($0)") }
         #expect(removed == ["data", "empty", "missing"])
+        #expect(!DirectoryTree.removeData(root + "/notes/meta"), "it exists, but cannot be listed")
         let left = try FileManager.default.subpathsOfDirectory(atPath: root).sorted()
         #expect(left == ["logs", "logs/wal", "notes", "notes/meta"])
     }

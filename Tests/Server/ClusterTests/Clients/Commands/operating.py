@@ -365,7 +365,7 @@ def test_commands_refuse_what_they_cannot_use():
         ("history a --url nonsense", 64, "…is not a URL…"),
         ("cluster --nodes 33 --fresh --data d", 64, "…between 2 (as in …) and 32…"),
         ("config check", 0, "cluster.toml: good. Mode cluster, nodes n1, n2, 2 partitions, replicas of each: 2.…"),
-        ("cluster --fresh --data d", 1, "vencejo: d/n2 does not look like a node's data directory: not deleted"),
+        ("cluster --fresh --data d", 1, "vencejo: d/n2 is inaccessible or does not look like …: not deleted"),
     ]:
         cluster.run(line, status, printed)
     cluster.run("config check --config a", 78, "a: …", VENCEJO_CONFIG="cluster.toml")
