@@ -6,7 +6,6 @@
 #include <linux/io_uring.h>
 #include <malloc.h>
 #include <pthread.h>
-#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -127,13 +126,6 @@ uint64_t vencejo_free_bytes(const char *path) {
     struct statvfs space;
     if (statvfs(path, &space) != 0) return UINT64_MAX;
     return (uint64_t)space.f_bavail * space.f_frsize;
-}
-
-int vencejo_pin_to_cpu(int cpu) {
-    cpu_set_t set;
-    CPU_ZERO(&set);
-    CPU_SET(cpu, &set);
-    return sched_setaffinity(0, sizeof set, &set) == 0 ? 0 : errno;
 }
 
 void vencejo_name_thread(const char *name) { (void)pthread_setname_np(pthread_self(), name); }

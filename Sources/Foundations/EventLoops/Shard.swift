@@ -1,4 +1,3 @@
-import CPosixShims
 import NIOCore
 import Primitives
 
@@ -168,12 +167,6 @@ package final class Shard: @unchecked Sendable {
         ticker?.stop()
         ticker = nil
         pulse.stop()
-    }
-
-    /// Binds the loop's thread to one processor. Returns 0 or an errno value; on failure, the thread stays unbound.
-    /// Must not be called on the loop itself.
-    package func pin(toCPU cpu: Int) -> Int32 {
-        (try? loop.submit { vencejo_pin_to_cpu(Int32(cpu)) }.wait()) ?? -1
     }
 
     // MARK: What the edges ask of their loop

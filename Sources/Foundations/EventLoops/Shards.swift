@@ -6,20 +6,10 @@ import Primitives
 package final class Shards: Sendable {
     package let all: [Shard]
 
-    /// With `pinned`, the thread of shard i is bound to processor `i + firstCPU`. This suits machines dedicated to the
-    /// node. For `pollsIfBusy`, see `BusyPolling`.
-    package init(
-        count: Int,
-        pinned: Bool = false,
-        firstCPU: Int = 0,
-        uring: UringUse = .whereFaster,
-        pollsIfBusy: Bool = true
-    ) {
+    /// For `pollsIfBusy`, see `BusyPolling`.
+    package init(count: Int, uring: UringUse = .whereFaster, pollsIfBusy: Bool = true) {
         precondition(count > 0)
         all = (0..<count).map { Shard(index: $0, uring: uring, pollsIfBusy: pollsIfBusy) }
-        if pinned {
-            for shard in all { _ = shard.pin(toCPU: firstCPU + shard.index) }
-        }
     }
 
     package var count: Int { all.count }

@@ -53,7 +53,6 @@ protocol LogBackend: AnyObject, Sendable {
     func abandon(_ prepared: PreparedLog, _ error: StorageError)
     func commitDiscard(_ group: GroupID) throws(StorageError) -> UInt64
     func commitFloor(_ group: GroupID, _ below: LogIndex) throws(StorageError) -> Bool
-    func markRepaired(group: GroupID) throws(StorageError)
     func removeDropped(_ group: GroupID) throws(StorageError)
     func removeOtherIncarnations(_ group: GroupID, than incarnation: UInt64) throws(StorageError)
 }

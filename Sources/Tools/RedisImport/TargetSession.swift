@@ -77,13 +77,6 @@ package struct QuestionSession {
     }
 }
 
-extension [RESPValue] {
-    package var firstError: String? {
-        for case .error(let text) in self { return text }
-        return nil
-    }
-}
-
 /// What was not imported, with a count and one example for each reason.
 package struct Refusals: Equatable, Sendable {
     package struct Row: Equatable, Sendable {

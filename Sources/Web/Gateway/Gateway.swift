@@ -10,8 +10,6 @@ package final class Gateway: Sendable {
 
     /// The bound port.
     package var port: Int { listener.port }
-    /// The number of times that accepting paused for lack of descriptors.
-    package var acceptPauses: UInt64 { listener.acceptPauses.value }
 
     private init(listener: Listener, shards: [GatewayShard]) {
         self.listener = listener

@@ -51,11 +51,6 @@ package struct FrameParser: Sendable {
         self.maxMessageSize = maxMessageSize
     }
 
-    /// True after the peer's close frame.
-    package var isClosed: Bool {
-        if case .closed = phase { true } else { false }
-    }
-
     /// True between the first and the last fragment of a message.
     package var isWithinMessage: Bool { opened != nil }
 

@@ -144,15 +144,4 @@ package enum Handshake {
         for header in headers { HTTPResponse.appendHeader(header.name, header.value, to: &out) }
         out += lineEnd
     }
-
-    /// Appends the response that refuses an upgrade. The connection is closed afterwards.
-    package static func appendRefusal(_ refusal: HandshakeRefusal, to out: inout [UInt8]) {
-        HTTPResponse.append(
-            refusal.status,
-            headers: [("Content-Type", "text/plain")] + refusal.headers,
-            body: Array("\(refusal.reason)\n".utf8)[...],
-            keepAlive: false,
-            to: &out
-        )
-    }
 }

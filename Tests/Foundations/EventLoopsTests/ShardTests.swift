@@ -175,14 +175,6 @@ import Testing
         #expect(lag.max == .milliseconds(1500))
     }
 
-    @Test("a shard's thread can be bound to a processor")
-    func pinning() {
-        let shards = Shards(count: 1)
-        defer { try? shards.shutDownBlocking() }
-        #expect(shards[0].pin(toCPU: 0) == 0)
-        #expect(shards[0].pin(toCPU: 100_000) != 0)
-    }
-
     @Test("a sleeping shard ticks when it is woken or resumed, and a stopped one is not stalled")
     func waking() throws {
         let shards = Shards(count: 1)

@@ -180,7 +180,6 @@ struct EncoderTests {
             encoded { PushEncoder.appendDisconnect(.shutdown, to: &$0) }
                 == #"{"push":{"disconnect":{"code":3001,"reason":"shutdown","reconnect":true}}}"#
         )
-        #expect(encoded { PushEncoder.appendMessage(slice("1"), to: &$0) } == #"{"push":{"message":{"data":1}}}"#)
         #expect(
             encoded { PushEncoder.appendGap(channel: room, epoch: 16, first: 3, last: 9, reason: "trimmed", to: &$0) }
                 == #"{"push":{"channel":"r","gap":{"epoch":"10","from":3,"to":9,"reason":"trimmed"}}}"#

@@ -91,7 +91,6 @@ struct PlainProtocolTests {
         #expect(encoded { PlainEncoder.appendJoined(room: slice("r"), to: &$0) } == #"{"type":"joined","room":"r"}"#)
         #expect(encoded { PlainEncoder.appendLeft(room: slice("r"), to: &$0) } == #"{"type":"left","room":"r"}"#)
         #expect(encoded { PlainEncoder.appendPong(to: &$0) } == #"{"type":"pong"}"#)
-        #expect(encoded { PlainEncoder.appendPing(to: &$0) } == #"{"type":"ping"}"#)
     }
 
     @Test("server API bodies")

@@ -99,20 +99,15 @@ struct HandshakeTests {
     }
 
     @Test("refusals say how to correct the request")
-    func refusalResponses() throws {
-        func head(_ refusal: HandshakeRefusal) throws -> HTTPResponseHead {
-            var out: [UInt8] = []
-            Handshake.appendRefusal(refusal, to: &out)
-            var parser = HTTPResponseParser()
-            return try #require(try out.withUnsafeBytes { try parser.parse($0) })
+    func refusalResponses() {
+        func header(_ name: String, of refusal: HandshakeRefusal) -> String? {
+            refusal.headers.first { $0.name == name }?.value
         }
-        let version = try head(.unsupportedVersion)
-        #expect(version.status == .upgradeRequired)
-        #expect(version.fields.text("sec-websocket-version") == "13")
-        #expect(version.fields.hasToken("close", in: "connection"))
-        #expect(try head(.upgradeRequired).fields.text("upgrade") == "websocket")
-        #expect(try head(.methodNotAllowed).fields.text("allow") == "GET")
-        #expect(try head(.invalidKey).status == .badRequest)
+        #expect(HandshakeRefusal.unsupportedVersion.status == .upgradeRequired)
+        #expect(header("Sec-WebSocket-Version", of: .unsupportedVersion) == "13")
+        #expect(header("Upgrade", of: .upgradeRequired) == "websocket")
+        #expect(header("Allow", of: .methodNotAllowed) == "GET")
+        #expect(HandshakeRefusal.invalidKey.status == .badRequest)
     }
 
     @Test("client and server agree")

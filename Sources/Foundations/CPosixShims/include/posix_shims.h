@@ -1,4 +1,4 @@
-// What Swift cannot do directly: hardware CRC32C, variadic or Linux-only system calls, thread affinity.
+// What Swift cannot do directly: hardware CRC32C, variadic or Linux-only system calls.
 #pragma once
 #include <spawn.h>
 #include <stddef.h>
@@ -29,9 +29,6 @@ uint64_t vencejo_free_bytes(const char *path);
 
 // Permanently lowers the calling thread's scheduling priority.
 void vencejo_give_way(void);
-
-// Pins the calling thread to one processor. 0 or an errno value.
-int vencejo_pin_to_cpu(int cpu);
 
 // Names the calling thread, in 15 bytes at most, for ps, perf and debuggers.
 void vencejo_name_thread(const char *name);

@@ -48,19 +48,6 @@ extension LogStore {
         return retained(group: group).firstIndex
     }
 
-    /// Marks the group as no longer faulty, durably, after the leader has replaced the damaged data.
-    package func markRepaired(group: GroupID) throws(StorageError) {
-        let (slot, log) = try locked { (state) throws(StorageError) in
-            try state.checkUsable()
-            let slot = try state.known(group)
-            return (slot, state.groups[slot])
-        }
-        try commit(
-            StoredItem(group: group, incarnation: log.incarnation, hardState: log.hardState, change: .repaired),
-            slot: slot
-        )
-    }
-
     // MARK: - Prepare (maintenance side)
 
     func prepareInstall(

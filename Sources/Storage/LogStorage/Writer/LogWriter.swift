@@ -277,22 +277,6 @@ package final class LogWriter: Sendable {
         }
     }
 
-    /// See `LogStore.markRepaired`.
-    package func markRepaired(group: GroupID, completion: @escaping Completion<Void>) {
-        submit(
-            .change { store in
-                do throws(StorageError) {
-                    return .success(try store.markRepaired(group: group))
-                } catch {
-                    return .failure(error)
-                }
-            },
-            .always,
-            bytes: 0,
-            completion
-        )
-    }
-
     /// See `LogStore.writeMeta`.
     package func writeMeta(_ name: String, _ content: [UInt8], completion: @escaping Completion<Void>) {
         request(completion) { (store) throws(StorageError) in try store.writeMeta(name, content) }

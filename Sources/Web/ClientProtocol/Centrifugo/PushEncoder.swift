@@ -99,16 +99,6 @@ package enum PushEncoder {
         }
     }
 
-    /// A message to the connection that belongs to no channel.
-    package static func appendMessage(
-        _ data: ArraySlice<UInt8>,
-        _ form: PayloadForm = .json,
-        as format: ClientFormat = .json,
-        to out: inout [UInt8]
-    ) {
-        push([], "message", 8, format, &out) { fields, out in fields.payload(1, data, form, &out) }
-    }
-
     /// Our extension: the publications `first...last` are lost for this client. `reason` is `"trimmed"`, `"epoch"`, or
     /// similar.
     package static func appendGap(

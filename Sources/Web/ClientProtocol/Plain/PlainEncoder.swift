@@ -45,7 +45,6 @@ package enum PlainEncoder {
     package static func appendJoined(room: ArraySlice<UInt8>, to out: inout [UInt8]) { simple("joined", room, &out) }
     package static func appendLeft(room: ArraySlice<UInt8>, to out: inout [UInt8]) { simple("left", room, &out) }
 
-    package static func appendPing(to out: inout [UInt8]) { open("ping", &out).end(&out) }
     package static func appendDrain(to out: inout [UInt8]) { open("drain", &out).end(&out) }
 
     /// Repeats the ping's `id`, if any, so that the client can measure the round trip.
