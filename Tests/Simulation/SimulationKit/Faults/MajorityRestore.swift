@@ -15,6 +15,7 @@ struct MajorityRestore {
         // The operator has not changed members or roles since the images were taken.
         guard simulation.whileResting({ simulation.regions?.converge() != false }), awaitHealth("before the images")
         else { return }
+        let placement = cluster.latestControl?.placement
         var members = cluster.nodes.filter { !$0.isOutside }
         cluster.faultRandom.shuffle(&members)
         let restored = members.prefix(cluster.faultRandom.pick([members.count / 2 + 1, members.count]))
@@ -30,9 +31,9 @@ struct MajorityRestore {
         }
         simulation.run(for: cluster.faultRandom.milliseconds(1...500))
 
-        // A change that was already under way may have removed one.
+        // A change that was under way may have removed one, or moved replicas whose votes the others would wait for.
         let images = restored.compactMap { $0.isOutside ? nil : $0.image }
-        guard images.count == restored.count else { return }
+        guard images.count == restored.count, cluster.latestControl?.placement == placement else { return }
         let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
         let heads = rooms.map { cluster.head(of: $0) }
         for node in restored { cluster.crash(node, .kill) }

@@ -11,6 +11,10 @@ extension SimulatedCluster {
     func chooseCore() -> [Int] {
         // Until the cluster has agreed on its first placement, it needs every node.
         guard let genesis = latestControl?.genesis else { return Array(nodes.indices) }
+        // A node on a cloned or restored disk may have to meet every member before it starts.
+        if swarm.restoresDisks, nodes.contains(where: { $0.isUnaware || !$0.isRunning && $0.wasTampered }) {
+            return Array(nodes.indices)
+        }
         var lists = oracle.voters(of: .control, from: swarm.broker.controlVoters)
         for partition in 0..<swarm.allPartitions {
             let id = PartitionID(UInt32(partition))
@@ -33,10 +37,8 @@ extension SimulatedCluster {
             let rest = chosen.filter { $0 != index }
             if isEnough(rest), faultRandom.chance(3, in: 4) { chosen = rest }
         }
-        guard chosen.count < order.count else { return chosen }
-        if !isPlaced { sometimes.note(.abandonedWhileChanging) }
-        // A clone may have to meet every member before it starts.
-        return chosen.filter { nodes[$0].isRunning || !nodes[$0].wasCloned }
+        if chosen.count < order.count, !isPlaced { sometimes.note(.abandonedWhileChanging) }
+        return chosen
     }
 
     /// The future voters of changes that may advance before the failures are detected, because all new voters are
