@@ -1,5 +1,6 @@
 import Broker
 import Primitives
+import Raft
 import Rooms
 
 /// Most or all machines of a cluster are restored from last night's images, which were taken one after the other while
@@ -19,10 +20,15 @@ struct MajorityRestore {
         var members = cluster.nodes.filter { !$0.isOutside }
         cluster.faultRandom.shuffle(&members)
         let restored = members.prefix(cluster.faultRandom.pick([members.count / 2 + 1, members.count]))
+        var ends: [(group: Int, index: Int, term: Term?)] = []
         for node in restored {
             simulation.run(for: cluster.faultRandom.milliseconds(1...200))
             node.image = nil
             cluster.takeImage(of: node)
+            for partition in cluster.swarm.partitionIDs {
+                guard let raft = node.raft(of: partition), raft.lastIndex > 0 else { continue }
+                ends.append((Int(partition.rawValue) + 1, Int(raft.lastIndex), raft.term(at: raft.lastIndex)))
+            }
         }
         // Then whole terms are lost.
         if cluster.faultRandom.chance(1, in: 2) {
@@ -34,6 +40,11 @@ struct MajorityRestore {
         // A change that was under way may have removed one, or moved replicas whose votes the others would wait for.
         let images = restored.compactMap { $0.isOutside ? nil : $0.image }
         guard images.count == restored.count, cluster.latestControl?.placement == placement else { return }
+        // Uncommitted entries that a later leader has replaced would come back under the ids of their replacements.
+        simulation.examineLogs()
+        for (group, index, term) in ends {
+            if cluster.oracle.references[group].log.dropFirst(index - 1).first?.term ?? term != term { return }
+        }
         let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
         let heads = rooms.map { cluster.head(of: $0) }
         for node in restored { cluster.crash(node, .kill) }
