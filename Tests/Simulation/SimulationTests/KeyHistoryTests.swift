@@ -49,6 +49,13 @@ struct KeyHistoryTests {
         }
     }
 
+    @Test("many unanswered writes do not exhaust the search")
+    func unanswered() {
+        let sets = (1...40).map { (UInt32(1), KeyHistory.Action.set($0), $0, UInt64?.none, UInt64?.none) }
+        let violation = KeyHistoryTests.violation(sets + [(2, .get, 50, 60, 7), (2, .get, 70, 80, 0)])
+        #expect(violation?.hasPrefix("k is not linearizable") == true)
+    }
+
     @Test("the history check accepts linearizable histories")
     func explained() {
         #expect(

@@ -69,10 +69,18 @@ package struct KeyHistory {
         self.operations = operations
     }
 
+    /// An unanswered read explains nothing. Nor does an unanswered `set` whose value nobody can have seen.
+    private func matters(_ operation: Operation) -> Bool {
+        guard operation.isUnknown else { return true }
+        guard case .set(let value) = operation.action else { return operation.action != .get }
+        return operations.contains { other in
+            if case .set = other.action { false } else { other.action != .get || other.result == value }
+        }
+    }
+
     /// Returns nil if the history is linearizable, and otherwise says why it has not passed.
     package func violation() -> String? {
-        // Unanswered reads constrain nothing.
-        let all = operations.filter { !($0.isUnknown && $0.action == .get) }.sorted { $0.invoked < $1.invoked }
+        let all = operations.filter(matters).sorted { $0.invoked < $1.invoked }
         // Try operations in order of completion. Unanswered ones come last, since they may never have run.
         let likely = all.indices.sorted { all[$0].returned < all[$1].returned }
         var done = [Bool](repeating: false, count: all.count)

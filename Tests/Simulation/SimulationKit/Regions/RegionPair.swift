@@ -101,7 +101,7 @@ final class RegionPair {
 
     private func force(_ side: SimulatedCluster) {
         simulation.acceptLoss()
-        if simulation.isFaultPhase, simulation.scenario.has(.subscribers), side.region.role != .primary {
+        if simulation.isFaultPhase, side.region.role != .primary {
             for node in side.nodes { simulation.add(Replayer(simulation, on: node)) }
         }
         side.request(.region(.forcePromote))
