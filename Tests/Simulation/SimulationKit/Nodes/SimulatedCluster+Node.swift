@@ -232,7 +232,14 @@ extension SimulatedCluster {
         var events = exchange(&node.deferred, with: [])
         // The pause may have begun between reading the clock and reading the sockets.
         if faultRandom.chance(1, in: 2) {
-            for case .request(let connection, let body) in events { connection.handle(body) }
+            var waiting: [Connection] = []
+            for case .request(let connection, _) in events where !waiting.contains(where: { $0 === connection }) {
+                waiting.append(connection)
+            }
+            // Sockets are read in any order. The one that became readable last is the most likely to see stale state.
+            for next in waiting.reversed() {
+                for case .request(let connection, let body) in events where connection === next { next.handle(body) }
+            }
             events.removeAll { if case .request = $0 { true } else { false } }
             drain(node)
         }
