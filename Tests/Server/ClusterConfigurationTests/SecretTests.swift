@@ -51,7 +51,7 @@ import Testing
             #"admin.client_key = "-----BEGIN PRIVATE KEY----- s3cret""#,
         ] {
             #expect(throws: ConfigurationError.self) { try load(text) }
-            #expect(shown(text).contains("not the key itself"))
+            #expect(shown(text).contains(text.contains("\\n") ? "control characters" : "not the key itself"))
             #expect(!shown(text).contains("s3cret"))
         }
     }
