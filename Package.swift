@@ -16,7 +16,8 @@ let cold: Set = [
 ]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
-    "Broker", "DiskSimulation", "EventLoops", "FanOut", "HistoryChecker", "Hubs", "Keys", "LogFormat", "LogStorage",
+    "Broker", "Detours", "DiskSimulation", "EventLoops", "FanOut", "HistoryChecker", "Hubs", "Keys", "LogFormat",
+    "LogStorage",
     "PeerProtocol", "Placement", "Primitives", "RESP", "RESPServer", "Raft", "Rooms", "SWIM", "SimulationKit",
 ]
 /// Debug builds: these are compiled file by file, which costs more the first time, but only seconds after an edit.
@@ -121,10 +122,11 @@ targets["Sources/Foundations"] = [
     shell("Channels", ["EventLoops", "NIOPosix"]),
 ]
 targets["Sources/Consensus"] = [
+    pure("Detours", ["Primitives"]),
     pure("Placement", ["Primitives"]),
     pure("Raft", ["Primitives"]),
     pure("SWIM", ["Primitives"]),
-    shell("Cluster", ["EventLoops", "Logging", "SWIM"]),
+    shell("Cluster", ["Detours", "EventLoops", "Logging", "SWIM"]),
 ]
 targets["Sources/Storage"] = [
     pure("BackupFormat", ["Primitives"]),
@@ -244,7 +246,7 @@ targets["Tests/Support"] = [
 ]
 targets["Tests/Simulation"] = [
     shell("DiskSimulation", ["LogStorage"]),
-    shell("SimulationKit", ["BackupLogs", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
+    shell("SimulationKit", ["BackupLogs", "Detours", "DiskSimulation", "HistoryChecker", "RESPServer", "Sessions"]),
     program("simulate", ["ArgumentParser", "SimulationKit"], path: "Tests/Simulation/Simulate"),
     suite("SimulationTests", ["SimulationKit", "TestKit"]),
 ]

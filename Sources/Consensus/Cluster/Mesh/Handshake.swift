@@ -46,6 +46,9 @@ package struct Hello: Equatable, Sendable {
 /// If both hellos say that they understand watermarks (`MeshWitness`), each side sends the other's last watermark once
 /// it has checked the other's proof, just before its own last frame.
 ///
+/// A link that has been up before may have failed because its path drops large packets. Its dialler asks for padding,
+/// which each side sends before its proof. The link then stays down until the path is repaired.
+///
 /// A proof is an HMAC-SHA256 with the cluster's secret over the sender's role and the exact bytes of both hellos. The
 /// nonces make every proof unique, the role keeps a proof from being reflected back to its sender, and the hellos
 /// authenticate the names.
@@ -68,6 +71,8 @@ package enum HandshakeFrame: Equatable, Sendable {
     case refusal(String)
     /// The receiver's last watermark, as the sender remembers it.
     case watermark([UInt8])
+    /// A frame of the maximum length without content.
+    case padding
 
     /// Appends the frame with its prefix.
     package func encode(into writer: inout ByteWriter) {
@@ -94,6 +99,9 @@ package enum HandshakeFrame: Equatable, Sendable {
         case .watermark(let watermark):
             writer.write(UInt8(5))
             writer.writeBytes(watermark)
+        case .padding:
+            writer.write(UInt8(6))
+            writer.writeRaw([UInt8](repeating: 0, count: HandshakeFrame.limit - 1))
         }
         let length = writer.count - start - HandshakeFrame.prefixBytes
         writer.bytes[start] = UInt8(truncatingIfNeeded: length)
@@ -146,6 +154,9 @@ package enum HandshakeFrame: Equatable, Sendable {
         case 3: self = .ready
         case 4: self = .refusal(try reader.readString(limit: HandshakeFrame.reasonLimit, "reason"))
         case 5: self = .watermark(try reader.readBytes(limit: WatermarkFrame.limit, "mark"))
+        case 6:
+            _ = try reader.readRaw(count: HandshakeFrame.limit - 1)
+            self = .padding
         case let other: throw .unknown(field: "handshake frame", value: UInt64(other))
         }
         // The hello of another version may be longer. Accept it here, so that it can be refused because of its version.

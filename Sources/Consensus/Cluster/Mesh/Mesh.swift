@@ -1,3 +1,4 @@
+import Detours
 import EventLoops
 import Logging
 import NIOCore
@@ -9,7 +10,7 @@ import SystemOpenSSL
 /// The node with the smaller name (by bytes) dials until it succeeds, and the other one accepts. A link is up when both
 /// sides have proven that they know the cluster's secret, and have admitted each other. It delivers messages in order
 /// until it is reset. After that, both sides continue from their last known positions, so nothing is stored for an
-/// absent peer.
+/// absent peer. A link whose path is blocked is established anew through a tunnel at a third node (`Route`).
 ///
 /// Everything except `init`, `start`, `stop` and `direct` must be used on the shard's loop. The closures are called
 /// there, too.
@@ -21,7 +22,9 @@ package final class Mesh: @unchecked Sendable {
         /// When to close the link to a node that has left the cluster.
         var endsAt = Instant.zero
         var link: MeshLink?
-        /// Nil while there is a link.
+        /// Nil if detours are off.
+        var route: Route?
+        /// Nil while there is a direct link.
         var outage: LinkOutage? = LinkOutage(since: MonotonicClock.now())
         var flaps = LinkFlaps()
         var isDialling = false
@@ -48,7 +51,11 @@ package final class Mesh: @unchecked Sendable {
     /// The watermark that this node announced last.
     private var ownWatermark: [UInt8] = []
 
-    private var peers: [PeerState]
+    private var peers: [PeerState] = []
+    /// Nil until `allowDetours`.
+    private var tunnels: Tunnels?
+    /// How many nodes are asked at a time whether they hear a silent peer.
+    private static let nodesAsked = 3
     private var duplicates = DuplicateCheck()
     /// Connections whose handshake is not complete, oldest first.
     private var handshakes: [MeshLink] = []
@@ -117,10 +124,16 @@ package final class Mesh: @unchecked Sendable {
         self.witness = witness
         self.onEvent = onEvent
         self.onMessage = onMessage
-        self.peers = peers.filter { $0.name != identity.name }
-            .map { PeerState(peer: $0, statistics: LinkStatistics(name: $0.name)) }
         var system = SystemRandomNumberGenerator()
         random = Xoshiro256(seed: system.next())
+        for peer in peers where peer.name != identity.name { add(peer) }
+    }
+
+    private func add(_ peer: MeshPeer) {
+        let route = settings.detourAfter.map {
+            Route(patience: $0, isDialler: isDialler(to: peer.name), now: MonotonicClock.now())
+        }
+        peers.append(PeerState(peer: peer, route: route, statistics: LinkStatistics(name: peer.name)))
     }
 
     // MARK: Lifecycle
@@ -151,6 +164,7 @@ package final class Mesh: @unchecked Sendable {
             self.isStopped = true
             for link in self.handshakes { link.reset("this node stops") }
             for index in self.peers.indices { self.peers[index].link?.reset("this node stops") }
+            self.tunnels?.closeAll()
             return self.listener
         }.get()
         await listener?.close()
@@ -177,15 +191,25 @@ package final class Mesh: @unchecked Sendable {
             refusalBudget = Mesh.refusalsPerSecond
         }
         while let oldest = handshakes.first(where: { $0.deadline <= now }) {
-            oldest.reset("no handshake within \(settings.handshakeTimeout.milliseconds) ms")
+            timeOut(oldest)
+        }
+        if let tunnels {
+            tunnels.tick(now)
+            askForDetours()
         }
         for index in peers.indices where peers[index].isGone && peers[index].endsAt <= now {
             peers[index].link?.reset("the node does not belong to the cluster any more")
         }
-        for index in peers.indices where !peers[index].isGone && peers[index].link == nil {
+        for index in peers.indices where !peers[index].isGone && peers[index].link?.path != .direct {
             if mayDial(index) {
-                if !peers[index].isDialling, peers[index].nextDial <= now { dial(index) }
-            } else if peers[index].peer.port != 0, peers[index].outage?.startProbe(at: now) == true {
+                if !peers[index].isDialling, peers[index].nextDial <= now,
+                    peers[index].route?.needsDirectLink(at: now) != false
+                {
+                    dial(index)
+                }
+            } else if peers[index].link == nil, peers[index].peer.port != 0,
+                peers[index].outage?.startProbe(at: now) == true
+            {
                 probe(index)
             }
             if let problem = peers[index].outage?.takeWarning(at: now) {
@@ -195,6 +219,17 @@ package final class Mesh: @unchecked Sendable {
                 )
             }
         }
+    }
+
+    private func timeOut(_ link: MeshLink) {
+        var reason = "no handshake within \(settings.handshakeTimeout.milliseconds) ms"
+        if link.isPadded {
+            reason += ", although small packets arrive: check the network's MTU and packet loss"
+            if link.role == .acceptor, link.path == .direct, let index = peerIndex(named: link.name) {
+                peers[index].outage?.fail(reason, at: now)
+            }
+        }
+        link.reset(reason)
     }
 
     /// Replaces the list of other nodes. Dials new nodes or waits for them, and closes links to missing nodes after
@@ -218,7 +253,7 @@ package final class Mesh: @unchecked Sendable {
                     link.reset("the name \(peer.name) belongs to \(node) now")
                 }
             } else {
-                peers.append(PeerState(peer: peer, statistics: LinkStatistics(name: peer.name)))
+                add(peer)
             }
         }
     }
@@ -293,6 +328,7 @@ package final class Mesh: @unchecked Sendable {
         peers.filter { !$0.isGone }.map { state in
             var row = state.statistics
             row.node = state.link?.node
+            row.isDetour = state.link?.path == .detour
             row.problem = state.outage?.problem
             row.isFlapping = state.flaps.isFlapping(at: now)
             row.queuedBytes = state.link?.queuedBytes ?? 0
@@ -350,6 +386,7 @@ package final class Mesh: @unchecked Sendable {
     private func dial(_ index: Int) {
         let peer = peers[index].peer
         peers[index].isDialling = true
+        let isPadded = settings.detourAfter != nil && peers[index].statistics.connects > 0
         Dialer.connect(
             from: shard,
             host: peer.host,
@@ -363,7 +400,8 @@ package final class Mesh: @unchecked Sendable {
                 stream,
                 .dialler,
                 expected: index,
-                address: "\(peer.name) (\(hostAndPort(peer.host, peer.port)))"
+                address: "\(peer.name) (\(hostAndPort(peer.host, peer.port)))",
+                requests: isPadded ? DetourFrame.padded : 0
             )
             stream.handler = link
             link.begin()
@@ -398,7 +436,9 @@ package final class Mesh: @unchecked Sendable {
         return link
     }
 
-    private func opened(_ stream: ByteStream, _ role: LinkRole, expected: Int?, address: String) -> MeshLink {
+    private func opened(_ stream: ByteStream, _ role: LinkRole, expected: Int?, address: String, requests: UInt64 = 0)
+        -> MeshLink
+    {
         // Close the oldest accepted connection. In a flood of silent connections, it is most likely one of them,
         // because a normal handshake only takes a few round trips.
         if handshakes.count >= settings.maxHandshakes, let oldest = handshakes.first(where: { $0.role == .acceptor }) {
@@ -410,6 +450,7 @@ package final class Mesh: @unchecked Sendable {
             role: role,
             expected: expected,
             address: address,
+            requests: requests,
             deadline: MonotonicClock.now() + settings.handshakeTimeout
         )
         handshakes.append(link)
@@ -424,6 +465,76 @@ package final class Mesh: @unchecked Sendable {
         peers[index].nextDial = MonotonicClock.now() + pause
     }
 
+    // MARK: Detours
+
+    /// From now on, this node takes detours and carries those of others. Until it has entered its cluster, it must only
+    /// meet the nodes at the addresses that it knows itself. Must be called on the shard's loop.
+    package func allowDetours() { tunnels = tunnels ?? Tunnels(shard: shard, settings: streamSettings) }
+
+    private func askForDetours() {
+        for index in peers.indices where !peers[index].isGone {
+            let heard = peers[index].link?.heard
+            guard peers[index].route?.startQuestion(heard: heard, at: now) == true else { continue }
+            var others = peers.indices.filter { $0 != index && mayCarryDetour(to: $0) }
+            others.shuffle(using: &random)
+            for other in others.prefix(Mesh.nodesAsked) { peers[other].link?.send(.question(peers[index].peer.name)) }
+        }
+    }
+
+    /// Whether the peer can be one end of a leg of a detour.
+    private func mayCarryDetour(to index: Int) -> Bool {
+        guard let link = peers[index].link, link.supportsDetours, peers[index].peer.port != 0 else { return false }
+        return !peers[index].isGone && peers[index].route?.mayCarryDetour(heard: link.heard, at: now) == true
+    }
+
+    func receive(_ frame: DetourFrame, on link: MeshLink) {
+        switch frame {
+        case .question(let name):
+            guard let index = peerIndex(named: name), mayCarryDetour(to: index),
+                let ticket = tunnels?.makeTicket(from: link.name, to: peers[index].peer, at: now)
+            else { return }
+            link.send(.offer(name, ticket: ticket))
+        case .offer(let name, let ticket):
+            guard let index = peerIndex(named: name), let carrier = link.expected else { return }
+            let heard = peers[index].link?.heard
+            switch peers[index].route?.takeOffer(heard: heard, at: now) {
+            case .dialDirectly: if !peers[index].isDialling, mayDial(index) { dial(index) }
+            case .takeDetour:
+                link.send(.acceptance)
+                dial(index, through: peers[carrier].peer, ticket: ticket)
+            case .ignore, nil: break
+            }
+        case .acceptance: break
+        }
+    }
+
+    private func dial(_ index: Int, through carrier: MeshPeer, ticket: [UInt8]) {
+        Dialer.connect(from: shard, host: carrier.host, port: carrier.port, settings: streamSettings) { [self] stream in
+            guard !isStopped else { return nil }
+            let address = "\(peers[index].peer.name) (through \(carrier.name))"
+            let requests = DetourFrame.tunnelled | DetourFrame.padded
+            let link = opened(stream, .dialler, expected: index, address: address, requests: requests)
+            stream.handler = link
+            stream.write(Tunnels.magic + ticket)
+            link.begin()
+            return link
+        } failed: { _ in
+            // The route asks again.
+        }
+    }
+
+    func openTunnel(for link: MeshLink, ticket: [UInt8]) -> Bool {
+        guard tunnels?.open(link.stream, ticket: ticket) == true else { return false }
+        handshakes.removeAll { $0 === link }
+        return true
+    }
+
+    /// Whether the link that a dialled detour was to replace has recovered meanwhile.
+    func isNeedless(_ link: MeshLink) -> Bool {
+        guard link.path == .detour, let index = link.expected, let old = peers[index].link else { return false }
+        return peers[index].route?.isBlocked(heard: old.heard, at: now) == false
+    }
+
     // MARK: Admission
 
     func makeHello() -> Hello? {
@@ -435,7 +546,7 @@ package final class Mesh: @unchecked Sendable {
             node: identity.node,
             incarnation: identity.incarnation,
             features: identity.features | (witness == nil ? 0 : WatermarkFrame.feature)
-                | (inquiresFrom == nil ? 0 : Mesh.inquiring),
+                | (inquiresFrom == nil ? 0 : Mesh.inquiring) | (settings.detourAfter == nil ? 0 : DetourFrame.feature),
             nonce: nonce
         )
     }
@@ -457,7 +568,7 @@ package final class Mesh: @unchecked Sendable {
         }
         // A peer that is waiting for this node gets an answer, even if this node cannot dial it.
         if link.role == .acceptor && isDialler(to: hello.name) && hello.features & Mesh.asking == 0
-            && dismiss(hello) == nil
+            && link.path == .direct && dismiss(hello) == nil
         {
             return "of '\(hello.name)' and '\(identity.name)' \(Mesh.outOfTurn)"
         }
@@ -493,12 +604,15 @@ package final class Mesh: @unchecked Sendable {
         peers[index].link?.reset("replaced by a newer link")
         duplicates.accept(link.process)
         peers[index].link = link
-        peers[index].outage = nil
-        peers[index].isDialling = false
+        peers[index].route?.linkCameUp(link.path, at: now)
+        if link.path == .direct { (peers[index].outage, peers[index].isDialling) = (nil, false) }
         peers[index].statistics.connects += 1
         logger.info(
             "link up",
-            metadata: ["peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")"]
+            metadata: [
+                "peer": "\(link.name)", "node": "\(link.node)", "tls": "\(link.tlsVersion ?? "none")",
+                "path": "\(link.path)",
+            ]
         )
         if settings.sharesSockets { share(link) }
         if !ownWatermark.isEmpty { link.send(watermark: ownWatermark) }
@@ -517,23 +631,25 @@ package final class Mesh: @unchecked Sendable {
         guard let index = link.expected, peers[index].link === link else { return }
         direct.use(nil, for: link.node)
         peers[index].link = nil
-        peers[index].outage = LinkOutage(since: now)
+        peers[index].route?.linkWentDown(at: now)
+        if link.path == .direct { peers[index].outage = LinkOutage(since: now) }
         peers[index].flaps.noteBreak(of: link.process.incarnation, maxSilence: settings.maxSilence, at: now)
         // A link that ends immediately counts as a failure, so that two nodes that replace each other's links do not do
         // so in an endless loop.
         if MonotonicClock.now() - link.since > settings.retry.longest { peers[index].failures = 0 }
-        if link.role == .dialler { dialEnded(index) }
+        if link.role == .dialler, link.path == .direct { dialEnded(index) }
         logger.info("link down", metadata: ["peer": "\(link.name)", "reason": "\(reason)"])
         onEvent(.down(link.node, name: link.name, reason: reason))
     }
 
     func handshakeEnded(_ link: MeshLink) {
         handshakes.removeAll { $0 === link }
-        if link.role == .dialler, let index = link.expected { dialEnded(index) }
+        let dialled = link.role == .dialler && link.path == .direct ? link.expected : nil
+        if let dialled { dialEnded(dialled) }
         guard !isStopped else { return }
         let reason = link.reason ?? "no reason"
         let isInquiry = link.role == .dialler ? inquiresFrom != nil : (link.peer?.features ?? 0) & Mesh.inquiring != 0
-        if link.role == .dialler, let index = link.expected {
+        if let index = dialled {
             let peer = peers[index].peer
             let problem = "\(hostAndPort(peer.host, peer.port)): \(reason)"
             peers[index].outage?.fail(reason.hasSuffix(Mesh.outOfTurn) ? silence(of: peer) : problem, at: now)

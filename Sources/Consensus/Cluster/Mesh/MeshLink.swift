@@ -1,3 +1,4 @@
+import Detours
 import EventLoops
 import NIOCore
 import Primitives
@@ -30,6 +31,10 @@ final class MeshLink: ByteStreamHandler {
     private(set) var since = Instant.zero
     /// The time of the last message, or nil. Uses the mesh's last tick.
     private(set) var lastMessage: Instant?
+    /// When the last byte arrived, which may be part of a large message.
+    private var lastInput = Instant.zero
+    /// The `DetourFrame` bits that the dialler has set for this connection.
+    private var requests: UInt64
     /// The time at which the handshake must be complete.
     let deadline: Instant
     /// Why the connection ended: the reason of this side, the peer's refusal, or the socket's error.
@@ -64,7 +69,16 @@ final class MeshLink: ByteStreamHandler {
     private var shared: SharedSocket?
     private var isLent = false
 
-    init(mesh: Mesh, stream: ByteStream, role: LinkRole, expected: Int?, address: String, deadline: Instant) {
+    init(
+        mesh: Mesh,
+        stream: ByteStream,
+        role: LinkRole,
+        expected: Int?,
+        address: String,
+        requests: UInt64,
+        deadline: Instant
+    ) {
+        self.requests = requests
         self.mesh = mesh
         self.stream = stream
         self.role = role
@@ -82,6 +96,12 @@ final class MeshLink: ByteStreamHandler {
 
     /// Nil unless both sides understand watermarks.
     private var witness: (any MeshWitness)? { (peer?.features ?? 0) & WatermarkFrame.feature == 0 ? nil : mesh.witness }
+
+    var path: Route.Path { requests & DetourFrame.tunnelled == 0 ? .direct : .detour }
+    /// See `Route`.
+    var heard: Instant? { lastMessage == nil ? nil : lastInput }
+    var supportsDetours: Bool { (peer?.features ?? 0) & DetourFrame.feature != 0 && mesh.settings.detourAfter != nil }
+    var isPadded: Bool { supportsDetours && requests & DetourFrame.padded != 0 }
 
     // MARK: Handshake
 
@@ -102,7 +122,8 @@ final class MeshLink: ByteStreamHandler {
     }
 
     private func sendHello() {
-        guard let hello = mesh.makeHello() else { return refuse("no randomness for a nonce") }
+        guard var hello = mesh.makeHello() else { return refuse("no randomness for a nonce") }
+        if role == .dialler { hello.features |= requests }
         ownHello = HandshakeFrame.hello(hello).encoded()
         sendNow(ownHello)
     }
@@ -160,6 +181,7 @@ final class MeshLink: ByteStreamHandler {
         case (.awaitingHello, .hello(let hello)):
             peer = hello
             peerHello = [UInt8](bytes)
+            if role == .acceptor { requests = hello.features & (DetourFrame.tunnelled | DetourFrame.padded) }
             if let why = mesh.objection(to: hello, on: self) { return refuse(why) }
             if role == .acceptor {
                 sendHello()
@@ -178,6 +200,7 @@ final class MeshLink: ByteStreamHandler {
                 if state == .awaitingProof { state = .awaitingReady }
             } else {
                 if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return refuse(why) }
+                if mesh.isNeedless(self) { return reset("the other link works again") }
                 sendNow(HandshakeFrame.ready.encoded())
                 establish()
             }
@@ -190,6 +213,7 @@ final class MeshLink: ByteStreamHandler {
         case (_, .watermark(let watermark))
         where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
             knownWatermark = watermark
+        case (.awaitingProof, .padding) where isPadded: break
         default: refuse("a handshake message out of order")
         }
     }
@@ -258,7 +282,11 @@ final class MeshLink: ByteStreamHandler {
 
     private func sendProof() {
         guard let code = proof(of: role) else { return refuse("the proof could not be computed") }
-        sendNow(HandshakeFrame.proof(code).encoded())
+        let count = isPadded ? DetourFrame.paddingBytes / HandshakeFrame.limit + 1 : 0
+        sendNow(
+            repeatElement(HandshakeFrame.padding.encoded(), count: count).joined()
+                + HandshakeFrame.proof(code).encoded()
+        )
     }
 
     private func accepts(proof code: [UInt8]) -> Bool {
@@ -350,6 +378,13 @@ final class MeshLink: ByteStreamHandler {
         guard state == .established, witness != nil else { return }
         WatermarkFrame.encode(watermark, into: &output)
         list()
+    }
+
+    func send(_ frame: DetourFrame) {
+        guard state == .established, supportsDetours else { return }
+        let before = output.count
+        frame.encode(into: &output)
+        _ = admitLastFrame(size: output.count - before)
     }
 
     private func sendBulk(_ frame: [UInt8], group: GroupID?) -> Bool {
@@ -472,15 +507,32 @@ final class MeshLink: ByteStreamHandler {
                 stream.bytesNeeded = 2
                 return 0
             }
+            if role == .acceptor, bytes.starts(with: Tunnels.magic) { return enterTunnel(bytes) }
             isFirstRead = false
             if MeshLink.isTLS(bytes) != (tls != nil) {
                 refuseOther()
                 return bytes.count
             }
         }
+        lastInput = MonotonicClock.now()
         guard let tls else { return parse(bytes) }
         receivedTLS(tls, UnsafeRawBufferPointer(bytes))
         return bytes.count
+    }
+
+    /// The connection is meant for another node.
+    private func enterTunnel(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
+        let size = Tunnels.magic.count + Tunnels.ticketBytes
+        guard bytes.count >= size else {
+            stream.bytesNeeded = size
+            return 0
+        }
+        if mesh.openTunnel(for: self, ticket: [UInt8](bytes[Tunnels.magic.count..<size])) {
+            state = .ended
+        } else {
+            reset("bad handshake: the ticket for a tunnel is not valid")
+        }
+        return size
     }
 
     private func parse(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
@@ -505,6 +557,9 @@ final class MeshLink: ByteStreamHandler {
                 } else if frame[PeerFrame.prefixBytes] == WatermarkFrame.tag, let witness {
                     let watermark = frame[(PeerFrame.prefixBytes + 1)...].prefix(WatermarkFrame.limit)
                     witness.hear([UInt8](watermark), from: node)
+                } else if frame[PeerFrame.prefixBytes] == DetourFrame.tag, supportsDetours {
+                    let content = UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])
+                    mesh.receive(try DetourFrame(decoding: content), on: self)
                 } else {
                     try mesh.onMessage(UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...]), node)
                     mesh.count(self) { $0.messagesIn += 1 }

@@ -95,6 +95,9 @@ package struct MeshSettings: Sendable {
     /// TCP retransmits less and less often, and could take minutes to notice that the network works again. Only useful
     /// if peers send keepalives. nil turns this off.
     package var maxSilence: Interval?
+    /// A link that is silent for this time takes a detour through a node that still hears the peer (`Route`). With nil,
+    /// this node neither takes nor carries detours.
+    package var detourAfter: Interval?
     /// If a peer has sent a message within this time, its link is not replaced by that of a newer process with the same
     /// name.
     package var aliveWithin = Interval.seconds(1)
@@ -116,9 +119,11 @@ package struct LinkStatistics: Equatable, Sendable {
     package var name: String
     /// The peer's identity while the link is up.
     package var node: NodeID?
-    /// While the link is down: the address that was tried, and what failed.
+    /// The link runs through a third node.
+    package var isDetour = false
+    /// While there is no direct link: the address that was tried, and what failed.
     package var problem: String?
-    /// See `LinkFlaps`.
+    /// See `LinkFlaps`. The node also sets it for a link that keeps stalling.
     package var isFlapping = false
     /// Bytes of the TCP streams, including handshakes.
     package var bytesIn: UInt64 = 0
@@ -141,6 +146,6 @@ package struct LinkStatistics: Equatable, Sendable {
 
     package init(name: String) { self.name = name }
 
-    /// There is a link, and it does not keep breaking.
-    package var isUp: Bool { node != nil && !isFlapping }
+    /// There is a direct link, and it does not keep breaking.
+    package var isUp: Bool { node != nil && !isDetour && !isFlapping }
 }

@@ -2,6 +2,7 @@ import Admin
 import Broker
 import Cluster
 import ClusterConfiguration
+import Detours
 import EventLoops
 import Logging
 import NIOCore
@@ -40,6 +41,7 @@ final class NodeMesh: Sendable {
             // A node that was removed from the cluster drains after it has been told.
             farewell: .milliseconds(configuration.drain.budget.milliseconds + 5000)
         )
+        settings.detourAfter = Route.patience(suspectAfter: configuration.liveness.suspect)
         settings.sharesSockets = inboxes.indices.count > 1
         let links = Mesh(
             shard: shard,
@@ -159,7 +161,11 @@ final class NodeMesh: Sendable {
 
     /// A sentence for each peer that the node `name` cannot reach.
     static func problems(of links: [LinkStatistics], at name: String) -> [String] {
-        links.compactMap { link in link.problem.map { "\(name) cannot reach \(link.name): \($0)" } }
+        links.compactMap { link in
+            guard link.isDetour else { return link.problem.map { "\(name) cannot reach \(link.name): \($0)" } }
+            return "\(name) cannot reach \(link.name) directly, and routes through a third node"
+                + (link.problem.map { ": \($0)" } ?? ". Check the network between the two")
+        }
     }
 
     private static func reasonToWait(
@@ -211,7 +217,10 @@ final class NodeMesh: Sendable {
         let loop = shards.runtimes[0].shard.loop
         let relay = AdminRelay(own: node.name, members: node.members, mesh: links, loop: loop)
         let router = MeshRouter(node, shards, relay, emulation)
-        try await loop.submit { [bootstrap] in bootstrap.open(router) }.get()
+        try await loop.submit { [bootstrap, links] in
+            bootstrap.open(router)
+            links.allowDetours()
+        }.get()
         return relay
     }
 

@@ -1,0 +1,70 @@
+import Detours
+import Primitives
+import Testing
+
+@Suite struct RouteTests {
+    private func at(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
+
+    private func route(_ path: Route.Path?, isDialler: Bool = true) -> Route {
+        var route = Route(patience: .milliseconds(500), isDialler: isDialler, now: at(0))
+        if let path { route.linkCameUp(path, at: at(0)) }
+        return route
+    }
+
+    /// The steps within three seconds if the peer is last heard at 0, and every question gets an offer.
+    private func steps(_ route: Route) -> [String] {
+        var route = route
+        return stride(from: 0, to: 3000, by: 50).compactMap { time in
+            guard route.startQuestion(heard: at(0), at: at(time)) else { return nil }
+            return "\(time) \(route.takeOffer(heard: at(0), at: at(time)))"
+        }
+    }
+
+    @Test("a silent link takes a detour, first at the dialler, and the attempts slow down")
+    func silence() {
+        #expect(steps(route(.direct)) == ["500 takeDetour", "1500 takeDetour"])
+        #expect(steps(route(.direct, isDialler: false)) == ["1000 takeDetour", "2000 takeDetour"])
+    }
+
+    @Test("a peer without a link may just have restarted, so the direct path is tried first")
+    func restart() {
+        #expect(steps(route(nil)) == ["250 dialDirectly", "500 takeDetour", "1500 takeDetour"])
+        #expect(steps(route(nil, isDialler: false)) == ["1000 ignore", "2000 takeDetour"])
+    }
+
+    @Test("only the first offer counts, and none once the peer is heard again")
+    func offers() {
+        var route = route(.direct)
+        #expect(route.takeOffer(heard: at(0), at: at(600)) == .ignore)
+        _ = route.startQuestion(heard: at(0), at: at(600))
+        var recovered = route
+        #expect(recovered.takeOffer(heard: at(605), at: at(610)) == .ignore)
+        #expect(route.takeOffer(heard: at(0), at: at(610)) == .takeDetour)
+        #expect(route.takeOffer(heard: at(0), at: at(620)) == .ignore)
+    }
+
+    @Test("a peer that is still starting is not silent")
+    func starting() { #expect(!route(.direct).isBlocked(heard: nil, at: at(9000))) }
+
+    @Test("a node only carries a detour over a direct link on which it has just heard the peer")
+    func carrying() {
+        #expect(route(.direct).mayCarryDetour(heard: at(1000), at: at(1200)))
+        #expect(!route(.direct).mayCarryDetour(heard: at(1000), at: at(1400)))
+        #expect(!route(.direct).mayCarryDetour(heard: nil, at: at(0)))
+        #expect(!route(.detour).mayCarryDetour(heard: at(1000), at: at(1000)))
+    }
+
+    @Test("each relapse of the direct path doubles the time on the detour, until that path has held for a minute")
+    func returning() {
+        var (route, time) = (route(.direct), UInt64(0))
+        let holds = [1, 1, 1, 1, 1, 1, 1, 61].map { (secondsDirect: UInt64) in
+            time += secondsDirect * 1000
+            route.linkCameUp(.detour, at: at(time))
+            let start = time
+            while !route.needsDirectLink(at: at(time)) { time += 1000 }
+            route.linkCameUp(.direct, at: at(time))
+            return (time - start) / 1000
+        }
+        #expect(holds == [5, 10, 20, 40, 80, 160, 160, 5])
+    }
+}
