@@ -144,7 +144,6 @@ package final class Broker {
             driver: driver,
             keys: keys,
             peerMonitor: peerMonitor,
-            timekeeper: timekeeper,
             controlFollower: controlFollower,
             controlAgent: controlAgent,
             memberships: memberships,

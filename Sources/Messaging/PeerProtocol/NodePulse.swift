@@ -16,6 +16,10 @@ package struct NodePulse: Equatable, Sendable {
     package var hasDiskSpace: Bool
     /// Whether the sender's memory is almost full. False below feature level 3.
     package var isShortOfMemory: Bool
+    /// Whether the sender's links to most other nodes are lossy. False below feature level 5, like `wasPaused`.
+    package var hasLossyLinks: Bool
+    /// The sender has just been silent because its process did not run.
+    package var wasPaused: Bool
 
     package init(
         sent: Instant,
@@ -23,7 +27,9 @@ package struct NodePulse: Equatable, Sendable {
         echo: Instant = .zero,
         held: Interval = .zero,
         hasDiskSpace: Bool = true,
-        isShortOfMemory: Bool = false
+        isShortOfMemory: Bool = false,
+        hasLossyLinks: Bool = false,
+        wasPaused: Bool = false
     ) {
         self.sent = sent
         self.wall = wall
@@ -31,6 +37,8 @@ package struct NodePulse: Equatable, Sendable {
         self.held = held
         self.hasDiskSpace = hasDiskSpace
         self.isShortOfMemory = isShortOfMemory
+        self.hasLossyLinks = hasLossyLinks
+        self.wasPaused = wasPaused
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -38,7 +46,8 @@ package struct NodePulse: Equatable, Sendable {
         writer.writeVarint(wall)
         writer.writeVarint(echo.nanoseconds)
         writer.writeVarint(held.nanoseconds)
-        writer.write(UInt8(hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0))
+        let flags = [hasDiskSpace, isShortOfMemory, hasLossyLinks, wasPaused]
+        writer.write(flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
     }
 }
 
@@ -49,14 +58,16 @@ extension PeerDecoder {
         let echo = Instant(nanoseconds: try reader.readVarint())
         let held = Interval(nanoseconds: try reader.readVarint())
         let flags = try reader.readByte()
-        guard flags < 4 else { throw .malformed("room") }
+        guard flags < 16 else { throw .malformed("room") }
         return NodePulse(
             sent: sent,
             wall: wall,
             echo: echo,
             held: held,
             hasDiskSpace: flags & 1 != 0,
-            isShortOfMemory: flags & 2 != 0
+            isShortOfMemory: flags & 2 != 0,
+            hasLossyLinks: flags & 4 != 0,
+            wasPaused: flags & 8 != 0
         )
     }
 }

@@ -216,7 +216,9 @@ struct RandomMessages {
                     echo: Instant(nanoseconds: number()),
                     held: Interval(nanoseconds: number()),
                     hasDiskSpace: flip(),
-                    isShortOfMemory: flip()
+                    isShortOfMemory: flip(),
+                    hasLossyLinks: flip(),
+                    wasPaused: flip()
                 )
             )
         default:

@@ -50,6 +50,8 @@ package enum Fault: CaseIterable, Sendable {
     case permanent
     /// At the end, one replica's log is altered, and its checksums match.
     case changedLog
+    /// Again and again, all links of one node stall at random.
+    case lossyNode
 
     var isRepeated: Bool {
         switch self {
@@ -64,7 +66,8 @@ package enum Fault: CaseIterable, Sendable {
     /// Needs a second node.
     var isBetweenNodes: Bool {
         switch self {
-        case .split, .isolate, .oneWay, .blockedLink, .reset, .slowLink, .swizzle, .leaderChurn, .resign: true
+        case .split, .isolate, .oneWay, .blockedLink, .reset, .slowLink, .swizzle, .leaderChurn, .resign, .lossyNode:
+            true
         default: false
         }
     }

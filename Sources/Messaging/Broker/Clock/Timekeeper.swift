@@ -81,11 +81,13 @@ final class Timekeeper {
         hasReportedSkew = true
     }
 
-    /// Reports a change of this node's disk or memory without waiting for the next tick.
-    func broadcastPulse() { for peer in context.peers where peer.isUp { sendPulse(to: peer) } }
+    /// Reports a change of this node's disk, memory or links without waiting for the next tick.
+    func broadcastPulse(wasPaused: Bool = false) {
+        for peer in context.peers where peer.isUp { sendPulse(to: peer, wasPaused: wasPaused) }
+    }
 
     /// - Parameter asks: requests an immediate answer.
-    func sendPulse(to peer: Peer, asks: Bool = false) {
+    func sendPulse(to peer: Peer, asks: Bool = false, wasPaused: Bool = false) {
         guard sendsPulses, context.settings.shard == 0 else { return }
         let pulse = NodePulse(
             sent: context.now,
@@ -93,7 +95,9 @@ final class Timekeeper {
             echo: asks ? .zero : peer.pulse?.sent ?? .zero,
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
             hasDiskSpace: context.disk != .full,
-            isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory
+            isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory,
+            hasLossyLinks: context.peers.hasLossyLinks,
+            wasPaused: wasPaused
         )
         context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
     }

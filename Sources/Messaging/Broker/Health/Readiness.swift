@@ -13,6 +13,8 @@ package struct Readiness {
         case replaying(partitions: Int)
         /// The node reaches too few members of the cluster, itself included.
         case cutOff(reached: Int, members: Int)
+        /// The node's links to most others keep stalling, and those of another node do not.
+        case lossy
         /// The node has not heard from the control group since it started.
         case unplaced
         /// The node refuses all publishes, because its backlog is full and the owners, although alive, do not answer.
@@ -38,6 +40,10 @@ package struct Readiness {
         guard reached > members.count / 2 else {
             isInTouchSince = nil
             verdict = .cutOff(reached: reached, members: members.count)
+            return
+        }
+        if context.peers.isOwnNetworkLossy {
+            verdict = .lossy
             return
         }
         if context.hub.backlog.isFull, context.relays.all.contains(where: \.isStuck) {

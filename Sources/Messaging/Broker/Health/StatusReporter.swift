@@ -39,7 +39,14 @@ final class StatusReporter {
     func updateReadiness() { readiness.judge(context) }
 
     var peerStatus: [BrokerStatus.Peer] {
-        context.peers.map { BrokerStatus.Peer(id: $0.id, isUp: $0.isUp, isSuspected: $0.isSuspected) }
+        context.peers.map {
+            BrokerStatus.Peer(
+                id: $0.id,
+                isUp: $0.isUp,
+                isSuspected: $0.isSuspected,
+                isLossy: context.peers.lossy.contains($0.id)
+            )
+        }
     }
 
     func status() -> BrokerStatus {

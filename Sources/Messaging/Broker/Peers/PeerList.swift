@@ -12,6 +12,8 @@ struct Peer {
     var hasDiskSpace = true
     /// As the node last reported.
     var isShortOfMemory = false
+    /// As the node last reported, even over an earlier link: its links to most others are lossy.
+    var hasLossyLinks = false
     /// When the peer sent its last pulse, by its own clock, and when it arrived here.
     var pulse: (sent: Instant, at: Instant)?
     var lastHeard = Instant.zero
@@ -30,6 +32,8 @@ struct PeerList: Sequence {
     private var peers: [Peer]
     /// Shard 0 has told this shard that all connected peers are alive (see `PeerLiveness`).
     private(set) var areVouchedFor = false
+    /// The peers whose links to this node are lossy, as shard 0 has found (see `LinkStalls`).
+    var lossy: [NodeID] = []
 
     init(_ nodes: [NodeID]) { peers = nodes.map { Peer(id: $0) } }
 
@@ -37,12 +41,22 @@ struct PeerList: Sequence {
     func makeIterator() -> IndexingIterator<[Peer]> { peers.makeIterator() }
     subscript(node: NodeID) -> Peer? { peers.first { $0.id == node } }
 
+    /// True if the links to most peers are lossy. With a single peer, nobody can tell which end is at fault.
+    var hasLossyLinks: Bool { lossy.count > 1 && peers.count { lossy.contains($0.id) } * 2 > peers.count }
+
+    /// True if the loss is at this node. Where all nodes suffer alike, none is to blame.
+    var isOwnNetworkLossy: Bool { hasLossyLinks && peers.contains { $0.isUp && !$0.hasLossyLinks } }
+
+    /// True if the peer's network is worse than this node's.
+    func isNetworkLossy(at peer: Peer) -> Bool { !hasLossyLinks && (peer.hasLossyLinks || lossy.contains(peer.id)) }
+
     private func index(of node: NodeID) -> Int? { peers.firstIndex { $0.id == node } }
 
-    /// Records a new link. The peer may have restarted, so everything that it reported earlier is forgotten.
+    /// Records a new link. The peer may have restarted, so what it reported about its process is forgotten.
     @discardableResult
     mutating func connect(_ node: NodeID, at now: Instant) -> Peer {
-        let peer = Peer(id: node, isUp: true, lastHeard: now, upSince: now)
+        var peer = Peer(id: node, isUp: true, lastHeard: now, upSince: now)
+        peer.hasLossyLinks = self[node]?.hasLossyLinks ?? false
         remove(node)
         peers.insert(peer, at: peers.firstIndex { $0.id > node } ?? peers.count)
         return peer
@@ -74,6 +88,7 @@ struct PeerList: Sequence {
         peers[index].pulse = (pulse.sent, now)
         peers[index].hasDiskSpace = pulse.hasDiskSpace
         peers[index].isShortOfMemory = pulse.isShortOfMemory
+        peers[index].hasLossyLinks = pulse.hasLossyLinks
         return peers[index]
     }
 

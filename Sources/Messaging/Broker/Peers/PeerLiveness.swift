@@ -8,4 +8,6 @@ package enum PeerLiveness: Sendable {
     case overdue(lastHeard: [(node: NodeID, at: Instant)])
     /// Forwarded while a peer is overdue.
     case keepalive(from: NodeID)
+    /// The peers whose links are lossy have changed (see `LinkStalls`).
+    case lossy([NodeID])
 }

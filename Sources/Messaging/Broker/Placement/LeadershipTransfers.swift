@@ -4,7 +4,7 @@ import Primitives
 import Raft
 
 /// Hands leaderships to other nodes: back to the preferred owners, a few groups at a time, and all of them when the
-/// node is drained or its disk has problems.
+/// node is drained, or its disk or its network has problems.
 final class LeadershipTransfers {
     private struct Row {
         /// When the leadership may next be offered to the preferred owner. The interval grows with each offer that
@@ -42,7 +42,7 @@ final class LeadershipTransfers {
         rows = Array(repeating: Row(), count: context.settings.allPartitions + 1)
     }
 
-    var mayLead: Bool { context.disk == .well && !hasResigned }
+    var mayLead: Bool { context.disk == .well && !hasResigned && !context.peers.isOwnNetworkLossy }
 
     func tick() {
         announceEligibility()
@@ -82,7 +82,7 @@ final class LeadershipTransfers {
         context.broadcast(.standing(mayLead: mayStand))
     }
 
-    /// Runs on every tick while the node is drained or its disk has problems.
+    /// Runs on every tick while the node may not lead.
     private func handOver() {
         let led = context.replicas.all.filter { $0.raft.role == .leader }
         var inFlight = led.count { rows[$0.row].nextHandOver > context.now }
@@ -168,6 +168,7 @@ final class LeadershipTransfers {
             guard preferred != context.settings.node, rows[replica.row].nextReturn <= context.now,
                 context.peers.contains(where: {
                     $0.id == preferred && $0.mayTakeOver && context.hasSettledIn($0)
+                        && !context.peers.isNetworkLossy(at: $0)
                 }),
                 replica.raft.membership.voters.contains(preferred), !replica.isReplaying(at: preferred),
                 let progress = replica.raft.status().peers.first(where: { $0.id == preferred }),

@@ -107,11 +107,17 @@ struct NodeCauses {
     /// Both ends of a bad link see the same. A node whose links are all bad blames itself, as the others do.
     func links(_ links: [LinkStatistics]) -> [Cause] {
         let flapping = links.filter(\.isFlapping)
-        let cure = "again and again. Check the network's MTU and packet loss"
+        let cure = "Check the network's MTU and packet loss"
         if links.count > 1, !flapping.isEmpty, !links.contains(where: \.isUp) {
-            return [Cause(.warning, "\(node) loses its links to all other nodes \(cure)", see: "NodeIsolated")]
+            return [
+                Cause(
+                    .warning,
+                    "\(node)'s links to all other nodes keep stalling or breaking. \(cure)",
+                    see: "NodeIsolated"
+                )
+            ]
         }
-        let texts: [String] = flapping.map { "\($0.name) loses its link to \(node) \(cure)" }
+        let texts: [String] = flapping.map { "\($0.name)'s link to \(node) keeps stalling or breaking. \(cure)" }
         return (texts + NodeMesh.problems(of: links, at: node)).map { Cause(.warning, $0, see: "NodeUnreachable") }
     }
 

@@ -94,7 +94,11 @@ extension NodeMetrics {
                 .counter,
                 "Mesh handshakes that were rejected by either side, timed out or were malformed."
             ) { $0.failedHandshakes },
-            peers("mesh_link_up", .gauge, "1 while the link to the peer is up, unless it keeps breaking.") {
+            peers(
+                "mesh_link_up",
+                .gauge,
+                "1 while the direct link to the peer is up, unless it keeps stalling or breaking."
+            ) {
                 $0.isUp ? 1 : 0
             },
             peers("mesh_link_bytes_in_total", .counter, "Bytes from the peer.", \.bytesIn),

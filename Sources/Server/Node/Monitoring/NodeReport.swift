@@ -62,6 +62,11 @@ package struct NodeReport: NodeReporting {
                         failedHandshakes: links?.failedHandshakes ?? 0,
                         pendingAppends: runtime.pendingAppends
                     )
+                    for peer in report.broker.peers where peer.isLossy {
+                        if let row = report.links.firstIndex(where: { $0.node == peer.id }) {
+                            report.links[row].isFlapping = true
+                        }
+                    }
                     guard withCensus else { return continuation.resume(returning: report) }
                     CensusTaker.count(runtime.gateway) {
                         report.census = $0
@@ -131,6 +136,9 @@ package struct NodeReport: NodeReporting {
             return .unhealthy(
                 "the node reaches \(reached) of \(members) members of the cluster, which is not a majority"
             )
+        }
+        if needsQuorum, verdicts.contains(.lossy) {
+            return .unhealthy("the node's links to most other nodes keep stalling")
         }
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }

@@ -51,6 +51,10 @@ struct FinalChecks {
 
     /// Every room has to accept a publish, from any node that is left.
     private func publishEverywhere() -> Bool {
+        simulation.scenario.has(.blockedLink) ? cluster.whileLinkIsBlocked(publishInEveryRoom) : publishInEveryRoom()
+    }
+
+    private func publishInEveryRoom() -> Bool {
         for room in simulation.swarm.rooms {
             simulation.add(Publisher(simulation, .stamped, room: room, most: 3))
         }

@@ -99,6 +99,12 @@ extension SimulatedCluster {
             let row = network.link(a, b)
             network.directions[row].slowness = faultRandom.pick([4, 20, 100])
             until(faultRandom.milliseconds(100...2000)) { [unowned self] in network.directions[row].slowness = 1 }
+        case .lossyNode:
+            let (node, end) = (someNode().index, now + faultRandom.milliseconds(500...3000))
+            for other in nodes.indices where other != node {
+                losePackets(from: node, to: other, until: end)
+                losePackets(from: other, to: node, until: end)
+            }
         case .swizzle: swizzle()
         case .diskStall:
             let node = someNode()
@@ -191,6 +197,19 @@ extension SimulatedCluster {
                     mend(from: a, to: b)
                     if both { mend(from: b, to: a) }
                 }
+            }
+        }
+    }
+
+    /// TCP turns lost packets into stalls.
+    private func losePackets(from: Int, to: Int, until end: Instant) {
+        after(faultRandom.milliseconds(10...200)) { [unowned self] in
+            guard simulation.isFaultPhase, now < end else { return }
+            cut(from: from, to: to)
+            until(faultRandom.around(swarm.broker.suspectAfter)) { [unowned self] in
+                mend(from: from, to: to)
+                if nodes[from].brokers.first?.status().readiness == .lossy { sometimes.note(.lossyNodeNotReady) }
+                losePackets(from: from, to: to, until: end)
             }
         }
     }

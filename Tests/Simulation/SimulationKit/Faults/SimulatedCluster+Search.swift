@@ -98,7 +98,7 @@ extension SimulatedCluster {
         let mark = DiskWatermark(incarnation: node.process.incarnation, record: store.durableLSN)
         for peer in nodes where peer !== node && peer.isRunning && !peer.isPaused {
             guard network.pairs[network.pair(node.index, peer.index)].isConnected,
-                network.directions[network.link(node.index, peer.index)].cuts == 0
+                !isCut(from: node.index, to: peer.index)
             else { continue }
             peer.watermarks.hear(mark, from: node.id)
         }

@@ -40,6 +40,8 @@ struct Network {
     struct Pair {
         var epoch: UInt32 = 0
         var isConnected = false
+        /// The third node through which the connection runs, if any.
+        var carrier: Int?
     }
 
     let count: Int

@@ -1,5 +1,6 @@
 import Broker
 import DequeModule
+import Detours
 import Hubs
 import PeerProtocol
 import Primitives
@@ -39,7 +40,7 @@ extension SimulatedCluster {
         guard network.pairs[network.pair(from, node.index)].epoch == epoch,
             let first = network.directions[row][lane].frames.first, first.arrival <= now
         else { return }
-        if network.directions[row].cuts > 0 {
+        if isCut(from: from, to: node.index) {
             sometimes.note(.oneWay)
             return
         }
@@ -69,38 +70,42 @@ extension SimulatedCluster {
     /// Connects two nodes, retrying until it succeeds.
     func connect(_ a: Int, _ b: Int, after delay: Interval) {
         after(delay) { [unowned self] in
-            let pair = network.pair(a, b)
-            guard nodes[a].isRunning, nodes[b].isRunning, !network.pairs[pair].isConnected else { return }
-            let isTold = !network.believesUp[network.link(a, b)] && !network.believesUp[network.link(b, a)]
-            guard isTold, network.isOpen(a, b), !nodes[a].isPaused, !nodes[b].isPaused else {
-                return connect(a, b, after: networkRandom.milliseconds(10...60))
-            }
-            for (x, y) in [(a, b), (b, a)] {
-                guard
-                    let reason = objection(of: nodes[x], to: nodes[y].process) ?? lack(of: nodes[y], knownBy: nodes[x])
-                else { continue }
-                connect(a, b, after: networkRandom.milliseconds(10...60))
-                return refused(nodes[y], reason)
-            }
-            network.pairs[pair].isConnected = true
-            network.pairs[pair].epoch += 1
-            log { "link \(a + 1)-\(b + 1) up" }
-            for (x, y) in [(a, b), (b, a)] {
-                let row = network.link(x, y)
-                network.believesUp[row] = true
-                network.directions[row].begin(at: now)
-                nodes[x].duplicates.accept(nodes[y].process)
-                handle(.peerUp(y), at: nodes[x])
-            }
+            guard nodes[a].isRunning, nodes[b].isRunning, !network.pairs[network.pair(a, b)].isConnected else { return }
+            if network.isOpen(a, b), link(a, b, through: nil) { return }
+            connect(a, b, after: networkRandom.milliseconds(10...60))
         }
+    }
+
+    /// A handshake over an open path. Returns false if it has failed.
+    func link(_ a: Int, _ b: Int, through carrier: Int?) -> Bool {
+        for (x, y) in [(a, b), (b, a)] {
+            guard nodes[x].isRunning, !nodes[x].isPaused, !network.believesUp[network.link(x, y)] else { return false }
+        }
+        for (x, y) in [(a, b), (b, a)] {
+            guard let reason = objection(of: nodes[x], to: nodes[y].process) ?? lack(of: nodes[y], knownBy: nodes[x])
+            else { continue }
+            refused(nodes[y], reason)
+            return false
+        }
+        let pair = network.pair(a, b)
+        network.pairs[pair] = Network.Pair(epoch: network.pairs[pair].epoch + 1, isConnected: true, carrier: carrier)
+        log { "link \(a + 1)-\(b + 1) up" + (carrier.map { " through \($0 + 1)" } ?? "") }
+        for (x, y) in [(a, b), (b, a)] {
+            let row = network.link(x, y)
+            network.believesUp[row] = true
+            network.directions[row].begin(at: now)
+            nodes[x].duplicates.accept(nodes[y].process)
+            nodes[x].routes[y].linkCameUp(carrier == nil ? .direct : .detour, at: now)
+            handle(.peerUp(y), at: nodes[x])
+        }
+        return true
     }
 
     /// Drops the connection and its frames in flight. Each side notices after its own delay.
     func drop(_ a: Int, _ b: Int, tellFirst: Interval?, tellSecond: Interval?) {
         let pair = network.pair(a, b)
         guard network.pairs[pair].isConnected else { return }
-        network.pairs[pair].isConnected = false
-        network.pairs[pair].epoch += 1
+        network.pairs[pair] = Network.Pair(epoch: network.pairs[pair].epoch + 1)
         log { "link \(a + 1)-\(b + 1) down" }
         for (x, y, delay) in [(a, b, tellFirst), (b, a, tellSecond)] {
             let row = network.link(x, y)
@@ -125,10 +130,22 @@ extension SimulatedCluster {
     func cut(from a: Int, to b: Int) { network.directions[network.link(a, b)].cuts += 1 }
 
     func mend(from a: Int, to b: Int) {
+        network.directions[network.link(a, b)].cuts -= 1
+        releaseFrames(from: a, to: b)
+        releaseFrames(ofDetours: detours(through: a, b))
+    }
+
+    func releaseFrames(ofDetours pairs: [(Int, Int)]) {
+        for (a, b) in pairs {
+            releaseFrames(from: a, to: b)
+            releaseFrames(from: b, to: a)
+        }
+    }
+
+    /// What was held back arrives now, in order, unless something else is still in its way.
+    private func releaseFrames(from a: Int, to b: Int) {
+        guard !isCut(from: a, to: b) else { return }
         let row = network.link(a, b)
-        network.directions[row].cuts -= 1
-        guard network.directions[row].cuts == 0 else { return }
-        // What was held back arrives now, in order.
         let epoch = network.pairs[network.pair(a, b)].epoch
         for lane in [PeerLane.live, .bulk] {
             for index in network.directions[row][lane].frames.indices {

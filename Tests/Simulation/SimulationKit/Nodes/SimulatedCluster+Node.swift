@@ -1,5 +1,6 @@
 import Broker
 import DequeModule
+import Detours
 import DiskSimulation
 import Hubs
 import Keys
@@ -96,6 +97,7 @@ extension SimulatedCluster {
         }
         let backlog = (commands: SimulatedCount(), bytes: SimulatedCount())
         for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
+        node.routes = nodes.indices.map { Route(patience: patience, isDialler: node.index < $0, now: now) }
         openGateway(node)
         log { "node \(node.id) started" }
         schedule(node, .tick, after: networkRandom.microseconds(1...10_000))
@@ -199,6 +201,10 @@ extension SimulatedCluster {
                 isSilent ? .milliseconds(networkRandom.pick(300...1500)) : networkRandom.microseconds(50...3000)
             drop(node.index, peer.index, tellFirst: nil, tellSecond: delay)
         }
+        for (a, b) in detours(through: node.index) {
+            let delay: Interval = isSilent ? .seconds(1) : networkRandom.microseconds(50...3000)
+            drop(a, b, tellFirst: delay, tellSecond: delay)
+        }
     }
 
     /// Records the coverage events that show only in the node's own counters.
@@ -228,6 +234,7 @@ extension SimulatedCluster {
         guard node.isPaused else { return }
         node.isPaused = false
         log { "node \(node.id) resumed with \(node.deferred.count) events" }
+        releaseFrames(ofDetours: detours(through: node.index))
         if oracle.leadsStaleGroup(node) { sometimes.note(.staleLeaderResumed) }
         var events = exchange(&node.deferred, with: [])
         // The pause may have begun between reading the clock and reading the sockets.
@@ -272,6 +279,7 @@ extension SimulatedCluster {
                 node.edges[broker.settings.hub.shard].webhook?.tick()
             }
             exchangeWatermarks(node)
+            followRoutes(of: node)
             for edge in node.edges {
                 edge.browsers.tick(now: now, wall: node.wall)
                 edge.redis.tick(now: now, wall: node.wall)
@@ -290,6 +298,7 @@ extension SimulatedCluster {
         case .peerDown(let peer):
             trace.note(4, now.nanoseconds, UInt64(node.index << 8 | peer))
             network.believesUp[network.link(node.index, peer)] = false
+            node.routes[peer].linkWentDown(at: now)
             for broker in node.brokers { broker.onPeerDown(nodes[peer].id) }
         case .synced: finishWrite(node)
         case .retryAppend:

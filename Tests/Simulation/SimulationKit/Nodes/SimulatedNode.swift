@@ -1,6 +1,7 @@
 import BackupFormat
 import Broker
 import DequeModule
+import Detours
 import DiskSimulation
 import Hubs
 import LogStorage
@@ -48,6 +49,8 @@ final class SimulatedNode {
     var watermarks = PeerWatermarks()
     var savedWatermarks: [UInt8] = []
     var nextWatermark = Instant.zero
+    /// By the peer's index.
+    var routes: [Route] = []
     /// The highest feature level that its binary supports.
     var supportedLevel: UInt16
     /// The feature level of the cluster, as the node keeps it for its next start.
@@ -130,6 +133,8 @@ final class SimulatedNode {
     }
 
     var isRunning: Bool { !brokers.isEmpty }
+
+    var takesDetours: Bool { isRunning && !isPaused && supportedLevel >= FeatureLevel.lossyLinks }
 
     var name: String { "n\(id)" }
 
