@@ -102,6 +102,21 @@ import Testing
         #expect(partition.head("a").first == 151)
     }
 
+    @Test("a room lists each of its consumers with its lag and its attempts at the next message")
+    func listed() throws {
+        var partition = try Partition(level: 4, NamespacePolicy(retentionCount: 10))
+        try partition.publish("a", texts)
+        try partition.store("done", at: 200, CursorDetails(failures: FailedAttempts(2, at: 200)))
+        try partition.store("stuck", at: 50, CursorDetails(failures: FailedAttempts(3, at: 51)))
+        try partition.store("elsewhere", in: "b", CursorDetails())
+        let expected: [ConsumerProgress] = [
+            ConsumerProgress(name: Array("done".utf8), offset: 200, lag: 0, attempts: 0),
+            ConsumerProgress(name: Array("stuck".utf8), offset: 50, lag: 150, attempts: 3),
+        ]
+        #expect(partition.state.consumers(of: room) == expected)
+        #expect(partition.state.consumers(of: RoomName("unknown")).isEmpty)
+    }
+
     @Test("a new cursor does not hold messages that have already expired")
     func lateHold() throws {
         var partition = try Partition(level: 4, NamespacePolicy(retentionMilliseconds: 1000))

@@ -1,35 +1,59 @@
+import Primitives
+import Rooms
+
 /// The answer to `/room/consumers`: how far the named cursors of a room have got.
 package struct ConsumerList: AdminReport, Sendable {
     /// What a node asks the room's owner.
     package struct Query: AdminReport, Equatable, Sendable {
         package let room: String
-        /// The name of a client's cursor. Empty: none.
+        /// Only the cursors with this name. Empty: all.
         package let cursor: String
-        /// The user to whom that cursor belongs. Empty if it is shared, or a guest's.
+        /// Only the cursors of this user. Empty: all.
         package let user: String
-    }
 
-    package struct Consumer: Codable, Sendable {
-        package let cursor: String
-        package let user: String
-        /// The last message that it has acknowledged.
-        package let offset: UInt64
-        /// The number of messages after that one.
-        package let lag: UInt64
-        /// The failed attempts at the next message.
-        package let attempts: Int
-
-        package init(cursor: String, user: String, offset: UInt64, lag: UInt64, attempts: Int) {
-            self.cursor = cursor
-            self.user = user
-            self.offset = offset
-            self.lag = lag
-            self.attempts = attempts
+        /// - Parameter send: passes a request to the room's owner.
+        package func ask(_ owner: String, send: (AdminRequest) async -> AdminReply) async -> AdminReply {
+            let request = AdminRequest(isPost: true, target: AdminDispatcher.consumers, body: Array(json().utf8))
+            let answer = await send(request)
+            guard answer.status == 404, answer.node == owner else { return answer }
+            let reason = "the room's owner, \(owner), lists no consumers until it is upgraded to 0.5.0"
+            return AdminReply(refusing: 502, reason, by: owner)
         }
     }
 
-    /// Those that lag most come first.
-    package let consumers: [Consumer]
+    struct Consumer: Codable, Sendable {
+        let cursor: String
+        /// Empty if the cursor is shared, a guest's or the node's own.
+        let user: String
+        let offset: UInt64
+        let lag: UInt64
+        let attempts: Int
+    }
 
-    package init(_ all: [Consumer]) { consumers = Array(all.sorted { $0.lag > $1.lag }.prefix(100)) }
+    private static let limit = 100
+
+    /// Those that lag most come first.
+    let consumers: [Consumer]
+    /// How many match, including those beyond the limit.
+    let total: Int
+
+    package init(_ all: [ConsumerProgress], matching query: Query) {
+        let (cursor, user): ([UInt8], [UInt8]) = (Array(query.cursor.utf8), Array(query.user.utf8))
+        let matches: [ConsumerProgress] = all.filter { (one: ConsumerProgress) -> Bool in
+            let parts = ConsumerName.parts(of: one.name)
+            return (cursor.isEmpty || parts.name == cursor) && (user.isEmpty || parts.user == user)
+        }
+        let sorted: [ConsumerProgress] = matches.sorted { $0.lag > $1.lag }
+        total = sorted.count
+        consumers = sorted.prefix(ConsumerList.limit).map { (one: ConsumerProgress) -> Consumer in
+            let parts = ConsumerName.parts(of: one.name)
+            return Consumer(
+                cursor: String(decoding: parts.name, as: UTF8.self),
+                user: String(decoding: parts.user, as: UTF8.self),
+                offset: one.offset,
+                lag: one.lag,
+                attempts: one.attempts
+            )
+        }
+    }
 }

@@ -3,7 +3,7 @@
 import { publishButton } from "./actions.js";
 import { call, onDemand, session } from "./api.js";
 import { card, field, filters, h, name, note, redraw, table } from "./dom.js";
-import { clock } from "./format.js";
+import { clock, plural } from "./format.js";
 
 /**
  * @typedef {{offset: number, time?: number, data: unknown, b64data?: string, tags?: object,
@@ -32,7 +32,7 @@ const loadMessages = onDemand(async ({ room, before }) => {
 });
 
 const loadConsumers = onDemand(async ({ room, cursor, user }) =>
-  /** @type {Consumer[]} */ ((await call("room/consumers", { room, ...(cursor && { cursor, user }) }, "")).consumers));
+  /** @type {{consumers: Consumer[], total: number}} */ (await call("room/consumers", { room, cursor, user }, "")));
 
 /** @param {string} room @param {string} before */
 function messages(room, before) {
@@ -53,13 +53,15 @@ function messages(room, before) {
 /** @param {string} room @param {string} cursor @param {string} user */
 function consumers(room, cursor, user) {
   const { value, message } = loadConsumers({ room, cursor, user, turn: `${turn}` }, day);
-  const rows = value?.map(({ cursor, user, offset, lag, attempts }) =>
+  const rows = value?.consumers.map(({ cursor, user, offset, lag, attempts }) =>
     [name(cursor), user ? name(user) : "–", `${offset}`, lag.toLocaleString("en"), `${attempts}`]);
+  const rest = value ? value.total - value.consumers.length : 0;
   return [
     filters(h("input", { type: "hidden", name: "name", value: room }), field("Cursor", "cursor", { value: cursor }),
-      field("Its user, unless shared", "user", { value: user })),
+      field("User", "user", { value: user })),
     !rows ? note(message) : table(["Cursor", "User", "#Acknowledged", "#Lag", "#Failed attempts"], rows,
-      cursor ? "The room has no such cursor." : "No webhook reads this room. Enter a client's cursor to see its lag."),
+      cursor || user ? "The room has no such cursor." : "The room has no named cursors."),
+    rest > 0 && note(`And ${plural(rest, "more consumer")} with the same lag or less.`),
   ];
 }
 

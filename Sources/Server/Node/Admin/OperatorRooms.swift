@@ -77,45 +77,20 @@ struct OperatorRooms: Sendable {
         guard let owner, owner != setup.own.id, let relay = backplane.relay else {
             return refusal(503, "the room has no owner at the moment")
         }
-        let request = AdminRequest(isPost: true, target: AdminDispatcher.consumers, body: Array(query.json().utf8))
-        let answer = await relay.pass(request, to: owner, within: .seconds(3))
-        return answer.status == 404 ? refusal(502, "the version of the room's owner, \(owner), is too old") : answer
+        return await query.ask(owner) { await relay.pass($0, to: owner, within: .seconds(3)) }
     }
 
     /// Nil unless this node owns the room.
     private func consumersHere(_ query: ConsumerList.Query) async -> ConsumerList? {
         let room = RoomName(query.room)
-        let names = cursorNames(for: query)
         for probe in backplane.diagnostics.probes {
-            let list: ConsumerList? = try? await probe.run { probe -> ConsumerList? in
-                guard let broker = probe.broker, broker.isServing(broker.partition(of: room)),
-                    let state = broker.partitionState(broker.partition(of: room))
-                else { return nil }
-                return ConsumerList(names.compactMap { OperatorRooms.consumer($0, of: room, in: state) })
+            let all: [ConsumerProgress]? = try? await probe.run { probe -> [ConsumerProgress]? in
+                guard let broker = probe.broker, broker.isServing(broker.partition(of: room)) else { return nil }
+                return broker.partitionState(broker.partition(of: room))?.consumers(of: room)
             }
-            if let list { return list }
+            // Sorted here, so that the shard only has to copy them.
+            if let all { return ConsumerList(all, matching: query) }
         }
         return nil
-    }
-
-    /// The cursor that the operator has named, or else those of the webhooks.
-    private func cursorNames(for query: ConsumerList.Query) -> [[UInt8]] {
-        let cursor = Array(query.cursor.utf8.prefix(ConsumerName.limit - 1))
-        guard cursor.isEmpty else { return [ConsumerName.make(cursor, of: Array(query.user.utf8))] }
-        return setup.configuration.allWebhooks.map { RoomForwarder.Settings(name: $0.name, room: nil).consumer }
-    }
-
-    private static func consumer(_ name: [UInt8], of room: RoomName, in state: PartitionState) -> ConsumerList.Consumer?
-    {
-        guard let offset = state.cursor(name, in: room) else { return nil }
-        let cursor = ConsumerName.withoutUser(name)
-        let last = state.head(of: room).next - 1
-        return ConsumerList.Consumer(
-            cursor: String(decoding: cursor, as: UTF8.self),
-            user: String(decoding: name.dropFirst(cursor.count + 1), as: UTF8.self),
-            offset: offset,
-            lag: last - min(last, offset),
-            attempts: state.cursorDetails(name, in: room).failures.count(at: offset + 1)
-        )
     }
 }

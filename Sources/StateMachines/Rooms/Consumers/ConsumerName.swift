@@ -14,4 +14,10 @@ package enum ConsumerName {
     package static func withoutUser(_ consumer: [UInt8]) -> [UInt8] {
         consumer.firstIndex(of: separator).map { Array(consumer[..<$0]) } ?? consumer
     }
+
+    /// The reverse of `make`.
+    package static func parts(of consumer: [UInt8]) -> (name: [UInt8], user: [UInt8]) {
+        let name = withoutUser(consumer)
+        return (name, Array(consumer.dropFirst(name.count + 1)))
+    }
 }

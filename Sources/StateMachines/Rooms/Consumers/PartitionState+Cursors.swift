@@ -15,6 +15,25 @@ package struct ConsumerBacklog: Equatable, Sendable {
     }
 }
 
+/// How far a named consumer has got in a room.
+package struct ConsumerProgress: Equatable, Sendable {
+    /// See `ConsumerName`.
+    package let name: [UInt8]
+    /// The last message that it has acknowledged.
+    package let offset: UInt64
+    /// The number of messages after that one, including those that retention has removed.
+    package let lag: UInt64
+    /// The failed attempts at the next message.
+    package let attempts: Int
+
+    package init(name: [UInt8], offset: UInt64, lag: UInt64, attempts: Int) {
+        self.name = name
+        self.offset = offset
+        self.lag = lag
+        self.attempts = attempts
+    }
+}
+
 /// Creates, moves and looks up the cursors of named consumers.
 extension PartitionState {
     /// Returns whether the cursor has moved or is new.
@@ -68,6 +87,17 @@ extension PartitionState {
 
     /// The offset of a named consumer's durable cursor, or nil if there is none.
     package func cursor(_ consumer: [UInt8], in room: RoomName) -> UInt64? { row(consumer, in: room)?.offset }
+
+    /// At most `cursorsPerRoom`, in order of first use.
+    package func consumers(of room: RoomName) -> [ConsumerProgress] {
+        guard let slot = roomIndex[room] else { return [] }
+        let last: UInt64 = rooms[slot].next - 1
+        return rooms[slot].cursors.rows.map { (row: RoomCursors.Cursor) -> ConsumerProgress in
+            let lag: UInt64 = last - min(last, row.offset)
+            let attempts: Int = row.details.failures.count(at: row.offset &+ 1)
+            return ConsumerProgress(name: row.consumer, offset: row.offset, lag: lag, attempts: attempts)
+        }
+    }
 
     package func cursorDetails(_ consumer: [UInt8], in room: RoomName) -> CursorDetails {
         row(consumer, in: room)?.details ?? CursorDetails()

@@ -127,20 +127,21 @@ def room_page(starter: Starter, page: Console) -> None:
     page.says("dialog .problem", "must be JSON")
     page.submit(data=message)
     page.shows(".messages li:first-child pre", message)
-    assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     last = page.texts(".messages li:first-child p")[0].split()[1]
-    page.run("location.hash += '&cursor=billing&user=worker'")
-    page.shows("[data-label=Lag]", last)
+    page.shows("[data-label=Cursor], [data-label=User], [data-label=Lag]", MARKUP, "worker", last)
+    assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     for port in 9010, 9020:
-        url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}&cursor=billing&user=worker"
+        url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}"
         with urllib.request.urlopen(url, b"", timeout=60) as answer:
             assert [one["lag"] for one in json.load(answer)["consumers"]] == [int(last)]
+    page.run("location.hash += '&user=nobody'")
+    page.says("main", "no such cursor")
 
 
 def failover(starter):
     starter.serve(nodes=3, cluster_partitions=4, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
     until(lambda: misplaced_partitions(starter), [])
-    join(starter, "worker", MARKUP, ack={"cursor": "billing"}).close()
+    join(starter, "worker", MARKUP, ack={"cursor": MARKUP}).close()
     client = join(starter, MARKUP, MARKUP, 8010)
     publish(starter, MARKUP)
     page = Console(starter)
