@@ -40,6 +40,18 @@ import Testing
         #expect(found.ready == [false, true])
     }
 
+    @Test func `refused credentials and failed requests are kept`() throws {
+        var snapshot = MetricSnapshot(node: "n1")
+        for name in ["credentials_refused_total", "requests_failed_total"] {
+            snapshot.add([Metric<Int>(name, .counter, "") { (number: Int) -> Int? in number }], of: 3)
+        }
+        var recent = RecentMetrics()
+        recent.record(snapshot, isReady: true, at: Instant.zero)
+        let found = try History(json: Array(recent.json(at: Instant.zero).utf8))
+        let expected: [String: [Double?]] = ["credentials_refused_total": [3], "requests_failed_total": [3]]
+        #expect(found.series == expected)
+    }
+
     @Test func `only the last hour is kept`() throws {
         let found = try history(samples: 400)
         let counts: Set<Int> = Set(found.series.values.map { $0.count } + [found.ages.count, found.ready.count])

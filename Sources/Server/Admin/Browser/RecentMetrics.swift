@@ -16,7 +16,7 @@ package struct RecentMetrics: Sendable {
     private static let sums = [
         "active_sessions", "publishes_accepted_total", "publishes_best_effort_total", "message_latency_seconds_count",
         "messages_replayed_total", "messages_dropped_total", "publishes_refused_total", "requests_refused_total",
-        "send_errors_total", "process_resident_memory_bytes",
+        "requests_failed_total", "credentials_refused_total", "send_errors_total", "process_resident_memory_bytes",
     ]
     private static let buckets = "message_latency_seconds_bucket"
 

@@ -33,9 +33,9 @@ export class Scrape {
 
 /** The names of all metrics that the console reads start with one of these. */
 export const prefixes = [
-  "active_sessions", "backup_", "message_latency_seconds", "messages_dropped_total", "messages_replayed_total",
-  "process_", "publishes_", "region_lag_objective_seconds", "requests_refused_total", "send_errors_total",
-  "slo_seconds", "socket_health", "webhook_receiver_",
+  "active_sessions", "backup_", "credentials_refused_total", "message_latency_seconds", "messages_dropped_total",
+  "messages_replayed_total", "process_", "publishes_", "region_lag_objective_seconds", "requests_failed_total",
+  "requests_refused_total", "send_errors_total", "slo_seconds", "socket_health", "webhook_receiver_",
 ];
 
 /** Counters that went down were reset by a restart. @param {Scrape} scrape @param {Scrape} before */
@@ -49,14 +49,16 @@ export function measure(scrape, before, isReady) {
   const rateOf = (...names) => rate(scrape.sum(...names), before.sum(...names));
   const [buckets, earlier] = [scrape, before].map((each) => each.by("message_latency_seconds_bucket", "le"));
   const latencies = new Map([...buckets].map(([bound, count]) => [bound, rate(count, earlier.get(bound))]));
+  // A publish that finds no quorum or no disk space is in both.
+  const failures = Math.max(rateOf("publishes_refused_total") || 0, rateOf("requests_failed_total") || 0);
   const figures = {
     ready: Number(isReady),
     clients: scrape.sum("active_sessions"),
     publishes: rateOf("publishes_accepted_total", "publishes_best_effort_total"),
     // messages_sent_total would include pings and replies.
     deliveries: rateOf("message_latency_seconds_count", "messages_replayed_total"),
-    problems: rateOf("messages_dropped_total", "publishes_refused_total", "requests_refused_total",
-      "send_errors_total"),
+    problems: failures +
+      rateOf("credentials_refused_total", "messages_dropped_total", "requests_refused_total", "send_errors_total"),
     memory: scrape.sum("process_resident_memory_bytes"),
     cpu: rateOf("process_cpu_seconds_total"),
     p95: quantile(0.95, [latencies]),

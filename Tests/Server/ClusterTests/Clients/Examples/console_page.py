@@ -6,6 +6,7 @@ import time
 import urllib.request
 from contextlib import suppress
 from threading import Thread
+from urllib.error import HTTPError
 from urllib.parse import quote
 
 import jwt
@@ -32,6 +33,11 @@ class Console(Tab):
 
     def says(self, selector, text):
         until(lambda: text in (found := " ".join(self.texts(selector))) or found, True)
+
+    def module(self, name: str, function: str) -> object:
+        """Calls a function with the exports of one of the console's modules."""
+        script = f'import("./console/{name}.js").then({function})'
+        return self.call("Runtime.evaluate", expression=script, awaitPromise=True)["result"].get("value")
 
     def key(self, key, **fields):
         for kind in "keyDown", "keyUp":
@@ -84,9 +90,9 @@ def join(starter, user, room, port=8000, **options):
     return socket
 
 
-def publish(starter, room):
+def publish(starter, room, key=API_KEY):
     body = json.dumps({"channel": room, "data": {"text": "hello"}}).encode()
-    request = urllib.request.Request(f"http://{starter.host}:8000/api/publish", body, {"X-API-Key": API_KEY})
+    request = urllib.request.Request(f"http://{starter.host}:8000/api/publish", body, {"X-API-Key": key})
     urllib.request.urlopen(request, timeout=60).close()
 
 
@@ -107,6 +113,27 @@ def opens_with_history(starter: Starter, page: Console) -> None:
     until(lambda: page.run("!window.isOld && document.readyState"), "complete")
     until(lambda: page.call("Runtime.evaluate", expression=script, awaitPromise=True)["result"].get("value"), True)
     page.shows(NODE_STATES, "ready", "ready", "ready")
+
+
+def figure(page: Console, name: str, metrics: str) -> object:
+    """What the console derives from metrics that were all 0 a second earlier."""
+    script = f"""({{ measure, Scrape }}) => {{
+        const text = {json.dumps(metrics)};
+        return String(measure(new Scrape(text, 1000), new Scrape(text.replace(/\\d+/g, 0), 0), true).figures.{name});
+    }}"""
+    return page.module("metrics", script)
+
+
+def plots_errors(starter: Starter, page: Console) -> None:
+    def shows_wrong_key() -> bool:
+        with suppress(HTTPError):
+            publish(starter, "orders", "a-wrong-key")
+        return page.texts(".plot strong")[4] not in ("–", "0")
+
+    until(lambda: page.texts(".plot strong")[4], "0")
+    until(shows_wrong_key, True)
+    assert figure(page, "problems", "send_errors_total 1\nrequests_failed_total 5") == "6"
+    assert figure(page, "problems", "send_errors_total 1\nrequests_failed_total 5\npublishes_refused_total 5") == "6"
 
 
 def polls_little(page: Console) -> None:
@@ -152,6 +179,7 @@ def failover(starter):
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     assert all("–" not in page.texts(f"[data-label^={label}]") for label in ("CPU", "Disk", "Descriptors"))
     polls_little(page)
+    plots_errors(starter, page)
     room_page(starter, page)
 
     page.press("a[href^='#clients?room=%3Cimg']")
