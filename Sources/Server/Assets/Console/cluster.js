@@ -44,6 +44,9 @@ const point = (time, reach, nodes) => ({
     [`p${rank}`, quantile(rank / 100, nodes.map(({ latencies }) => latencies))])),
 });
 
+/** @param {Point} point */
+const isPolled = ({ reach }) => reach === staleAfter;
+
 /** Each node is polled on its own, so one that hangs does not hold up the others. */
 export class Member {
   /** @type {Status | undefined} */
@@ -59,6 +62,8 @@ export class Member {
   /** Its own samples by `slot`, read once. @type {Map<number, ReturnType<typeof replay>[0]> | undefined} */
   past;
   scrape = new Scrape();
+  /** Rates take two answers in a row. */
+  hasRates = false;
   error = "";
   #askedAt = 0;
 
@@ -104,7 +109,7 @@ export class Member {
 
   /** @param {string} error */
   #fail(error) {
-    Object.assign(this, { error, status: undefined, figures: { ready: -1 }, scrape: new Scrape() });
+    Object.assign(this, { error, status: undefined, hasRates: false, figures: { ready: -1 }, scrape: new Scrape() });
     this.latencies.clear();
     this.failingWebhooks = [];
   }
@@ -123,7 +128,7 @@ export class Member {
     // The status also counts internal sessions, but older versions have nothing better.
     if (Number.isNaN(figures.clients)) figures.clients = status.sessions;
     if (status.mode === "redis") figures.publishes = rate(status.publishesAccepted, this.status?.publishesAccepted);
-    Object.assign(this, { error: "", status, scrape, figures, latencies });
+    Object.assign(this, { error: "", hasRates: Boolean(this.status), status, scrape, figures, latencies });
   }
 }
 
@@ -170,13 +175,17 @@ class Cluster {
   }
 
   #record() {
+    const isFirst = !this.history.some(isPolled);
+    // A point without rates would break the lines where the nodes' own history ends.
+    if (isFirst && this.members.some(({ error, hasRates }) => !error && !hasRates)) return;
     const time = Date.now();
     this.history = [...this.history.filter((each) => time - each.time < hour), point(time, staleAfter, this.members)];
+    if (isFirst) this.drawPast();
   }
 
   /** Fills the hour before the first poll. */
   drawPast() {
-    const polled = this.history.filter(({ reach }) => reach === staleAfter);
+    const polled = this.history.filter(isPolled);
     const first = slot((polled[0]?.time ?? Date.now()) - hour);
     const slots = Array.from({ length: slot(hour) }, (_, index) => first + index);
     const past = slots.map((each) =>

@@ -102,16 +102,20 @@ def misplaced_partitions(starter):
 
 
 def opens_with_history(starter: Starter, page: Console) -> None:
-    """Only the points from a node's own history are ten seconds apart."""
-    script = """import("./console/cluster.js").then(({ cluster }) =>
-        cluster.history.some(({ reach, nodes }) => reach > 10000 && nodes.get("n1")?.memory > 0))"""
+    """Only the points from a node's own history are ten seconds apart. The first polled one continues their lines."""
+    script = """({ cluster: { history } }) => {
+        const index = history.findIndex(({ reach }) => reach < 10000);
+        const [past, live] = [history[index - 1], history[index]];
+        return index > 0 && live.time - past.time < past.reach && past.nodes.get("n1")?.memory > 0
+            && [past, live].every(({ nodes }) => nodes.get("n1").deliveries >= 0);
+    }"""
 
     url = "http://localhost:9000/history"
-    until(lambda: len(json.loads(starter.await_url(url, starter.nodes[0]))["ages"]) > 1, True)
+    until(lambda: len(json.loads(starter.await_url(url, starter.nodes[0]))["ages"]) > 2, True)
     page.run("window.isOld = true")
     page.call("Page.reload")
     until(lambda: page.run("!window.isOld && document.readyState"), "complete")
-    until(lambda: page.call("Runtime.evaluate", expression=script, awaitPromise=True)["result"].get("value"), True)
+    until(lambda: page.module("cluster", script), True)
     page.shows(NODE_STATES, "ready", "ready", "ready")
 
 
