@@ -59,7 +59,8 @@ export function measure(scrape, before, isReady) {
     deliveries: rateOf("message_latency_seconds_count", "messages_replayed_total"),
     problems: failures +
       rateOf("credentials_refused_total", "messages_dropped_total", "requests_refused_total", "send_errors_total"),
-    memory: scrape.sum("process_resident_memory_bytes"),
+    // Older versions report 0 while they have no file descriptors.
+    memory: scrape.sum("process_resident_memory_bytes") || NaN,
     cpu: rateOf("process_cpu_seconds_total"),
     p95: quantile(0.95, [latencies]),
   };

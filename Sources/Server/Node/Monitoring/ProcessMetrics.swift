@@ -7,11 +7,15 @@ import RESPServer
 
 /// The resources of the process. Where Prometheus's client libraries have a name for a metric, it is used here too.
 struct ProcessMetrics {
-    private let usage = ProcessStatistics.read()
+    private let usage: ProcessStatistics
     private let uptime: Interval
     private let connections: Double
 
-    init(_ setup: NodeSetup, _ metrics: MetricSnapshot) {
+    /// Nil if /proc cannot be read, as when the node has no file descriptors left.
+    private var resident: UInt64? { usage.residentBytes > 0 ? usage.residentBytes : nil }
+
+    init(_ setup: NodeSetup, _ metrics: MetricSnapshot, usage: ProcessStatistics = ProcessStatistics.read()) {
+        self.usage = usage
         uptime = MonotonicClock.now() - setup.started
         connections = (metrics.sum("active_connections") ?? 0) + (metrics.sum("resp_clients") ?? 0)
     }
@@ -22,13 +26,15 @@ struct ProcessMetrics {
             Metric("process_cpu_seconds_total", .counter, "User and system CPU time.") {
                 $0.usage.userSeconds + $0.usage.systemSeconds
             },
-            Metric("process_resident_memory_bytes", .gauge, "Resident memory.") { $0.usage.residentBytes },
+            Metric("process_resident_memory_bytes", .gauge, "Resident memory.") { $0.resident },
             Metric("process_memory_limit_bytes", .gauge, "Memory of the machine, or its cgroup or ulimit if lower.") {
-                _ in
-                MemoryHeadroom.total()
+                (process: ProcessMetrics) -> UInt64? in
+                process.resident == nil ? nil : MemoryHeadroom.total()
             },
             Metric("memory_per_connection_bytes", .gauge, "Resident memory divided by clients. Absent without any.") {
-                $0.connections > 0 ? (Double($0.usage.residentBytes) / $0.connections).rounded() : nil
+                (process: ProcessMetrics) -> Double? in
+                guard let resident = process.resident, process.connections > 0 else { return nil }
+                return (Double(resident) / process.connections).rounded()
             },
             Metric("process_open_fds", .gauge, "Open files and sockets.") { _ in DescriptorLimit.inUse() },
             Metric("process_max_fds", .gauge, "Limit of open files and sockets.") { _ in DescriptorLimit.current() },

@@ -75,6 +75,18 @@ import Testing
         }
     }
 
+    @Test func `memory that cannot be measured is left out, rather than reported as zero`() async throws {
+        try await NodeScene().run { node in
+            var clients = MetricSnapshot(node: "n1")
+            clients.add([Metric<Int>("active_connections", .gauge, "") { $0 }], of: 2)
+            let process = ProcessMetrics(node.setup, clients, usage: ProcessStatistics())
+            let names: [String] = Array(NodeScene.figures(ProcessMetrics.all, of: process).keys)
+            let ofMemory: [String] = names.filter { $0.hasSuffix("_bytes") }
+            #expect(names.contains("process_uptime_seconds"))
+            #expect(ofMemory.isEmpty)
+        }
+    }
+
     @Test func `a failed save leaves the changes unsaved`() {
         let (saves, group) = (KeySaves(), GroupID(rawValue: 1))
         let reports = [true, false].map { isGood in

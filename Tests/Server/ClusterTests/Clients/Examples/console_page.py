@@ -184,6 +184,7 @@ def failover(starter):
     assert all("–" not in page.texts(f"[data-label^={label}]") for label in ("CPU", "Disk", "Descriptors"))
     polls_little(page)
     plots_errors(starter, page)
+    assert figure(page, "memory", "process_resident_memory_bytes 0") == "NaN"
     room_page(starter, page)
 
     page.press("a[href^='#clients?room=%3Cimg']")
