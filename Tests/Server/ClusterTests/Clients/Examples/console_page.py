@@ -6,6 +6,7 @@ import time
 import urllib.request
 from contextlib import suppress
 from threading import Thread
+from urllib.error import HTTPError
 from urllib.parse import quote
 
 import jwt
@@ -32,6 +33,11 @@ class Console(Tab):
 
     def says(self, selector, text):
         until(lambda: text in (found := " ".join(self.texts(selector))) or found, True)
+
+    def module(self, name: str, function: str) -> object:
+        """Calls a function with the exports of one of the console's modules."""
+        script = f'import("./console/{name}.js").then({function})'
+        return self.call("Runtime.evaluate", expression=script, awaitPromise=True)["result"].get("value")
 
     def key(self, key, **fields):
         for kind in "keyDown", "keyUp":
@@ -84,9 +90,9 @@ def join(starter, user, room, port=8000, **options):
     return socket
 
 
-def publish(starter, room):
+def publish(starter, room, key=API_KEY):
     body = json.dumps({"channel": room, "data": {"text": "hello"}}).encode()
-    request = urllib.request.Request(f"http://{starter.host}:8000/api/publish", body, {"X-API-Key": API_KEY})
+    request = urllib.request.Request(f"http://{starter.host}:8000/api/publish", body, {"X-API-Key": key})
     urllib.request.urlopen(request, timeout=60).close()
 
 
@@ -96,17 +102,42 @@ def misplaced_partitions(starter):
 
 
 def opens_with_history(starter: Starter, page: Console) -> None:
-    """Only the points from a node's own history are ten seconds apart."""
-    script = """import("./console/cluster.js").then(({ cluster }) =>
-        cluster.history.some(({ reach, nodes }) => reach > 10000 && nodes.get("n1")?.memory > 0))"""
+    """Only the points from a node's own history are ten seconds apart. The first polled one continues their lines."""
+    script = """({ cluster: { history } }) => {
+        const index = history.findIndex(({ reach }) => reach < 10000);
+        const [past, live] = [history[index - 1], history[index]];
+        return index > 0 && live.time - past.time < past.reach && past.nodes.get("n1")?.memory > 0
+            && [past, live].every(({ nodes }) => nodes.get("n1").deliveries >= 0);
+    }"""
 
     url = "http://localhost:9000/history"
-    until(lambda: len(json.loads(starter.await_url(url, starter.nodes[0]))["ages"]) > 1, True)
+    until(lambda: len(json.loads(starter.await_url(url, starter.nodes[0]))["ages"]) > 2, True)
     page.run("window.isOld = true")
     page.call("Page.reload")
     until(lambda: page.run("!window.isOld && document.readyState"), "complete")
-    until(lambda: page.call("Runtime.evaluate", expression=script, awaitPromise=True)["result"].get("value"), True)
+    until(lambda: page.module("cluster", script), True)
     page.shows(NODE_STATES, "ready", "ready", "ready")
+
+
+def figure(page: Console, name: str, metrics: str) -> object:
+    """What the console derives from metrics that were all 0 a second earlier."""
+    script = f"""({{ measure, Scrape }}) => {{
+        const text = {json.dumps(metrics)};
+        return String(measure(new Scrape(text, 1000), new Scrape(text.replace(/\\d+/g, 0), 0), true).figures.{name});
+    }}"""
+    return page.module("metrics", script)
+
+
+def plots_errors(starter: Starter, page: Console) -> None:
+    def shows_wrong_key() -> bool:
+        with suppress(HTTPError):
+            publish(starter, "orders", "a-wrong-key")
+        return page.texts(".plot strong")[4] not in ("–", "0")
+
+    until(lambda: page.texts(".plot strong")[4], "0")
+    until(shows_wrong_key, True)
+    assert figure(page, "problems", "send_errors_total 1\nrequests_failed_total 5") == "6"
+    assert figure(page, "problems", "send_errors_total 1\nrequests_failed_total 5\npublishes_refused_total 5") == "6"
 
 
 def polls_little(page: Console) -> None:
@@ -127,20 +158,21 @@ def room_page(starter: Starter, page: Console) -> None:
     page.says("dialog .problem", "must be JSON")
     page.submit(data=message)
     page.shows(".messages li:first-child pre", message)
-    assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     last = page.texts(".messages li:first-child p")[0].split()[1]
-    page.run("location.hash += '&cursor=billing&user=worker'")
-    page.shows("[data-label=Lag]", last)
+    page.shows("[data-label=Cursor], [data-label=User], [data-label=Lag]", MARKUP, "worker", last)
+    assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     for port in 9010, 9020:
-        url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}&cursor=billing&user=worker"
+        url = f"http://{starter.host}:{port}/room/consumers?room={quote(MARKUP)}"
         with urllib.request.urlopen(url, b"", timeout=60) as answer:
             assert [one["lag"] for one in json.load(answer)["consumers"]] == [int(last)]
+    page.run("location.hash += '&user=nobody'")
+    page.says("main", "no such cursor")
 
 
 def failover(starter):
     starter.serve(nodes=3, cluster_partitions=4, auth_token_secret=SECRET, auth_api_key=API_KEY, **GRANTS)
     until(lambda: misplaced_partitions(starter), [])
-    join(starter, "worker", MARKUP, ack={"cursor": "billing"}).close()
+    join(starter, "worker", MARKUP, ack={"cursor": MARKUP}).close()
     client = join(starter, MARKUP, MARKUP, 8010)
     publish(starter, MARKUP)
     page = Console(starter)
@@ -151,6 +183,8 @@ def failover(starter):
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
     assert all("–" not in page.texts(f"[data-label^={label}]") for label in ("CPU", "Disk", "Descriptors"))
     polls_little(page)
+    plots_errors(starter, page)
+    assert figure(page, "memory", "process_resident_memory_bytes 0") == "NaN"
     room_page(starter, page)
 
     page.press("a[href^='#clients?room=%3Cimg']")
