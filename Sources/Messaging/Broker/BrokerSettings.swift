@@ -85,6 +85,8 @@ package struct BrokerSettings: Sendable {
     package var ownersInterval = Interval.seconds(1)
     /// A partition that had no owner for this long refuses guaranteed publishes immediately.
     package var degradedAfter = Interval.milliseconds(1500)
+    /// When a node that is cut off asks its clients to reconnect.
+    package var outage = Outage.Timing()
     /// A request that a reachable owner has not answered for this long is sent again: the request or its answer may be
     /// lost.
     package var resendAfter = Interval.seconds(2)

@@ -36,6 +36,9 @@ package enum EdgeDirective: Sendable {
     case gap(SessionID, HubRoomID, Gap)
     /// The server has cancelled the subscription (insufficient state). The client may subscribe again.
     case resubscribe(SessionID, RoomName)
+    /// The node is cut off from a stored room of the session. Its client should reconnect if it resumes by position,
+    /// and with `acceptsLoss` in any case. The directive may be repeated while the session is open.
+    case stranded(SessionID, acceptsLoss: Bool)
     /// Members have joined or left a room that these sessions watch.
     case presenceChanged(RoomName, [PresenceEvent], for: [SessionID])
     /// Changes to the member list that is followed under this number. The first such directive has a join for each

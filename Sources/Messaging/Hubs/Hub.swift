@@ -56,6 +56,7 @@ package final class Hub {
     private let delivery: LiveDelivery
     private let departures: Departures
     private let starts: StartPositions
+    private let stranded: StrandedSessions
     private let subscribes: SubscribeRequests
     private let registrations: RoomRegistrations
     private let classChanges: DeliveryClassChanges
@@ -100,13 +101,15 @@ package final class Hub {
             acknowledgements: acknowledgements,
             departures: departures
         )
+        stranded = StrandedSessions(context: context, registry: registry, router: router)
         subscribes = SubscribeRequests(
             context: context,
             registry: registry,
             router: router,
             counts: counts,
             starts: starts,
-            departures: departures
+            departures: departures,
+            stranded: stranded
         )
         registrations = RoomRegistrations(
             context: context,
@@ -174,6 +177,7 @@ package final class Hub {
         patterns.finishOverdue()
         starts.retryUnstoredCursors()
         router.expireHeldRequests()
+        stranded.tick()
         for room in registry.roomsNeedingTick() {
             subscribes.retryWaiting(in: room)
             catchUp.advanceAll(in: room)
@@ -233,6 +237,7 @@ package final class Hub {
         case .resumed(let room, let epoch, let next): delivery.resume(room, epoch: epoch, next: next)
         case .roomReset(let room): registrations.reset(room)
         case .roomRestarted(let room, let position): registrations.restart(room, newAfter: position)
+        case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
         case .channelReply(let token, let partition, let result):
             if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
@@ -262,6 +267,9 @@ package final class Hub {
     }
 
     package func closeSession(_ session: SessionID) { departures.close(session) }
+
+    /// Subscriptions that begin during an `Outage` never lead to `.stranded`.
+    package func noteOutage(isOn: Bool) { stranded.noteOutage(isOn: isOn) }
 
     package var sessionCount: Int { registry.openSessions }
     package var roomCount: Int { registry.roomCount }

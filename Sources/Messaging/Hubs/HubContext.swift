@@ -38,6 +38,9 @@ final class HubContext {
         return lastNumber
     }
 
+    /// The same for a subscription.
+    func nextSerial() -> UInt32 { UInt32(truncatingIfNeeded: nextNumber()) }
+
     /// Inlined, because every message passes through here.
     @inline(__always)
     func emit(_ directive: consuming EdgeDirective) { directives.append(directive) }

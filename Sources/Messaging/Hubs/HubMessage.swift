@@ -18,6 +18,8 @@ package enum HubMessage: Sendable {
     case roomReset(RoomName)
     /// Like `roomReset`, but the messages of the new epoch after this position are known to be new to all subscribers.
     case roomRestarted(RoomName, newAfter: Position)
+    /// During an `Outage`: the node cannot serve the partitions in `lost`. That no longer holds for those in `found`.
+    case outage(lost: Set<PartitionID>, found: Set<PartitionID>)
     case counted(token: UInt64)
     indirect case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
     /// Members have joined or left a room that the hub watches under this serial number.

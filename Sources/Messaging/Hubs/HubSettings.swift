@@ -29,6 +29,8 @@ package struct HubSettings: Sendable {
     /// The timeout for a realtime client's subscribe. It is longer than a failover, but below 5 s, after which SDKs
     /// drop the whole connection.
     package var subscribeTimeout = Interval.seconds(2)
+    /// In an `Outage`, clients that cannot resume by position are asked to reconnect too.
+    package var movesAllWhenCutOff = false
 
     package init(shard: Int = 0, map: PartitionMap, namespaces: NamespaceTable) {
         self.shard = shard

@@ -197,6 +197,9 @@ final class SessionRegistry {
             && sessions[Int(session.slot)].generation == session.generation
     }
 
+    /// Includes free slots, which have no subscriptions.
+    var slotCount: Int { sessions.count }
+
     func session(_ slot: UInt32) -> SessionID { SessionID(slot: slot, generation: sessions[Int(slot)].generation) }
 
     func rooms(of slot: UInt32, atMost count: Int) -> [HubRoomID] {

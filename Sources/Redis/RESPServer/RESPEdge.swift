@@ -346,6 +346,8 @@ package final class RESPEdge: @unchecked Sendable {
             for publication in publications { deliver(publication, room, to: connection) }
         case .patternMessage(let room, let publication): deliverPattern(room, publication)
         case .resubscribe(let session, let room): connection(of: session)?.resubscribe(room)
+        case .stranded(let session, let acceptsLoss):
+            if acceptsLoss, let connection = connection(of: session), !connection.isLeaving { askToLeave(connection) }
         // A subscription without a position has no gaps. The other cases are for the WebSocket edge.
         case .gap, .published, .history, .presenceChanged, .presenceAnswered, .roster: break
         }
@@ -382,13 +384,17 @@ package final class RESPEdge: @unchecked Sendable {
         var selected = 0
         while selected < count, let connection = staying.popLast() {
             guard connection.isOpen else { continue }
-            connection.beginLeaving()
-            leaving.append(connection)
+            askToLeave(connection)
             selected += 1
         }
         closeDrainedConnections()
         finishInput()
         return selected
+    }
+
+    private func askToLeave(_ connection: RESPConnection) {
+        connection.beginLeaving()
+        leaving.append(connection)
     }
 
     private func closeDrainedConnections() {

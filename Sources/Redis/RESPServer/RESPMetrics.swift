@@ -51,7 +51,7 @@ package struct RESPMetrics: Sendable {
     package var rejectedConnections: UInt64 = 0
     /// By `RESPRefusal`.
     package var refusals = [UInt64](repeating: 0, count: RESPRefusal.allCases.count)
-    /// Connections that a drain closed when they were idle, and those that it cut off at its deadline.
+    /// Connections that a drain or an outage closed when they were idle, and those that a drain cut off at its end.
     package var moved: UInt64 = 0
     package var cut: UInt64 = 0
     package var commandsTotal: UInt64 = 0

@@ -115,7 +115,7 @@ package final class ClientEdge {
         pusherCounts = PusherCounts(context: context, announcer: presence)
         streams = StreamFeeds(context: context)
         throttle = ClientThrottle(context: context, sessions: sessions)
-        drain = ClientDrain(connections: connections)
+        drain = ClientDrain(context: context, connections: connections)
         // A weak reference to the edge would send each of its retains through a side table.
         backends.afterAnswer = { [deferred, dispatcher, context] in
             deferred.runResumes()
@@ -320,6 +320,8 @@ package final class ClientEdge {
             }
         case .gap(let id, let room, let gap): sessions[id]?.announce(gap, dispatcher.record(of: room), room)
         case .resubscribe(let id, let room): sessions[id]?.resubscribe(room)
+        case .stranded(let id, let acceptsLoss):
+            if let session = sessions[id] { drain.move(stranded: session, acceptsLoss: acceptsLoss) }
         case .presenceChanged(let room, let events, let watchers): presence.announce(events, in: room, to: watchers)
         case .presenceAnswered(let token, let result):
             if let session = sessions[token.session] {

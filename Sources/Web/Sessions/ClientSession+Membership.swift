@@ -121,6 +121,16 @@ extension ClientSession {
 
     final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
 
+    /// True if the client would continue in all its stored rooms. A reconnect does not restore a room that a backend
+    /// has added.
+    final var losesNothingByReconnecting: Bool {
+        guard resumesByPosition else { return false }
+        let restored = edge.policy.serverRooms(of: identity)
+        return !memberships.contains {
+            $0.isServerSide && !restored.contains($0.name) && edge.broker.policy(for: $0.name).deliveryClass.isLogged
+        }
+    }
+
     /// Applies a subscription token, or the result of the subscribe hook.
     final func admit(_ membership: inout Membership, by grant: RoomGrant?) {
         guard let grant else { return }

@@ -627,7 +627,8 @@ class ClientSession: SessionDefaults {
                 client: name
             )
         }
-        depart(code: disconnect.code, reason: disconnect.reason, phase.isLeaving ? .deploy : ReconnectCause(disconnect))
+        let ofMove: ReconnectCause = edge.isDraining ? .deploy : .broker
+        depart(code: disconnect.code, reason: disconnect.reason, phase.isLeaving ? ofMove : ReconnectCause(disconnect))
         let reason = willClose(disconnect)
         finish(with: form.framing.trailer(for: reason), code: reason.code, waitsForPeer: waitsForPeer)
     }
@@ -680,11 +681,12 @@ class ClientSession: SessionDefaults {
         pongDeadline = .distantFuture
     }
 
-    /// Closes the session if all its requests are answered and all its output is in the kernel. Returns true if the
-    /// session has ended.
-    final func leaveWhenDone() -> Bool {
+    /// Closes the session if all its requests are answered and all its output is in the kernel, or if it `isOverdue`.
+    /// Returns true if the session has ended.
+    final func leaveWhenDone(isOverdue: Bool) -> Bool {
         if hasEnded { return true }
-        guard outstanding == 0, !isBusy, !hasPausedInput, backlog == nil, stream.queuedBytes == 0 else { return false }
+        let isDone = outstanding == 0 && !isBusy && !hasPausedInput && backlog == nil && stream.queuedBytes == 0
+        guard isDone || isOverdue else { return false }
         edge.metrics.moved += 1
         close(farewell)
         return true

@@ -60,8 +60,10 @@ class SessionDefaults {
     func deadlineIsOver() {}
     /// True if a drain has to wait for something other than the counted requests.
     var isBusy: Bool { false }
-    /// The reason for closing sessions when the node stops or is drained. Its code makes clients reconnect, to another
-    /// node.
+    /// True if the protocol tells clients their positions in stored rooms, and lets them continue from there.
+    var resumesByPosition: Bool { false }
+    /// The reason for closing sessions when the node stops, is drained or is cut off. Its code makes clients reconnect,
+    /// to another node.
     var farewell: Disconnect { .shutdown }
     /// The server is closing the session, which may send a last message. Returns the reason in the protocol's terms.
     func willClose(_ disconnect: Disconnect) -> Disconnect { disconnect }

@@ -513,6 +513,7 @@ final class MiniClient {
     private(set) var gaps: [Gap] = []
     /// Rooms that the client was told to resubscribe to.
     private(set) var resubscribed: [String] = []
+    private(set) var strandings = 0
     fileprivate(set) var keys: [UInt64: Result<KeyOutcome, RequestError>] = [:]
     private(set) var tickets: Set<UInt64> = []
     fileprivate(set) var served: [UInt64: [UInt8]?] = [:]
@@ -662,6 +663,7 @@ final class MiniClient {
                     mine.first { $0.session == token.session }?.channels[token.command] = result
                 case .resubscribe(let session, let room):
                     mine.first { $0.session == session }?.resubscribed.append(room.description)
+                case .stranded(let session, _): mine.first { $0.session == session }?.strandings += 1
                 // See `PresenceScene`.
                 case .presenceChanged, .presenceAnswered, .roster: break
                 }

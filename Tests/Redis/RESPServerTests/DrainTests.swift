@@ -1,3 +1,4 @@
+import Hubs
 import LocalRESP
 import RESPServer
 import TestKit
@@ -25,6 +26,20 @@ struct DrainTests {
         let metrics = try await server.onLoop { _, edge in edge.metrics }
         #expect(metrics.moved == 2 && metrics.cut == 0 && metrics.connections == 0)
         _ = try await server.onLoop { _, edge in edge.serve() }
+        #expect(try RESPClient(server)("PING") == "PONG")
+        await server.stop()
+    }
+
+    @Test("A subscriber of a node that is cut off stays, unless the setting accepts the loss")
+    func stranded() async throws {
+        let server = try await LocalRESPServer.start()
+        let subscriber = try RESPClient(server)
+        #expect(subscriber("SUBSCRIBE a") == "[subscribe a :1]")
+        let session = SessionID(slot: 0, generation: 0)
+        try await server.onLoop { _, edge in edge.handle([.stranded(session, acceptsLoss: false)]) }
+        #expect(subscriber("SUBSCRIBE b") == "[subscribe b :2]")
+        try await server.onLoop { _, edge in edge.handle([.stranded(session, acceptsLoss: true)]) }
+        #expect(subscriber.reply() == "end")
         #expect(try RESPClient(server)("PING") == "PONG")
         await server.stop()
     }

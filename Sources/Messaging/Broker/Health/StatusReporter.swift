@@ -6,9 +6,12 @@ import Primitives
 import Raft
 import Rooms
 
-/// Assembles a `BrokerStatus` from the parts of a broker.
+/// Assembles a `BrokerStatus` from the parts of a broker, and tells the hubs about an `Outage`.
 final class StatusReporter {
     private var readiness = Readiness()
+    private var outage = Outage()
+    /// The partitions of this shard that the hubs know as lost.
+    private var unserved: Set<PartitionID> = []
 
     private let context: ShardContext
     private let timekeeper: Timekeeper
@@ -36,7 +39,29 @@ final class StatusReporter {
         self.overload = overload
     }
 
-    func updateReadiness() { readiness.judge(context) }
+    func updateReadiness() {
+        readiness.judge(context)
+        updateOutage()
+    }
+
+    /// Which verdicts send clients to other nodes.
+    private var standing: Outage.Standing {
+        switch readiness.verdict {
+        case .ready: .ready
+        case .cutOff: .cutOff
+        default: .other
+        }
+    }
+
+    private func updateOutage() {
+        outage.note(standing, at: context.now, context.settings.outage)
+        context.hub.noteOutage(isOn: outage.isOn)
+        let current: Set<PartitionID> = outage.isDue ? context.relays.unservedRoomPartitions : []
+        guard current != unserved else { return }
+        let change = HubMessage.outage(lost: current.subtracting(unserved), found: unserved.subtracting(current))
+        unserved = current
+        for hub in 0..<context.settings.shards { context.notify(change, to: hub) }
+    }
 
     var peerStatus: [BrokerStatus.Peer] {
         context.peers.map { BrokerStatus.Peer(id: $0.id, isUp: $0.isUp, isSuspected: $0.isSuspected) }

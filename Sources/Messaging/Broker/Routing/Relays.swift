@@ -36,6 +36,11 @@ final class Relays {
         return keys.indices.contains(row) ? keys[row] : nil
     }
 
+    /// The partitions of rooms whose owners are out of reach, or have lost their majorities.
+    var unservedRoomPartitions: Set<PartitionID> {
+        Set(rooms.compactMap { $0 }.filter { $0.owner == nil || $0.isOwnerSilent }.map { $0.partition })
+    }
+
     /// Gives a hub's request to the relay of its partition.
     func receive(_ request: RoomRequest) {
         switch request {

@@ -26,6 +26,7 @@ final class SubscribeRequests {
     private let counts: SubscriberCounts
     private let starts: StartPositions
     private let departures: Departures
+    private let stranded: StrandedSessions
     /// How long clients have to resubscribe.
     private static let renewalTime = Interval.seconds(60)
     /// Where subscriptions continue when clients renew them, after their room has become stored or begun a new epoch.
@@ -38,7 +39,8 @@ final class SubscribeRequests {
         router: RequestRouter,
         counts: SubscriberCounts,
         starts: StartPositions,
-        departures: Departures
+        departures: Departures,
+        stranded: StrandedSessions
     ) {
         self.context = context
         self.registry = registry
@@ -46,6 +48,7 @@ final class SubscribeRequests {
         self.counts = counts
         self.starts = starts
         self.departures = departures
+        self.stranded = stranded
     }
 
     // MARK: Admission
@@ -100,8 +103,7 @@ final class SubscribeRequests {
     }
 
     private func makeSubscription(for request: PendingSubscribe) -> SessionRegistry.Subscription {
-        let serial = UInt32(truncatingIfNeeded: context.nextNumber())
-        return SessionRegistry.Subscription(room: request.room, serial: serial, options: request.options)
+        SessionRegistry.Subscription(room: request.room, serial: context.nextSerial(), options: request.options)
     }
 
     /// Sets the deadline of a request whose subscription is now in the registry.
@@ -124,6 +126,10 @@ final class SubscribeRequests {
         guard let row = registry.row(of: request.session, in: room) else { return }
         if request.options.takesOver { return replace(row: row, with: request) }
         guard registry[room].isLive else { return registry.wait(request) }
+        if stranded.isUnserved(room), request.options.timeout == .brief, request.options.recover != nil {
+            // Other subscribers keep the room live here, but an SDK must not be told that it has caught up.
+            return departures.refuse(request, with: .noQuorum)
+        }
         if request.options.isCounted, registry[room].subscribers > 1 {
             return counts.report(room, for: request.token, options: request.options)
         }

@@ -71,6 +71,7 @@ extension ClusterConfiguration {
     package struct Drain: Sendable, Equatable {
         package var budget = Interval.seconds(30)
         package var spread = 0.4
+        package var movesAllWhenCutOff = false
 
         package init() {}
     }
@@ -383,6 +384,15 @@ extension ClusterConfiguration.Drain {
             """
             Fraction of the budget over which clients are asked to leave, so that they do not all reconnect together. \
             At least 200 are asked per second, so a node with few clients empties much sooner.
+            """
+        ),
+        .boolean(
+            "move_all_when_cut_off",
+            \.movesAllWhenCutOff,
+            """
+            A node that is cut off from the majority asks the subscribers of stored rooms to reconnect if they resume \
+            by position. `true` also disconnects those of `/ws`, Pusher and Redis. They then receive again within \
+            seconds, but lose the messages in between, which they would get late if they stayed.
             """
         ),
     ]

@@ -90,6 +90,7 @@ extension HubSettings {
             namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) }
         )
         historyLimit = configuration.limits.historyPage
+        movesAllWhenCutOff = configuration.drain.movesAllWhenCutOff
     }
 }
 

@@ -143,12 +143,15 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     override var idleCode: UInt16? { 3000 }
+    /// Every subscription to a stored room is confirmed as recoverable, whether or not the client asked for that.
+    override var resumesByPosition: Bool { true }
     override var dialect: (any SessionProtocol)? { self }
 
     func sendPing() { send(expecting: 2) { PushEncoder.appendPing(as: format, to: &$0) } }
     override func announceCapacity() { send { PushEncoder.appendDrain(as: format, to: &$0) } }
 
     override func willClose(_ disconnect: Disconnect) -> Disconnect {
+        if disconnect == farewell { occasional?.consumers?.endAllWithoutFailures() }
         if !form.framing.isWebSocket { send { PushEncoder.appendDisconnect(disconnect, as: format, to: &$0) } }
         return disconnect
     }

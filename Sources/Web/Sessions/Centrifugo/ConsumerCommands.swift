@@ -96,6 +96,9 @@ final class ConsumerCommands: CommandHandler {
         for room in redeliveries.keys.sorted() { endRedelivery(in: room, isNavigating: isNavigating) }
     }
 
+    /// The node sends the consumer away, which says nothing about its messages.
+    func endAllWithoutFailures() { redeliveries.removeAll() }
+
     /// May count the current attempt as failed, unless the node is draining. Attempts are counted when they fail and
     /// not when they begin, so that workers who share a cursor do not use them up by subscribing.
     func endRedelivery(in room: HubRoomID, isNavigating: Bool = false) {

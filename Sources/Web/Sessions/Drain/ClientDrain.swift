@@ -1,12 +1,19 @@
-/// Moves the clients of an edge off a draining node, a few at a time.
+import Primitives
+
+/// Moves the clients of an edge off a node that is draining or cut off, a few at a time.
 final class ClientDrain {
+    /// How long a stranded session waits for its replies. Those that need an owner would only be timeouts.
+    private static let strandedPatience = Interval.milliseconds(500)
+
+    private let context: EdgeContext
     private let connections: ConnectionRegistry
-    /// Sessions that a drain has asked to leave, and that still wait for replies or output.
-    private var leaving: [ClientSession] = []
+    /// Sessions that were asked to leave, and that still wait for replies or output.
+    private var leaving: [(session: ClientSession, deadline: Instant)] = []
     /// The next connection that a drain will ask to leave.
     private var nextToLeave = 0
 
-    init(connections: ConnectionRegistry) {
+    init(context: EdgeContext, connections: ConnectionRegistry) {
+        self.context = context
         self.connections = connections
     }
 
@@ -21,7 +28,7 @@ final class ClientDrain {
                 let session = connection.beginLeaving()
             {
                 asked += 1
-                leaving.append(session)
+                leaving.append((session, .distantFuture))
             }
             nextToLeave += 1
         }
@@ -29,12 +36,20 @@ final class ClientDrain {
         return asked
     }
 
-    /// Closes the leaving sessions that have received all their replies and output.
+    /// Asks a session to leave because the node is cut off from one of its stored rooms.
+    func move(stranded session: ClientSession, acceptsLoss: Bool) {
+        guard !session.phase.isLeaving, acceptsLoss || session.losesNothingByReconnecting,
+            session.connection.beginLeaving() != nil
+        else { return }
+        leaving.append((session, context.now + ClientDrain.strandedPatience))
+    }
+
+    /// Closes the leaving sessions that have received all their replies and output, or may wait no longer.
     func closeFinished() {
         guard !leaving.isEmpty else { return }
-        var waiting: [ClientSession] = []
+        var waiting: [(session: ClientSession, deadline: Instant)] = []
         swap(&waiting, &leaving)
-        waiting.removeAll { $0.leaveWhenDone() }
+        waiting.removeAll { $0.session.leaveWhenDone(isOverdue: $0.deadline <= context.now) }
         leaving = waiting + leaving
     }
 

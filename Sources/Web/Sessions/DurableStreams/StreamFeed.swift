@@ -179,6 +179,14 @@ final class StreamFeed {
         for (offset, readers) in groups { read(offset, for: readers) }
     }
 
+    /// The node is cut off from the stream. The readers' next requests may reach another node.
+    func windUpReaders() {
+        var readers = Array(parked.values)
+        for read in reads.values { readers += read.readers }
+        for waiting in queued.values { readers += waiting }
+        for reader in readers where reader.mayWait { reader.windUp() }
+    }
+
     /// The subscription was refused or cancelled. The readers continue at the next tick, and subscribe again.
     func lostSubscription() { (isSubscribed, needsRetry) = (false, true) }
 }

@@ -66,6 +66,7 @@ final class StreamFeeds {
         case .subscribed(let token, _, .success): bySession[token.session]?.wake()
         case .subscribed(let token, _, .failure): bySession[token.session]?.lostSubscription()
         case .resubscribe(let session, _): bySession[session]?.lostSubscription()
+        case .stranded(let session, _): bySession[session]?.windUpReaders()
         case .history(let token, _, let result): update(token.session) { $0.wasRead(token.command, result) }
         case .published(let token, let result): update(token.session) { $0.published(token.command, result) }
         default: break

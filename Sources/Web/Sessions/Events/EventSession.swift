@@ -133,6 +133,7 @@ final class EventSession: ClientSession, SessionProtocol {
 
     override var dialect: (any SessionProtocol)? { self }
     override var idleCode: UInt16? { nil }
+    override var resumesByPosition: Bool { true }
 
     func sendPing() { send(expecting: 8, EventEncoder.appendPing) }
 

@@ -40,7 +40,7 @@ package struct GatewayMetrics: Sendable {
     package var refusedByStatus = GatewayMetrics.zeros(HTTPStatus.refusals.map(\.rawValue))
     /// New clients that were sent to another node.
     package var redirects: UInt64 = 0
-    /// Sessions that left because of a drain, and clients that were cut off at its end.
+    /// Sessions that left because of a drain or an outage, and clients that were cut off at the end of a drain.
     package var moved: UInt64 = 0
     package var cut: UInt64 = 0
     package var messagesSent: UInt64 = 0

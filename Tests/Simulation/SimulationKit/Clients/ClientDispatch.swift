@@ -74,6 +74,8 @@ struct ClientDispatch {
             for session in sessions { (client(session) as? Visitor)?.take(events) }
         case .presenceAnswered(let token, let result): (client(token.session) as? Visitor)?.take(result)
         case .channels(let token, let result): (client(token.session) as? TableUser)?.take(result)
+        // Browsers leave through their edge. The clients without one stay, as those of `/ws` do.
+        case .stranded: break
         case .received, .keysChanged, .patternSubscribed, .patternMessage, .roster: break
         }
     }

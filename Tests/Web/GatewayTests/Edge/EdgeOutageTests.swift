@@ -1,0 +1,78 @@
+import ClientProtocol
+import Hubs
+import Primitives
+import Testing
+
+@testable import Sessions
+
+/// What becomes of clients when their node is cut off from their rooms.
+@Suite struct EdgeOutageTests {
+    private typealias Node = SessionTests.Node
+
+    private func strand(_ node: Node, slot: UInt32 = 0, acceptsLoss: Bool = false) {
+        let session = SessionID(slot: slot, generation: 1)
+        node.tell(.stranded(session, acceptsLoss: acceptsLoss), .stranded(session, acceptsLoss: acceptsLoss))
+        node.run(seconds: 2)
+    }
+
+    @Test(
+        "clients that resume by position are told to reconnect",
+        arguments: ["/connection/sse?cf_connect=%7B%22id%22%3A1%2C%22connect%22%3A%7B%7D%7D", "/sse", "/sse?room=a"]
+    )
+    func resuming(target: String) {
+        let node = Node.quiet { $0.broadcastRoom = "all" }
+        let client = EdgePeer(node, "GET \(target)")
+        strand(node)
+        client.gets("3001")
+        #expect(node.edge.metrics.moved == 1)
+    }
+
+    @Test("clients that would lose messages only leave if the setting says so", arguments: ["/ws", "/app/k"])
+    func lossy(target: String) {
+        let app = PusherApp(PusherApp.Settings(id: "1", key: "k", roomPrefix: "p:"), signer: GateSite.secrets)
+        let node = Node.quiet { ($0.broadcastRoom, $0.pusherApps) = ("all", [app]) }
+        let client = EdgePeer(node, "GET \(target)")
+        strand(client.node)
+        #expect(node.edge.metrics.activeSessions == 1)
+        strand(client.node, acceptsLoss: true)
+        #expect(node.edge.metrics.activeSessions == 0 && node.edge.metrics.moved == 1)
+    }
+
+    @Test("an SDK stays if a backend has added a stored room, which a reconnect would not restore")
+    func addedRoom() throws {
+        let client = EdgePeer(.quiet(), token: "ann")
+        try client.node.call(.subscribe, #"{"user":"ann","channel":"a"}"#)
+        strand(client.node)
+        #expect(client.node.edge.metrics.activeSessions == 1)
+    }
+
+    @Test("an SDK leaves although its publish is never answered, and is admitted again")
+    func unanswered() {
+        let client = EdgePeer(.quiet())
+        client.node.broker.isSilent = true
+        client.say("{'id':2,'publish':{'channel':'a','data':1}}")
+        strand(client.node)
+        client.gets("shutdown")
+        #expect(client.node.edge.metrics.moved == 1)
+        EdgePeer(client.node).ask("'subscribe':{'channel':'live:a'}", "'subscribe':{")
+    }
+
+    @Test("a consumer that is sent away has not failed its message")
+    func consumer() {
+        let rules = RedeliveryRules(timeout: .seconds(60), attempts: 3, deadLetterRoom: Array("dead".utf8))
+        let client = EdgePeer(.quiet { $0.namespaces[0].redelivery = rules }, token: "ann")
+        client.ask("'subscribe':{'channel':'a','ack':{'cursor':'c'}}", "'subscribe':{")
+        client.node.tell(.publications(SessionID(slot: 0, generation: 1), 0, [client.node.message("1", at: 1)]))
+        strand(client.node)
+        #expect(client.node.edge.metrics.moved == 1 && client.node.broker.failures.isEmpty)
+    }
+
+    @Test("a live read of a durable stream ends", arguments: ["sse", "long-poll"])
+    func liveRead(mode: String) throws {
+        let reader = EdgePeer(.quiet(), "GET /streams/a?live=\(mode)")
+        #expect(reader.node.edge.streams.readers.count == 1)
+        let slot = try #require(reader.node.broker.rooms.first?.live.first)
+        strand(reader.node, slot: slot)
+        #expect(reader.node.edge.streams.readers.isEmpty)
+    }
+}
