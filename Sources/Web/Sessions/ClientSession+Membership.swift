@@ -122,12 +122,11 @@ extension ClientSession {
     final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
 
     /// True if the client would continue in all its stored rooms. A reconnect does not restore a room that a backend
-    /// has added.
+    /// has added, which is the kind of server-side room that has a grant.
     final var losesNothingByReconnecting: Bool {
         guard resumesByPosition else { return false }
-        let restored = edge.policy.serverRooms(of: identity)
         return !memberships.contains {
-            $0.isServerSide && !restored.contains($0.name) && edge.broker.policy(for: $0.name).deliveryClass.isLogged
+            $0.isServerSide && $0.hasToken && edge.broker.policy(for: $0.name).deliveryClass.isLogged
         }
     }
 

@@ -42,7 +42,7 @@ final class RESPConnection: ByteStreamHandler {
     /// The number of command handlers on the stack. If a handler gets its answer while it runs, `run` finishes the
     /// command.
     private var handlersRunning = 0
-    /// True once this client has been asked to leave. No more commands are accepted, except those of an open transaction.
+    /// True once this client is asked to leave. No more commands are accepted, except those of an open transaction.
     private(set) var isLeaving = false
 
     init(
