@@ -121,6 +121,15 @@ extension ClientSession {
 
     final func row(of name: RoomName) -> Int? { memberships.firstIndex { $0.name == name } }
 
+    /// True if the client would continue in all its stored rooms. A reconnect does not restore a room that a backend
+    /// has added, which is the kind of server-side room that has a grant.
+    final var losesNothingByReconnecting: Bool {
+        guard resumesByPosition else { return false }
+        return !memberships.contains {
+            $0.isServerSide && $0.hasToken && edge.broker.policy(for: $0.name).deliveryClass.isLogged
+        }
+    }
+
     /// Applies a subscription token, or the result of the subscribe hook.
     final func admit(_ membership: inout Membership, by grant: RoomGrant?) {
         guard let grant else { return }
