@@ -268,8 +268,8 @@ package final class Hub {
 
     package func closeSession(_ session: SessionID) { departures.close(session) }
 
-    /// Subscriptions that begin during an `Outage` never lead to `.stranded`.
-    package func noteOutage(isOn: Bool) { stranded.noteOutage(isOn: isOn) }
+    /// The next `Outage` may lead to `.stranded` for all subscriptions again.
+    package func endOutage() { stranded.endOutage() }
 
     package var sessionCount: Int { registry.openSessions }
     package var roomCount: Int { registry.roomCount }

@@ -255,6 +255,7 @@ struct Swarm {
         settings.comparisonInterval = .seconds(2)
         settings.scrubInterval = .seconds(5)
         settings.degradedAfter = .milliseconds(500)
+        (settings.outage.delay, settings.outage.calm) = (.milliseconds(200), .seconds(1))
         settings.hub.requestTimeout = .milliseconds(random.pick([500, 2000]))
         settings.cursorFlush = .milliseconds(random.pick([50, 300]))
         // Housekeeping writes an entry per partition. If it ran too often, many partitions on a slow disk would never

@@ -54,8 +54,10 @@ final class StatusReporter {
     }
 
     private func updateOutage() {
+        let hadBeenDue = outage.hasBeenDue
         outage.note(standing, at: context.now, context.settings.outage)
-        context.hub.noteOutage(isOn: outage.isOn)
+        if outage.hasBeenDue, !hadBeenDue { context.outbox.events.append(.clientsStranded) }
+        if !outage.isOn { context.hub.endOutage() }
         let current: Set<PartitionID> = outage.isDue ? context.relays.unservedRoomPartitions : []
         guard current != unserved else { return }
         let change = HubMessage.outage(lost: current.subtracting(unserved), found: unserved.subtracting(current))

@@ -174,6 +174,8 @@ package enum BrokerEvent: Sendable {
     case peerRecovered(NodeID)
     case degraded(PartitionID)
     case restored(PartitionID)
+    /// The node has been cut off for so long that it asks subscribers to reconnect. Comes once per `Outage`.
+    case clientsStranded
     case placementApplied(version: UInt64, partitions: Int)
     case snapshotInstalled(GroupID, index: LogIndex)
     case replicaFaulty(GroupID)
@@ -212,7 +214,7 @@ package enum BrokerEvent: Sendable {
     /// True if each shard notices the same thing, so that the node should report it from one of them only.
     package var isSeenByAllShards: Bool {
         switch self {
-        case .peerSuspected, .peerRecovered, .placementApplied, .recovered: true
+        case .peerSuspected, .peerRecovered, .placementApplied, .recovered, .clientsStranded: true
         default: false
         }
     }

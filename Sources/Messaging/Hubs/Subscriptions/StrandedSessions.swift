@@ -2,7 +2,7 @@ import Primitives
 
 /// Finds the sessions that an `Outage` has left in a stored room without an owner.
 ///
-/// Only subscriptions from before the outage count, so a client that no other node has taken is not sent away again.
+/// Only subscriptions from before the first request count, so a client that no other node has taken is not sent away again.
 final class StrandedSessions {
     /// A search takes this many ticks, so that the clients do not all reconnect at once.
     private static let ticksPerSearch = 100
@@ -11,7 +11,7 @@ final class StrandedSessions {
     private let registry: SessionRegistry
     private let router: RequestRouter
     private var unserved: Set<PartitionID> = []
-    /// Subscriptions with later serial numbers were made during the outage. Nil if there is no outage.
+    /// Subscriptions with later serial numbers were made after the first request. Nil until then.
     private var outageSerial: UInt32?
     /// The slots that existed when the search began.
     private var slotCount = 0
@@ -24,13 +24,12 @@ final class StrandedSessions {
         self.router = router
     }
 
-    func noteOutage(isOn: Bool) {
-        if !isOn { outageSerial = nil } else if outageSerial == nil { outageSerial = context.nextSerial() }
-    }
+    func endOutage() { outageSerial = nil }
 
     func note(lost: Set<PartitionID>, found: Set<PartitionID>) {
         unserved = unserved.subtracting(found).union(lost)
         guard !lost.isEmpty else { return }
+        outageSerial = outageSerial ?? context.nextSerial()
         // A search that is under way goes on from where it is, so that it reaches every slot.
         (slotsLeft, slotCount) = (registry.slotCount, registry.slotCount)
     }

@@ -46,6 +46,10 @@ struct BrokerJournal: Sendable {
         case .restored(let partition):
             events.append(kind: "quorum", "\(partition) has an owner again")
             logger.debug("restored", metadata: ["partition": "\(partition)"])
+        case .clientsStranded:
+            let text = "\(name) is cut off, and asks the subscribers of rooms that it cannot serve to reconnect"
+            events.append(kind: "node", text)
+            logger.warning("\(text)")
         case .placementApplied(let version, let partitions):
             events.append(kind: "placement", "version \(version), \(partitions) partitions")
             logger.info("placement", metadata: ["epoch": "\(version)", "partitions": "\(partitions)"])

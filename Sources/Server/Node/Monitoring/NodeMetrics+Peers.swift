@@ -55,7 +55,7 @@ extension NodeMetrics {
                     ("unknown_outcome", $0.sum(\.unknownOutcomes)), ("drain", $0.sum(\.cut)),
                 ]
             },
-            .counter("resp_clients_moved_total", "Idle connections that a drain closed.", sum: \.moved),
+            .counter("resp_clients_moved_total", "Idle connections closed by a drain or an outage.", sum: \.moved),
             .counter("resp_bytes_in_total", "Bytes read from Redis clients.", sum: \.bytesIn),
             .counter("resp_bytes_out_total", "Bytes written to Redis clients.", sum: \.bytesOut),
         ]

@@ -183,7 +183,7 @@ package enum NodeMetrics {
                 by: "reason"
             ) { shards in ClientRefusal.allCases.map { reason in ("\(reason)", shards.sum { $0.refused(reason) }) } },
             .counter("redirects_total", "New clients asked to reconnect to a less loaded node.", sum: \.redirects),
-            .counter("clients_moved_total", "Sessions that a drain asked to reconnect elsewhere.", sum: \.moved),
+            .counter("clients_moved_total", "Sessions that a drain or an outage asked to reconnect.", sum: \.moved),
             .counter("clients_cut_total", "Clients cut off at the end of a drain's budget.", sum: \.cut),
             .counter("messages_sent_total", "Messages queued to client connections.", sum: \.messagesSent),
             .counter("messages_received_total", "Messages received from clients.", sum: \.messagesReceived),

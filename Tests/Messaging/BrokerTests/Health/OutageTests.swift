@@ -21,7 +21,7 @@ import Testing
         return client
     }
 
-    @Test("a node that stays cut off asks those who were in its stored rooms before, and nobody else")
+    @Test("a node that stays cut off asks those who are in its stored rooms by then, and nobody else")
     func asks() throws {
         let cluster = try readyCluster()
         let stored = subscriber(of: "news", in: cluster)
@@ -35,7 +35,7 @@ import Testing
         #expect(stored.strandings == 0, "balancers need time to notice")
         cluster.run(milliseconds: 5000)
         MiniClient.deliver(cluster, clients)
-        #expect(clients.map { $0.strandings > 0 } == [true, false, false, false])
+        #expect(clients.map { $0.strandings > 0 } == [true, false, false, true])
     }
 
     @Test("a client that comes back is refused for now, keeps its best-effort rooms, and stays while the node flaps")
@@ -100,7 +100,6 @@ import Testing
             let room = number % 2 == 0 ? scene.room : served
             hub.subscribe(token, room: room, options: SubscribeOptions(timeout: .endless))
         }
-        hub.noteOutage(isOn: true)
         hub.receive(.outage(lost: [lost], found: []))
         hub.tick()
         #expect(hub.directives.count < 20)

@@ -40,6 +40,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case sessionResumed = "browser's session resumed without a gap"
     case sessionPaused = "slow browser caught up from the log"
     case sessionMoved = "browser went to another node because its own was drained"
+    case sessionStranded = "subscriber of a node that is cut off asked to reconnect"
     case redisClientMoved = "idle Redis client disconnected because its node was drained"
     case pipelineAnswered = "pipeline answered in order"
     case slowCommand = "command ran off the event loop"

@@ -75,7 +75,7 @@ struct ClientDispatch {
         case .presenceAnswered(let token, let result): (client(token.session) as? Visitor)?.take(result)
         case .channels(let token, let result): (client(token.session) as? TableUser)?.take(result)
         // Browsers leave through their edge. The clients without one stay, as those of `/ws` do.
-        case .stranded: break
+        case .stranded: node.cluster.sometimes.note(.sessionStranded)
         case .received, .keysChanged, .patternSubscribed, .patternMessage, .roster: break
         }
     }

@@ -400,7 +400,7 @@ extension SimulatedCluster {
         case .endsMayBeMissing(let partitions): reportedLosses.formUnion(partitions)
         case .lostOwnership, .controlLeader, .peerSuspected, .peerRecovered, .degraded, .restored, .joinRefused,
             .recovered, .replicaRemains, .partitionHot, .partitionCool, .loadUneven, .loadEven,
-            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed:
+            .leadershipMoved, .clockWrong, .clockRight, .scheduleBlocked, .scriptFlushed, .clientsStranded:
             break
         }
     }

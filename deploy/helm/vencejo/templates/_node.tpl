@@ -58,7 +58,7 @@ spec:
         terminationGracePeriodSeconds: 15
       readinessProbe:
         httpGet: {path: /health/ready, port: admin, scheme: {{ $scheme }}}
-        periodSeconds: 2
+        periodSeconds: 1
         timeoutSeconds: 2
 {{- end }}
 
