@@ -61,6 +61,9 @@ final class ShardRuntime: @unchecked Sendable {
     /// Appends in progress. They are kept so that they can be retried after the disk was full.
     private var appends = AppendQueue<Append>()
     private var retryAt = Instant.zero
+    /// Reads that found no descriptor or memory. The broker still waits for them, so its own limits bound their number.
+    private var starvedReads: [StorageRequest] = []
+    private var rereadAt = Instant.zero
     private let syncPolicy: SyncPolicy
     private let keySyncPolicy: SyncPolicy
     /// A write that takes longer than an election timeout counts as slow: the owners here cannot work meanwhile.
@@ -78,7 +81,7 @@ final class ShardRuntime: @unchecked Sendable {
     private var box = Outbox()
     private var outgoing: ShardInboxes.Batch
 
-    /// The time between two attempts to write to a full disk.
+    /// The time between two attempts to write to a full disk, or to read without a descriptor.
     private static let retryInterval = Interval.milliseconds(200)
 
     /// Can be called on any thread. Everything else happens on the loop, beginning with `start`.
@@ -132,6 +135,7 @@ final class ShardRuntime: @unchecked Sendable {
         }
         if shard.index == 0 { node.records.tick(now, self) }
         forwarders?.tick()
+        retryReads(now)
         shard.postponeTick(for: idlePause)
         shard.setNeeds(.step)
     }
@@ -309,11 +313,11 @@ final class ShardRuntime: @unchecked Sendable {
             if appends.add(ticket, append, at: MonotonicClock.now()) { submit(ticket, append) }
         case .read(let token, let group, let from, let upTo, let maxBytes):
             writer.read(group: group, from: from, upTo: upTo, maxBytes: maxBytes) { [self] result in
-                post(.entriesRead(token: token, try? result.get()))
+                finishRead(request, token: token, result)
             }
         case .readEach(let token, let group, let entries, let maxBytes):
             writer.read(group: group, each: entries, maxBytes: maxBytes) { [self] result in
-                post(.entriesRead(token: token, try? result.get()))
+                finishRead(request, token: token, result)
             }
         case .saveSnapshot(let group, let descriptor, let state): save(state, of: group, descriptor)
         case .encodeState(let group, let index, let state):
@@ -371,6 +375,24 @@ final class ShardRuntime: @unchecked Sendable {
             release(state)
             post(.snapshotSaved(group, descriptor.index, bytes: try? result.map { bytes.withLock { $0 } }.get()))
         }
+    }
+
+    /// The broker takes a failed read for a damaged replica, but a shortage says nothing about the disk. Can be called
+    /// on any thread.
+    private func finishRead(_ request: StorageRequest, token: UInt64, _ result: Result<[Entry], StorageError>) {
+        if case .failure(.disk(let error)) = result, [EMFILE, ENFILE, ENOMEM].contains(error.code) {
+            post(.call { $0.starvedReads.append(request) })
+        } else {
+            post(.entriesRead(token: token, try? result.get()))
+        }
+    }
+
+    private func retryReads(_ now: Instant) {
+        guard !starvedReads.isEmpty, now >= rereadAt else { return }
+        rereadAt = now + ShardRuntime.retryInterval
+        // Their results arrive through the inbox.
+        for request in starvedReads { store(request) }
+        starvedReads = []
     }
 
     /// Frees a copy of the state that another thread has finished reading. Once it is gone, the shard writes in place

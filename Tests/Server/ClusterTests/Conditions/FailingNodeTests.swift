@@ -63,6 +63,49 @@ extension RealProcesses {
             }
         }
 
+        @Test("a read of the log waits for a descriptor, instead of failing as if the disk were damaged")
+        func starvedRead() async throws {
+            var options = standalone()
+            options.environment = ["VENCEJO_LOG_WAL_FILE_SIZE": "1MiB", "VENCEJO_LOG_TAIL_RING_BYTES": "64KiB"]
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                let message = #"{"channel":"lobby","data":"\#(String(repeating: "x", count: 30_000))"}"#
+                // Enough to move the first message from memory to a segment.
+                for _ in 0..<150 { _ = try await cluster.post(0, "/api/publish", message) }
+                let socket = try RawSocket(port: cluster.nodes[0].gateway, readTimeout: 60)
+                // Connections are accepted in order, so the node then has the first one.
+                _ = try await cluster.post(0, "/api/publish", message)
+                let pid = try #require(cluster.child(0)).pid
+                let limit = ["prlimit", "--pid", "\(pid)"]
+                let starved = try await Executable.run("/usr/bin/env", limit + ["--nofile=3:"])
+                try #require(starved.exit == .code(0))
+                let query = #"{"channel":"lobby","limit":1}"#
+                let head = "POST /api/history HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n"
+                _ = socket.send("\(head)Content-Length: \(query.utf8.count)\r\n\r\n\(query)")
+                try await Task.sleep(for: .milliseconds(500))
+                _ = try await Executable.run("/usr/bin/env", limit + ["--nofile=1024:"])
+                let answer = String(decoding: socket.receiveExactly(12), as: UTF8.self)
+                #expect(answer == "HTTP/1.1 200")
+            }
+        }
+
+        @Test("a node notices that most of its requests go unanswered, and that they are answered again")
+        func unanswered() async throws {
+            try await ProcessCluster.run { cluster in
+                try await cluster.startAndAwaitReady()
+                for index in 1...2 { await cluster.kill(index) }
+                let isFailing = try await eventually {
+                    _ = try? await cluster.post(0, "/api/publish", #"{"channel":"lobby","data":1}"#)
+                    return cluster.log(0).contains { $0.contains("most requests go unanswered") }
+                }
+                try #require(isFailing)
+                for index in 1...2 { try cluster.start(index) }
+                let isWell = try await eventually { cluster.log(0).contains { $0.contains("are answered again") } }
+                #expect(isWell)
+                try await cluster.awaitReady()
+            }
+        }
+
         @Test("a node that refuses the backend's key says so, stays ready, and does not fail status")
         func wrongKey() async throws {
             var options = standalone()
