@@ -107,7 +107,8 @@ final class StreamFeed {
             return finish(read, with: .success(later), after: TextBoundary(after: history.publications))
         }
         guard case .after(_, let offset) = read.offset, let status = history.stream,
-            StreamCharset(status.options) != nil, history.first <= offset, offset < history.offset
+            StreamCharset(status.options) != nil, history.first <= offset,
+            offset < history.offset || offset == status.end
         else { return finish(read, with: result) }
         if let known, known.offset == read.offset { return finish(read, with: result, after: known.boundary) }
         let (token, end) = (nextToken(), Position(epoch: history.epoch, offset: offset + 1))

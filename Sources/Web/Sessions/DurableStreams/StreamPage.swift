@@ -115,6 +115,12 @@ final class StreamPage {
 
     var count: Int { ends.count }
 
+    /// The stream was closed inside a character, whose first bytes were withheld when their message was read.
+    private var endsInCharacter: Bool { count == 0 && range.isFinal && !boundary.unfinished.isEmpty }
+
+    /// What a live reader gets instead of messages. Other reads at the end stay empty, so that their clients stop.
+    var remainder: [UInt8]? { charset == .utf8 && endsInCharacter ? boundary.unfinished : nil }
+
     /// This page and the following ones: all of them, unless this page suggests that they exceed `catchUpBytes`.
     var catchUpRange: StreamRange {
         let messages = StreamPage.catchUpBytes * UInt64(count + 1) / UInt64(body.count + 1)
@@ -135,7 +141,7 @@ final class StreamPage {
 
     /// Appends the page's messages, if it has any, and the control event.
     func appendEvents(cursor: UInt64, to out: inout [UInt8]) {
-        if count > 0 { out += dataEvent }
+        if count > 0 || endsInCharacter && charset != .latin1 { out += dataEvent }
         out += "event: control\ndata:{\"streamNextOffset\":\"\(nextText)\"".utf8
         out += (range.isFinal ? #","streamClosed":true"# : #","streamCursor":"\#(cursor)""#).utf8
         if range.isUpToDate { out += #","upToDate":true"#.utf8 }
@@ -150,7 +156,7 @@ final class StreamPage {
     private var eventText: [UInt8] {
         guard let charset else { return needsBase64 ? Base64.standard.encode(body) : body }
         switch charset {
-        case .utf8: return body
+        case .utf8: return remainder ?? body
         case .latin1: return body.flatMap { (byte: UInt8) -> [UInt8] in Array(Unicode.Scalar(byte).utf8) }
         case .unknown:
             let text: [UInt8] = boundary.unfinished + body

@@ -146,7 +146,8 @@ final class StreamReader: HeldRequest, ListedClient {
         var headers = headers(of: range)
         if range.isUpToDate { headers.append(("Stream-Up-To-Date", "true")) }
         if query.isLive, !range.isFinal { headers.append(("Stream-Cursor", String(cursor))) }
-        if query.isLive, page.count == 0, range.isUpToDate {
+        let remainder = query.isLive ? page.remainder : nil
+        if query.isLive, page.count == 0, range.isUpToDate, remainder == nil {
             return request.respond(.noContent, headers: headers + [StreamProtocol.noStore])
         }
         headers.append(("Cache-Control", cacheControl(of: page)))
@@ -160,9 +161,10 @@ final class StreamReader: HeldRequest, ListedClient {
             startParts(headers + [("Content-Type", type)])
             return sendPart(page)
         }
-        if page.body.isEmpty { headers.append(("Content-Type", type)) }
+        let body = remainder ?? page.body
+        if body.isEmpty { headers.append(("Content-Type", type)) }
         recordSending(page.count, of: page)
-        request.respond(.ok, headers: headers, type: type, body: page.body)
+        request.respond(.ok, headers: headers, type: type, body: body)
     }
 
     private func recordSending(_ count: Int, of page: StreamPage) {

@@ -75,6 +75,21 @@ import Testing
         #expect(responseText("offset=-1", at: makeNode("text/plain", with: start)) == "a\u{FFFD}")
     }
 
+    @Test("a live reader at the end gets the withheld bytes when the stream is closed inside a character")
+    func closedLater() {
+        for type in [declared, "text/plain"] {
+            let node = makeNode(type, with: [chunks[0]])
+            let reader = EdgePeer(node, "GET /streams/a?live=sse")
+            #expect(eventText(of: reader) == "a")
+            node.broker.streams[room]?.end = 1
+            node.run(seconds: 21)
+            #expect(eventText(of: reader) == "\u{FFFD}", "\(type)")
+        }
+        let closed = makeNode(declared, with: [chunks[0]], end: 1)
+        #expect(responseText("\(after(1))&live=long-poll", at: closed) == "\u{FFFD}")
+        #expect(responseText(after(1), at: closed) == "")
+    }
+
     @Test("a page omits the rest of a character whose beginning has expired")
     func retention() throws {
         let body = MessageBody(payload: chunks[4][...]).encoded()
