@@ -139,7 +139,7 @@ struct NodeStorage: Sendable {
         addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
         let path = NodeDirectory.absolute(setup.own.dataDirectory)
         if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster,
-            let cluster = record.cluster, cluster != wanted
+            let cluster = record.cluster ?? NodeStorage.cluster(in: recovery), cluster != wanted
         {
             throw NodeError.otherCluster(path, cluster: "\(cluster)", wanted: "\(wanted)")
         }
@@ -171,6 +171,12 @@ struct NodeStorage: Sendable {
         directory = NodeDirectory(verdict, path: setup.own.dataDirectory, writer, logger)
         heldLog = HeldLog(hold, setup.configuration, writer, setup.logger)
         watermarks = NodeWatermarks(start, directory: path, writer, logger)
+    }
+
+    /// The cluster that the control group's snapshot names. A restored directory has no record before its first start.
+    private static func cluster(in recovery: Recovery) -> ClusterID? {
+        guard let stored = recovery.replicas.first(where: { $0.group == .control })?.replica else { return nil }
+        return (try? ReplicaReader(.control, stored, base: Membership(voters: [])))?.control.cluster
     }
 
     /// Logs at most one line a minute, because a flush is retried every second.

@@ -23,6 +23,18 @@ import Testing
         #expect(try files(scene) == [])
     }
 
+    @Test func `a restored directory is refused for the id of another cluster, and stays as it was`() throws {
+        let scene = try NodeScene()
+        let identity = try BackupSample.restore([BackupSample(1)], in: scene.directory).report.identity
+        var configuration = try scene.configuration(pinned)
+        configuration.nodes[0].id = "new"
+        configuration.nodes[0].dataDirectory = scene.directory.path + "/data"
+        let (setup, before) = (try scene.setup(with: configuration), try files(scene))
+        let failure = BackupSample.failure { try NodeStorage.open(setup) { _ in } }
+        #expect(failure.contains("belongs to cluster \(identity), and cluster.id says"))
+        #expect(try files(scene) == before)
+    }
+
     @Test(arguments: ["identity", "incarnation", "members", "records", "starts"])
     func `a directory that is refused gets no further log files`(damaged: String) async throws {
         let scene = try NodeScene()
