@@ -1,4 +1,5 @@
 import Glibc
+import Node
 
 /// Where a data directory is or will be, and how to make it writable.
 struct DataPlace {
@@ -40,8 +41,7 @@ struct DataPlace {
         case EROFS: return "Look for disk errors in `dmesg`, repair the file system, and mount it writable"
         case EDQUOT: return "Raise the disk quota of \(ServiceAccount.currentUser)"
         case ENOSPC:
-            var space = statvfs()
-            let lacksInodes = statvfs(existing, &space) == 0 && space.f_files > 0 && space.f_favail == 0
+            let lacksInodes = DiskSpace.read(existing)?.freeInodes?.count == 0
             return lacksInodes ? DataPlace.inodesFix : "Free up space, or enlarge the disk"
         case EACCES:
             // A node that root has run leaves files, and parents of its directory, that are closed to others.

@@ -33,7 +33,7 @@ enum DiskChecks {
         } else if let path = forbiddenFile(in: dataDirectory) {
             location = check(.failed, "cannot write to \(path)", fix: place.fix(for: EACCES))
         }
-        return [location, space(file, configuration.log.minFreeDisk), measureSyncs(file)]
+        return [location, space(directory, configuration.log.minFreeDisk), measureSyncs(file)]
     }
 
     private static func missingVolume(_ place: DataPlace) -> Finding? {
@@ -104,15 +104,13 @@ enum DiskChecks {
         return syncs(times)
     }
 
-    private static func space(_ file: Int32, _ minimum: Int) -> Finding {
+    private static func space(_ directory: String, _ minimum: Int) -> Finding {
         let check = Check("disk", "space")
-        var space = statvfs()
-        guard fstatvfs(file, &space) == 0 else { return check(.unchecked, "\(ProbeError())") }
-        // File systems without a fixed number of inodes report none.
-        if space.f_files > 0, space.f_favail < 1000 {
-            return check(.failed, "only \(space.f_favail) inodes are free", fix: DataPlace.inodesFix)
+        guard let space = DiskSpace.read(directory) else { return check(.unchecked, "\(ProbeError())") }
+        if let inodes = space.freeInodes?.count, inodes < 1000 {
+            return check(.failed, "only \(inodes) inodes are free", fix: DataPlace.inodesFix)
         }
-        let free = Int(clamping: space.f_bavail &* space.f_frsize)
+        let free = Int(clamping: space.freeBytes)
         return check(
             free <= minimum ? .failed : free < minimum + 1 << 30 ? .warning : .ok,
             "\(SizeText.short(free)) free; log.min_free_disk is \(SizeText.short(minimum))",

@@ -2,13 +2,13 @@ import Glibc
 
 /// What is left on the file systems of a data directory. Its folder `groups` may be on one of its own, so each figure
 /// is the lower one of the two.
-struct DiskSpace: Sendable {
+package struct DiskSpace: Sendable {
     /// The folder with the fewest free bytes.
     var path: String
-    var freeBytes: UInt64
+    package var freeBytes: UInt64
     var totalBytes: UInt64
     /// Nil if the file systems have no fixed number of inodes.
-    var freeInodes: (count: Int, path: String)?
+    package var freeInodes: (count: Int, path: String)?
 
     /// Returns nil if no file system answers.
     static func measure(_ directory: String, _ read: (String) -> DiskSpace? = DiskSpace.read) -> DiskSpace? {
@@ -18,7 +18,8 @@ struct DiskSpace: Sendable {
         return space
     }
 
-    static func read(_ path: String) -> DiskSpace? {
+    /// Returns nil, and sets `errno`, if the file system does not answer.
+    package static func read(_ path: String) -> DiskSpace? {
         var figures = statvfs()
         guard statvfs(path, &figures) == 0 else { return nil }
         var space = DiskSpace(
