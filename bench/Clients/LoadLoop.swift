@@ -19,6 +19,8 @@ final class LoadLoop {
     var onMessage: (Connection, UnsafeRawBufferPointer) -> Void = { _, _ in }
     /// Called when a connection has become usable.
     var onReady: (Connection) -> Void = { _ in }
+    /// Called with the reply to the connect command, before `onReady`.
+    var onConnectReply: ((Connection, UnsafeRawBufferPointer) -> Void)?
     /// Called when the server has closed a connection or violated the protocol.
     var onClose: (Connection) -> Void = { _ in }
     /// Replaces the immediate `pong` to a ping of Centrifugo's protocol.
@@ -265,7 +267,8 @@ final class LoadLoop {
         }
     }
 
-    private func fail(_ connection: Connection) {
+    /// Closes a connection, and calls `onClose`.
+    func fail(_ connection: Connection) {
         close(connection)
         onClose(connection)
     }
@@ -311,6 +314,7 @@ final class LoadLoop {
                 fail(connection)
                 return
             }
+            onConnectReply?(connection, payload)
             becomeReady(connection)
         }
     }

@@ -17,6 +17,8 @@ struct LoadLayout {
     var isPinned = false
     /// The number of messages that a publisher sends at the same time.
     var burst: UInt64 = 1
+    /// The loopback port of a balancer that all clients connect to. `FailoverLoad.gather` brings them to their nodes.
+    var balancerPort: UInt16?
 
     /// One publisher and one subscriber for each room, on neighbouring nodes.
     static func spread(_ rooms: [String], over nodes: Int) -> Self {
@@ -53,6 +55,11 @@ final class FailoverLoad {
     var reconnects = 0
     var publishCount: Int { publishes.count }
     private var isPublishing = false
+    /// Behind a balancer, by tag: each client's latest connection, whether that leads to the client's node in the
+    /// layout, and the last byte of its address.
+    private var arrivals: [Int: (connection: Connection, isHome: Bool)] = [:]
+    private var sources: [Int: UInt8] = [:]
+    private var isGathering = false
 
     /// The maximum number of unanswered publishes on a connection. Below the server's default limit of 64.
     static let window = 48
@@ -111,6 +118,15 @@ final class FailoverLoad {
                 subscribers[connection.tag].isReady(loop, connection)
             }
         }
+        if layout.balancerPort != nil {
+            loop.onConnectReply = { [unowned self] connection, reply in
+                let tag = connection.tag
+                let client = tag >= 0 ? layout.subscribers[tag] : layout.publishers[-tag - 1]
+                // The nodes are named n1, n2 and so on.
+                let node = Scan.number(after: "\"node\":\"n", in: reply)
+                arrivals[tag] = (connection: connection, isHome: node == UInt64(client.node + 1))
+            }
+        }
         loop.onClose = { [unowned self] connection in
             reconnects += 1
             if connection.tag >= 0 {
@@ -138,6 +154,27 @@ final class FailoverLoad {
         }
         isPublishing = true
         reconnects = 0
+    }
+
+    /// Reconnects clients until the balancer has sent each to its node in the layout.
+    func gather() throws {
+        isGathering = true
+        defer { isGathering = false }
+        var missing = 0
+        run(seconds: 30) {
+            missing = publishers.count + subscribers.count
+            for (tag, arrival) in arrivals where arrival.connection.state == .ready {
+                if arrival.isHome {
+                    missing -= 1
+                } else {
+                    // nginx chooses by the client's address.
+                    sources[tag] = UInt8.random(in: 2...254)
+                    loop.fail(arrival.connection)
+                }
+            }
+            return missing == 0
+        }
+        guard missing == 0 else { throw BenchError("the balancer did not send \(missing) clients to their nodes") }
     }
 
     /// Returns true if every publisher has had an acknowledgement since `time`.
@@ -217,6 +254,11 @@ final class FailoverLoad {
     }
 
     func open(_ node: Int, tag: Int) -> Connection? {
+        if let port = layout.balancerPort {
+            // HAProxy chooses in turn, so clients that always come in one order could miss their nodes forever.
+            if isGathering, Bool.random() { return nil }
+            return try? loop.openWebSocket(port: port, tag: tag, source: sources[tag] ?? 1)
+        }
         let place = cluster.file.nodes[node]
         return try? loop.openWebSocket(host: place.host, port: place.gatewayPort, tag: tag)
     }

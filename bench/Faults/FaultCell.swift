@@ -15,6 +15,10 @@ enum FaultCell: String, CaseIterable, Sendable {
     case drain
     case leave
     case join
+    case link
+    case lossy
+    case mtu
+    case cutOff = "cut-off"
 
     static let names = allCases.map(\.rawValue).joined(separator: ", ")
 
@@ -35,6 +39,10 @@ enum FaultCell: String, CaseIterable, Sendable {
         case .drain: "drained, and back after 2 s"
         case .leave: "leaves, and a fresh node comes"
         case .join: "one more node joins"
+        case .link: "one blocked link 16 s"
+        case .lossy: "lossy node (20 %) 16 s"
+        case .mtu: "MTU black hole 16 s"
+        case .cutOff: "cut-off node 16 s"
         }
     }
 
@@ -45,6 +53,7 @@ enum FaultCell: String, CaseIterable, Sendable {
         case .blackhole, .split: 6
         case .sendOnly, .receiveOnly, .pair, .slowDisk, .fullDisk: 8
         case .stop, .flap, .loss: 10
+        case .link, .lossy, .mtu, .cutOff: 16
         case .rolling, .leave, .join: 0
         }
     }
@@ -54,6 +63,7 @@ enum FaultCell: String, CaseIterable, Sendable {
         switch self {
         case .kill: 1000
         case .blackhole: 1500
+        case .loss, .lossy: 600
         case .rolling, .drain: 200
         default: nil
         }
@@ -65,13 +75,17 @@ enum FaultCell: String, CaseIterable, Sendable {
     /// True if the victim redirects its clients. They connect to the next node and stay there.
     var movesClients: Bool { self == .drain || self == .leave }
 
+    /// True if the clients connect through a balancer, and those of the victim are measured, too.
+    var isBalanced: Bool { [.link, .lossy, .mtu, .cutOff].contains(self) }
+
     var needsDisks: Bool { self == .slowDisk || self == .fullDisk }
 
     /// Why this fault cannot be tested on this machine. Nil if it can.
     var isMissing: String? {
         switch self {
         case .kill, .stop, .flap, .rolling, .drain, .leave, .join, .fullDisk: nil
-        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss: FaultNetwork.dropIsMissing
+        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss, .link, .lossy, .mtu, .cutOff:
+            FaultNetwork.dropIsMissing
         case .slowDisk: FaultDisks.slownessIsMissing
         }
     }
@@ -80,7 +94,7 @@ enum FaultCell: String, CaseIterable, Sendable {
     func side(of victim: Int, nodes: Int) -> [Int] {
         switch self {
         case .split: (0..<max(1, (nodes - 1) / 2)).map { (victim + $0) % nodes }
-        case .pair: [victim, (victim + 1) % nodes]
+        case .pair, .link: [victim, (victim + 1) % nodes]
         default: [victim]
         }
     }
@@ -90,12 +104,13 @@ enum FaultCell: String, CaseIterable, Sendable {
         let side = side(of: victim, nodes: nodes)
         let others = (0..<nodes).filter { $0 != victim }
         switch self {
-        case .blackhole: return FaultNetwork.cut([victim], from: others)
+        case .blackhole, .cutOff: return FaultNetwork.cut([victim], from: others)
         case .sendOnly: return others.map { FaultNetwork.Drop(from: $0, to: victim) }
         case .receiveOnly: return others.map { FaultNetwork.Drop(from: victim, to: $0) }
-        case .pair: return FaultNetwork.cut([side[0]], from: [side[1]])
+        case .pair, .link: return FaultNetwork.cut([side[0]], from: [side[1]])
         case .split: return FaultNetwork.cut(side, from: (0..<nodes).filter { !side.contains($0) })
-        case .loss: return FaultNetwork.cut([victim], from: others, percent: 20)
+        case .loss, .lossy: return FaultNetwork.cut([victim], from: others, percent: 20)
+        case .mtu: return FaultNetwork.cut([victim], from: others, above: 1400)
         case .kill, .stop, .flap, .slowDisk, .fullDisk, .rolling, .drain, .leave, .join: return []
         }
     }

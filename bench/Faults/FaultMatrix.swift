@@ -20,6 +20,7 @@ final class FaultMatrix {
     struct Outcome {
         var cell: FaultCell
         var role: FaultVictim
+        var balancer: FaultBalancer?
         /// Why it was not run, or did not finish.
         var reason: String?
         var rounds: [FaultRound.Result] = []
@@ -34,6 +35,10 @@ final class FaultMatrix {
         var latencies: [(before: LatencySummary, during: LatencySummary)?] = []
         /// The same for all rounds together.
         var latency: (before: LatencySummary, during: LatencySummary)?
+
+        /// The values of the options that select this case.
+        var names: [String] { [cell.rawValue, role.rawValue] + (balancer.map { [$0.rawValue] } ?? []) }
+        var target: String { balancer.map { "\(role.title), behind \($0.title)" } ?? role.title }
     }
 
     /// The comparison of the nodes' logs after all nodes have stopped.
@@ -50,29 +55,37 @@ final class FaultMatrix {
         self.size = size
     }
 
-    func run(_ cells: [FaultCell], _ victims: [FaultVictim]) -> [Outcome] {
+    /// Returns the cases to run. A cell with a balancer hits only the first kind of victim, once for each balancer.
+    static func plan(_ cells: [FaultCell], _ victims: [FaultVictim], _ balancers: [FaultBalancer]) -> [Outcome] {
+        cells.flatMap { cell -> [Outcome] in
+            if cell == .join { return [Outcome(cell: cell, role: .newcomer)] }
+            guard cell.isBalanced, let role = victims.first else {
+                return victims.map { Outcome(cell: cell, role: $0) }
+            }
+            return balancers.map { Outcome(cell: cell, role: role, balancer: $0) }
+        }
+    }
+
+    func run(_ plan: [Outcome]) -> [Outcome] {
         var outcomes: [Outcome] = []
         var isBroken: String?
-        func roles(_ cell: FaultCell) -> [FaultVictim] { cell == .join ? [.newcomer] : victims }
-        let total = cells.reduce(0) { $0 + roles($1).count }
-        for cell in cells {
-            for role in roles(cell) {
-                var outcome = Outcome(cell: cell, role: role)
-                FaultProgress.say("\(outcomes.count + 1)/\(total) \(cell.rawValue), \(role.rawValue)")
-                outcome.reason = isBroken ?? cell.isMissing
-                if outcome.reason == nil {
-                    do {
-                        try scene.awaitReady()
-                        try run(&outcome)
-                    } catch {
-                        outcome.reason = "\(error)"
-                        outcome.breaches.append("\(cell.rawValue), \(role.rawValue): \(error)")
-                        isBroken = repair()
-                    }
+        for var outcome in plan {
+            let name = outcome.names.joined(separator: ", ")
+            FaultProgress.say("\(outcomes.count + 1)/\(plan.count) \(name)")
+            outcome.reason = isBroken ?? outcome.cell.isMissing
+            if outcome.reason == nil { outcome.reason = outcome.balancer?.isMissing }
+            if outcome.reason == nil {
+                do {
+                    try scene.awaitReady()
+                    try run(&outcome)
+                } catch {
+                    outcome.reason = "\(error)"
+                    outcome.breaches.append("\(name): \(error)")
+                    isBroken = repair()
                 }
-                FaultProgress.say("  " + FaultSummary.line(outcome))
-                outcomes.append(outcome)
             }
+            FaultProgress.say("  " + FaultSummary.line(outcome))
+            outcomes.append(outcome)
         }
         return outcomes
     }
@@ -96,7 +109,7 @@ final class FaultMatrix {
 
     private func run(_ outcome: inout Outcome) throws {
         let (cell, role) = (outcome.cell, outcome.role)
-        let name = "\(cell.rawValue)-\(role.rawValue)"
+        let name = outcome.names.joined(separator: "-")
         let first = try scene.status()
         let rooms = scene.rooms(name, first)
         guard !rooms.isEmpty else { throw BenchError("no partition has an owner") }
@@ -112,15 +125,25 @@ final class FaultMatrix {
         )
         layout.isPinned = !cell.movesClients
         layout.burst = size.burst
+        var interval = size.interval
+        let balancer = try outcome.balancer?.start(before: scene.nodes, in: scene.workspace)
+        defer { balancer?.kill() }
+        if balancer != nil {
+            // Every node publishes to every room, and all of them together as much as two do otherwise.
+            layout.publishers = layout.subscribers
+            layout.balancerPort = FaultBalancer.port
+            interval *= Double(count) / 2
+        }
         let load = try FailoverLoad(
             cluster: scene.cluster,
             layout: layout,
-            interval: UInt64(size.interval * 1e6),
+            interval: UInt64(interval * 1e6),
             size: size.size
         )
         try load.start()
         for turn in 0..<size.rounds {
             try scene.newcomer?.leave(scene, load)
+            if balancer != nil { try load.gather() }
             load.run(seconds: size.settle) { false }
             let status = try scene.status()
             guard let victim = scene.victim(role, rooms, turn: turn, status) else {
@@ -143,7 +166,7 @@ final class FaultMatrix {
         let readBack = ReadBack(cluster: scene.cluster, others: scene.newcomer?.joined ?? [])
         let logs = try readBack.read(load.roomNumbers, epochs: &history.epochs)
         let checked = FailoverLoad.check(history, logs)
-        let name = "\(outcome.cell.rawValue), \(outcome.role.rawValue)"
+        let name = outcome.names.joined(separator: ", ")
         outcome.attempted = load.publishCount
         outcome.statistics = checked.statistics
         outcome.delivery = DeliveryCounts(checked)
@@ -157,6 +180,8 @@ final class FaultMatrix {
             let silence = FaultSilence(round, load)
             outcome.silence.publishers += silence.publishers
             outcome.silence.subscribers += silence.subscribers
+            outcome.silence.readyPublishers += silence.readyPublishers
+            outcome.silence.victimSubscribers += silence.victimSubscribers
             let wrong = FaultSilence.wronglyAcknowledged(round, load)
             outcome.wronglyAcknowledged += wrong
             if wrong > 0 {

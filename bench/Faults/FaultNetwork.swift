@@ -13,6 +13,8 @@ struct FaultNetwork: Sendable {
         var to: Int
         /// The percentage of packets that are dropped.
         var percent = 100
+        /// Packets of up to this many bytes pass.
+        var above = 0
     }
 
     /// The names of the nodes' namespaces, which are also those of the bridge's ports.
@@ -66,16 +68,20 @@ struct FaultNetwork: Sendable {
         var text = "\(table); flush chain ip faults input"
         for drop in drops where drop.to == node {
             let chance = drop.percent < 100 ? " numgen random mod 100 < \(drop.percent)" : ""
-            text += "; add rule ip faults input ip saddr \(hosts[drop.from])\(chance) drop"
+            let length = drop.above > 0 ? " meta length > \(drop.above)" : ""
+            text += "; add rule ip faults input ip saddr \(hosts[drop.from])\(length)\(chance) drop"
         }
         return text
     }
 
     /// Drops packets in both directions between each of `some` and each of the `others`.
-    static func cut(_ some: [Int], from others: [Int], percent: Int = 100) -> [Drop] {
+    static func cut(_ some: [Int], from others: [Int], percent: Int = 100, above: Int = 0) -> [Drop] {
         some.flatMap { one in
             others.flatMap { other in
-                [Drop(from: one, to: other, percent: percent), Drop(from: other, to: one, percent: percent)]
+                [
+                    Drop(from: one, to: other, percent: percent, above: above),
+                    Drop(from: other, to: one, percent: percent, above: above),
+                ]
             }
         }
     }

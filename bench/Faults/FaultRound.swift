@@ -20,7 +20,10 @@ struct FaultRound {
         /// The seconds from the end of the fault until the victim was ready, and until all its clients were served.
         var ready: Double?
         var served: Double?
-        /// The number of ownerships won in the first 60 % of the fault, in the rest of it, and after it.
+        /// Behind a balancer: the nodes that were ready at the end of the fault.
+        var readyNodes: [Int] = []
+        /// The number of ownerships won in the first 60 % of the fault (behind a balancer, its first half), in the rest
+        /// of it, and after it.
         var early: UInt64 = 0
         var late: UInt64 = 0
         var after: UInt64 = 0
@@ -78,9 +81,14 @@ struct FaultRound {
                 )
                 probe = BackgroundTask { try isolation.run() }
             }
-            load.run(seconds: seconds * 0.6) { false }
+            let early = cell.isBalanced ? 0.5 : 0.6
+            load.run(seconds: seconds * early) { false }
             middle = BackgroundTask { OwnershipCount(nodes) }
-            load.run(seconds: seconds * 0.4) { false }
+            load.run(seconds: seconds * (1 - early)) { false }
+            if cell.isBalanced {
+                let asking = BackgroundTask<[Int]> { nodes.indices.filter { AdminPort.isReady(nodes[$0]) } }
+                result.readyNodes = try asking.wait(load)
+            }
             // On a busy machine, the probe may take longer than the fault.
             if let probe { load.run(seconds: Self.isolationSeconds) { probe.isDone } }
             result.whole = whole..<Clock.instant()
@@ -93,8 +101,8 @@ struct FaultRound {
         case .leave: try replace(victim, &result)
         default: recover(victim, &result)
         }
-        // Include the disturbance that the end of the fault itself causes.
-        load.run(seconds: 1) { false }
+        // Include the disturbance that the end of the fault itself causes. A link leaves its detour after 5 s.
+        load.run(seconds: cell == .link ? 8 : 1) { false }
         result.end = Clock.instant()
 
         if let probe {
@@ -155,7 +163,7 @@ struct FaultRound {
         switch cell {
         case .kill: server.strike()
         case .stop: server.signal(SIGSTOP)
-        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss:
+        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss, .link, .lossy, .mtu, .cutOff:
             try BackgroundTask { try network.drop(drops) }.wait(load)
         case .flap:
             let deadline = Clock.now() + UInt64(seconds * 1e9) - 400_000_000
@@ -180,7 +188,7 @@ struct FaultRound {
         let server = scene.cluster.servers[victim]
         switch cell {
         case .stop: server.signal(SIGCONT)
-        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss:
+        case .blackhole, .sendOnly, .receiveOnly, .pair, .split, .loss, .link, .lossy, .mtu, .cutOff:
             try BackgroundTask { try network.drop([]) }.wait(load)
         case .flap: try BackgroundTask { try network.setLink(victim, isUp: true) }.wait(load)
         case .slowDisk: try scene.disks?.hasten(victim, process: server.pid)

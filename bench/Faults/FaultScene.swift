@@ -6,6 +6,7 @@ import Primitives
 final class FaultScene {
     let cluster: VencejoCluster
     let network: FaultNetwork
+    let workspace: Workspace
     /// Nil if this run has no disk faults.
     let disks: FaultDisks?
     var nodes: [ClusterFile.Node] { cluster.file.nodes }
@@ -43,6 +44,7 @@ final class FaultScene {
             ) : nil
         self.network = network
         self.disks = disks
+        self.workspace = workspace
     }
 
     /// Returns names of rooms, two for each node that owns partitions.

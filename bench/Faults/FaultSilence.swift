@@ -7,6 +7,9 @@ struct FaultSilence: Equatable {
     var publishers: [Double] = []
     /// The longest time between two messages, for each relevant subscriber (or room).
     var subscribers: [Double] = []
+    /// The same for the publishers of the nodes that stayed ready, and for the subscribers that began at the victim.
+    var readyPublishers: [Double] = []
+    var victimSubscribers: [Double] = []
 
     init() {}
 
@@ -38,6 +41,13 @@ struct FaultSilence: Equatable {
         }
         publishers = Self.silences(round, layout.publishers, acknowledged)
         subscribers = Self.silences(round, layout.subscribers, received)
+        let (began, end) = (round.began.nanoseconds, round.end.nanoseconds)
+        for (client, times) in zip(layout.publishers, acknowledged) where round.readyNodes.contains(client.node) {
+            readyPublishers.append(Self.longest(times.sorted(), began, end))
+        }
+        for (client, times) in zip(layout.subscribers, received) where client.node == round.victim {
+            victimSubscribers.append(Self.longest(times.sorted(), began, end))
+        }
     }
 
     private static func silences(

@@ -20,9 +20,9 @@ struct FaultSummary {
     var measurements: [Measurement] {
         outcomes.map { outcome in
             if let reason = outcome.reason {
-                return .notRun(scenario: outcome.cell.title, target: outcome.role.title, because: reason)
+                return .notRun(scenario: outcome.cell.title, target: outcome.target, because: reason)
             }
-            var line = Measurement(scenario: outcome.cell.title, target: outcome.role.title)
+            var line = Measurement(scenario: outcome.cell.title, target: outcome.target)
             line.rounds = outcome.rounds.count
             line.attempted = UInt64(outcome.attempted)
             line.failed = UInt64(outcome.attempted - outcome.statistics.acknowledged)
@@ -34,13 +34,14 @@ struct FaultSummary {
     }
 
     /// The limits for silences and latencies.
-    var goals: [Goal] { silenceGoals + latencyGoals }
+    var goals: [Goal] { silenceGoals + latencyGoals + balancedGoals }
 
     private var silenceGoals: [Goal] {
         FaultCell.allCases.compactMap { cell in
             let runs = outcomes.filter { $0.cell == cell }
             guard let target = cell.target, !runs.isEmpty else { return nil }
             let silences = runs.filter { $0.reason == nil }.map(\.silence)
+            let kinds = cell.isBalanced ? "balancers" : "kinds of victims"
             let slowest = silences.compactMap(\.p99).max()
             return Goal(
                 name: cell.title,
@@ -48,7 +49,7 @@ struct FaultSummary {
                 limit: target,
                 isMinimum: false,
                 measured: slowest,
-                remarks: slowest == nil ? "was not run" : "the slowest of \(silences.count) kinds of victims"
+                remarks: slowest == nil ? "was not run" : "the slowest of \(silences.count) \(kinds)"
             )
         }
     }
@@ -69,12 +70,42 @@ struct FaultSummary {
         }
     }
 
+    /// What the victim's own clients must get, and that ownership settles while the fault lasts.
+    private var balancedGoals: [Goal] {
+        var goals: [Goal] = []
+        for cell in FaultCell.allCases where cell.isBalanced && outcomes.contains(where: { $0.cell == cell }) {
+            let runs = ran.filter { $0.cell == cell }
+            func goal(_ required: String, _ limit: Double, _ values: [Double]) -> Goal {
+                Goal(
+                    name: cell.title,
+                    required: required,
+                    limit: limit,
+                    isMinimum: false,
+                    measured: values.max(),
+                    remarks: runs.isEmpty ? "was not run" : "the worst of \(runs.count) balancers"
+                )
+            }
+            if cell == .link {
+                let silences = runs.flatMap { $0.silence.readyPublishers }
+                goals.append(goal("publishes at every ready node succeed again within 2000 ms", 2000, silences))
+            } else if cell == .cutOff {
+                let silences = runs.flatMap { $0.silence.victimSubscribers }
+                goals.append(goal("its subscribers receive again within 10000 ms", 10_000, silences))
+            }
+            let changes: [Double] = runs.flatMap { $0.rounds }.map { Double($0.late) }
+            goals.append(goal("no change of ownership in the second half of the fault", 0, changes))
+        }
+        return goals
+    }
+
     /// Errors that must not occur. Missed targets are in `goals`.
     var breaches: [String] {
         outcomes.flatMap(\.breaches) + (logs.isEqual ? [] : ["the nodes' logs differ: \(logs.text)"])
     }
 
-    var details: [BenchmarkReport.Detail] { [silences, deliveries, takeovers, isolation, members, drains, comparison] }
+    var details: [BenchmarkReport.Detail] {
+        [silences, deliveries, takeovers, isolation, members, drains, balanced, comparison]
+    }
 
     private var ran: [FaultMatrix.Outcome] { outcomes.filter { $0.reason == nil } }
 
@@ -93,7 +124,7 @@ struct FaultSummary {
                 "victim ready s", "its clients served s",
             ],
             rows: ran.map { outcome in
-                [outcome.cell.title, outcome.role.title] + figures(outcome.silence.publishers)
+                [outcome.cell.title, outcome.target] + figures(outcome.silence.publishers)
                     + figures(outcome.silence.subscribers)
                     + [
                         seconds(outcome.rounds.map(\.ready)),
@@ -112,7 +143,7 @@ struct FaultSummary {
             ],
             rows: ran.map { outcome in
                 [
-                    outcome.cell.title, outcome.role.title, "\(outcome.attempted)",
+                    outcome.cell.title, outcome.target, "\(outcome.attempted)",
                     "\(outcome.statistics.acknowledged)", "\(outcome.statistics.received)",
                     "\(outcome.delivery.lost)", "\(outcome.delivery.duplicated)", "\(outcome.delivery.reordered)",
                     "\(outcome.wronglyAcknowledged)",
@@ -128,10 +159,10 @@ struct FaultSummary {
                 "fault", "victim", "in the first 60 % of the fault", "in the rest", "after it", "suspicions",
                 "heard again", "takeovers", "slowest takeover ms", "partitions without owner",
             ],
-            rows: ran.map { outcome in
+            rows: ran.filter { $0.balancer == nil }.map { outcome in
                 func most(_ value: (FaultRound.Result) -> Int) -> String { "\(outcome.rounds.map(value).max() ?? 0)" }
                 return [
-                    outcome.cell.title, outcome.role.title, most { Int($0.early) }, most { Int($0.late) },
+                    outcome.cell.title, outcome.target, most { Int($0.early) }, most { Int($0.late) },
                     most { Int($0.after) }, most(\.incidents.suspected), most(\.incidents.heardAgain),
                     most(\.incidents.takeovers), most(\.incidents.slowestTakeover), most(\.incidents.quorumLost),
                 ]
@@ -144,7 +175,7 @@ struct FaultSummary {
         for outcome in ran {
             for case let finding? in outcome.rounds.map(\.isolation) {
                 rows.append([
-                    outcome.cell.title, outcome.role.title, finding.degradedAfter.map(format) ?? "never",
+                    outcome.cell.title, outcome.target, finding.degradedAfter.map(format) ?? "never",
                     "\(finding.acknowledged)", "\(finding.refusedForNow)", "\(finding.refusedForGood)",
                     "\(finding.unanswered)", format(finding.slowestRefusal),
                     "\(finding.bestEffortDelivered) of \(finding.bestEffortRooms)",
@@ -168,7 +199,7 @@ struct FaultSummary {
                 guard let change = round.placement else { continue }
                 let latency = outcome.latencies[turn]
                 rows.append([
-                    outcome.cell.title, outcome.role.title, format(change.seconds),
+                    outcome.cell.title, outcome.target, format(change.seconds),
                     "\(change.moved) of \(change.replicas)", "\(format(change.share * 100)) %",
                     format(change.mostToMean), latency.map { format($0.before.p99) } ?? "",
                     latency.map { format($0.during.p99) } ?? "",
@@ -190,7 +221,7 @@ struct FaultSummary {
         for outcome in ran {
             for case let drain? in outcome.rounds.map(\.drain) {
                 rows.append([
-                    outcome.cell.title, outcome.role.title, "\(drain.elapsedMilliseconds)", "\(drain.moved)",
+                    outcome.cell.title, outcome.target, "\(drain.elapsedMilliseconds)", "\(drain.moved)",
                     "\(drain.cut)",
                 ])
             }
@@ -198,6 +229,28 @@ struct FaultSummary {
         return BenchmarkReport.Detail(
             title: "Drains",
             columns: ["cell", "victim", "empty after ms", "clients that went when told", "clients cut off"],
+            rows: rows
+        )
+    }
+
+    private var balanced: BenchmarkReport.Detail {
+        var rows: [[String]] = []
+        for outcome in ran {
+            guard let balancer = outcome.balancer else { continue }
+            let silence = outcome.silence
+            let times: [Double?] = [silence.readyPublishers.max(), silence.p99, silence.victimSubscribers.max()]
+            let ready: Int = outcome.rounds.map { $0.readyNodes.count }.min() ?? 0
+            let changes: UInt64 = outcome.rounds.map { $0.late }.max() ?? 0
+            var row = [outcome.cell.title, balancer.title, "\(ready)"]
+            for time in times { row.append(time.map(format) ?? "") }
+            rows.append(row + ["\(changes)", "\(outcome.delivery.lost)", "\(outcome.delivery.reordered)"])
+        }
+        return BenchmarkReport.Detail(
+            title: "Behind a balancer, worst of any round",
+            columns: [
+                "fault", "balancer", "ready nodes", "publishes at ready nodes again ms", "other nodes p99 ms",
+                "victim's subscribers again ms", "new owners in the second half", "lost", "reordered",
+            ],
             rows: rows
         )
     }

@@ -10,8 +10,9 @@ struct Faults: ParsableCommand {
             nodes, which send on schedule whether or not they are answered, and a resuming subscriber at every node; \
             all of them stay with their node. A silence is what clients at healthy nodes notice of a fault. Cells are \
             \(FaultCell.names); victims are \
-            \(FaultVictim.names). Needs Linux, root, ip and, to drop \
-            packets, nft. Namespaces, mounts and processes are removed however this program exits.
+            \(FaultVictim.names). In link, lossy, mtu and cut-off, clients go through the samples in deploy/ instead, \
+            and those of the victim are measured, too. Needs Linux, root, ip and, to drop packets, nft. Namespaces, \
+            mounts and processes are removed however this program exits.
             """
     )
 
@@ -19,6 +20,8 @@ struct Faults: ParsableCommand {
     var cells = FaultCell.allCases.map(\.rawValue).joined(separator: ",")
     @Option(help: "Victims separated by commas; all by default.")
     var victims = FaultVictim.choices.map(\.rawValue).joined(separator: ",")
+    @Option(help: "Balancers separated by commas, for the cells that have one. Those hit only the first victim.")
+    var balancers = FaultBalancer.allCases.map(\.rawValue).joined(separator: ",")
     @Option(help: "Number of nodes.")
     var nodes = 5
     @Option(help: "Shards of each node; by default, this machine's cores divided among the nodes.")
@@ -60,12 +63,13 @@ struct Faults: ParsableCommand {
         return amount
     }
 
-    private func chosen() throws -> (cells: [FaultCell], victims: [FaultVictim]) {
+    private func chosen() throws -> [FaultMatrix.Outcome] {
         let cells = try parseNames(self.cells, of: "cell", FaultCell.init)
         let victims = try parseNames(self.victims, of: "victim") { name in
             FaultVictim.choices.first { $0.rawValue == name }
         }
-        return (cells, victims)
+        let balancers = try parseNames(self.balancers, of: "balancer") { FaultBalancer(rawValue: $0) }
+        return FaultMatrix.plan(cells, victims, balancers)
     }
 
     func run() throws {
@@ -73,7 +77,8 @@ struct Faults: ParsableCommand {
         let begin = Clock.now()
         ChildProcesses.installCleanUp()
         let workspace = try Workspace(existing: inside)
-        let (cells, victims) = try chosen()
+        let plan = try chosen()
+        let cells = plan.map { $0.cell }
         let binary = try servers.findVencejo()
         let scene = try FaultScene(
             nodeCount: nodes,
@@ -84,7 +89,7 @@ struct Faults: ParsableCommand {
             workspace: workspace
         )
         let matrix = FaultMatrix(scene: scene, size: amount)
-        let outcomes = matrix.run(cells, victims)
+        let outcomes = matrix.run(plan)
         let summary = FaultSummary(outcomes: outcomes, logs: matrix.compareLogs(binary: binary))
         var report = BenchmarkReport(
             "faults",

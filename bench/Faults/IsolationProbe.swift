@@ -61,6 +61,14 @@ struct IsolationProbe: Sendable {
             }
             Clock.sleep(milliseconds: 50)
         }
+        // The node asks its clients to reconnect once, which may interrupt the first attempt.
+        let first = try? attempt(finding)
+        if let first, !first.wasClosed { return first.finding }
+        return try attempt(finding).finding
+    }
+
+    private func attempt(_ start: Finding) throws -> (finding: Finding, wasClosed: Bool) {
+        var finding = start
         let loop = try LoadLoop()
         defer { loop.closeAll() }
         let seen = Seen()
@@ -84,7 +92,7 @@ struct IsolationProbe: Sendable {
         }
         bestEffort(loop, publisher, subscriber, seen, &finding)
         guaranteed(loop, publisher, seen, &finding)
-        return finding
+        return (finding, publisher.state == .closed || subscriber.state == .closed)
     }
 
     private func bestEffort(

@@ -35,6 +35,56 @@ struct FaultTests {
         #expect(FaultNetwork.rules(of: 0, hosts: hosts, drops).hasSuffix("flush chain ip faults input"))
     }
 
+    @Test("an MTU black hole drops only large packets, and only between the victim and other nodes")
+    func largePackets() {
+        let drops = FaultCell.mtu.drops(victim: 0, nodes: 3)
+        let text = FaultNetwork.rules(of: 1, hosts: ["a", "b", "c"], drops)
+        #expect(
+            text.hasSuffix("flush chain ip faults input; add rule ip faults input ip saddr a meta length > 1400 drop")
+        )
+        #expect(drops.count == 4)
+    }
+
+    @Test("a cell with a balancer runs once for each, and the others once for each victim")
+    func plan() {
+        let plan = FaultMatrix.plan([.kill, .link, .join], [.control, .owner], [.haproxy, .nginx])
+        let expected = ["kill control", "kill owner", "link control haproxy", "link control nginx", "join newcomer"]
+        #expect(plan.map { $0.names.joined(separator: " ") } == expected)
+    }
+
+    @Test("both pools of a balancer's sample get every node, and its rules stay")
+    func samples() throws {
+        let nodes = (1...5).map { number in
+            ClusterFile.Node(
+                id: "n\(number)",
+                host: "h\(number)",
+                gatewayPort: 1,
+                meshPort: 2,
+                adminPort: 3,
+                dataDirectory: ""
+            )
+        }
+        let root = "/" + #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
+        let rules: [FaultBalancer: String] = [.haproxy: "server n5 h5:1 port 3 cookie n5", .nginx: "auth_request"]
+        for (balancer, rule) in rules {
+            let sample = try String(contentsOfFile: "\(root)/\(balancer.sample)", encoding: .utf8)
+            let text = balancer.adapt(sample, to: nodes)
+            #expect(text.components(separatedBy: " h5:1").count == 3)
+            #expect(text.contains(rule) && !text.contains(":8000"))
+        }
+    }
+
+    @Test("one slow client of the victim misses the goal, and a balancer that did not run meets none")
+    func balancedGoals() {
+        var plan = FaultMatrix.plan([.link, .cutOff, .lossy], [.owner], [.nginx])
+        plan[0].silence.readyPublishers = [50, 1900]
+        plan[1].silence.victimSubscribers = [50, 10_001]
+        plan[2].reason = "no nginx found"
+        let summary = FaultSummary(outcomes: plan, logs: FaultMatrix.LogComparison(text: "", isEqual: true))
+        let verdicts: [String] = summary.goals.filter { $0.isMet != nil }.map { "\($0.name): \($0.verdict)" }
+        #expect(verdicts == ["one blocked link 16 s: met", "cut-off node 16 s: not met"])
+    }
+
     @Test("a silence counts from its beginning, and to the end of the window")
     func silences() {
         let milliseconds: [UInt64] = [10, 20, 30, 130, 140].map { $0 * 1_000_000 }
