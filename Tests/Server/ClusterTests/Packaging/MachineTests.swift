@@ -113,15 +113,30 @@ extension RealProcesses {
                 )
             }
 
-        private func run(_ name: String) async throws {
+        private func run(_ name: String, _ options: String...) async throws {
             let script = "\(Checkout.root)/Tests/Server/ClusterTests/Clients/Machines/\(name)"
-            let arguments = ["--net", "--mount", Python.executable, script, try Executable.vencejo()]
+            let arguments = ["--net", "--mount", Python.executable, script, try Executable.vencejo()] + options
             let result = try await Executable.run("/usr/bin/unshare", arguments, within: 900)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
 
         @Test("the doctor finds each fault that is planted on or between two machines", .thorough)
         func faults() async throws { try await run("doctor_faults.py") }
+
+        @Test("with one blocked link every room works at every node, and the alert fires and clears", .thorough)
+        func blockedLink() async throws { try await run("network_faults.py", "link") }
+
+        @Test("a blocked link is also routed around with mesh TLS", .thorough)
+        func blockedLinkWithTLS() async throws { try await run("network_faults.py", "link-tls") }
+
+        @Test("a cut-off node asks its subscriber to reconnect, which then misses nothing elsewhere", .thorough)
+        func cutOffNode() async throws { try await run("network_faults.py", "cut-off") }
+
+        @Test("a lossy node has no leaderships until it is well again", .thorough)
+        func lossyNode() async throws { try await run("network_faults.py", "lossy") }
+
+        @Test("links through an MTU black hole stay down, and the reason says so", .thorough)
+        func blackHole() async throws { try await run("network_faults.py", "mtu") }
 
         @Test(
             "the production guide's commands give three machines with TLS, a balancer, Prometheus and backups",

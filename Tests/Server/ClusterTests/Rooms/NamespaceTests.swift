@@ -108,6 +108,22 @@ extension RealProcesses {
             #expect(report.number("What the checker", "acknowledged without a majority") == 0)
         }
 
+        @Test(
+            "behind the balancers' samples, a blocked link and a cut-off node lose and reorder nothing",
+            .thorough,
+            .timeLimit(.minutes(10))
+        )
+        func balanced() async throws {
+            var report = try await run("link,cut-off", within: 500)
+            let absent = ["no haproxy found", "no nginx found"]
+            report.measurements.removeAll { absent.contains($0.notRun ?? "") }
+            guard !report.measurements.isEmpty else { return print("skipped: needs HAProxy or nginx") }
+            expectIntact(report, cells: report.measurements.count)
+            let ready = report.measurements.indices.map { report.number("Behind a balancer", "ready nodes", row: $0) }
+            #expect(ready[0] == 3)
+            #expect(ready[ready.count - 1] == 2)
+        }
+
         @Test("an interrupted run leaves no process, file or namespace behind", .timeLimit(.minutes(3)))
         func interrupted() async throws {
             let folder = FileManager.default.temporaryDirectory.path + "/faults-\(getpid())-\(UUID())"
