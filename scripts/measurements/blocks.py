@@ -137,21 +137,37 @@ def highest(rows: list[Row], key: str) -> str:
     return max(cells, key=lambda cell: float(cell) if cell[0].isdigit() else math.inf, default="")
 
 
+def link(report: Report) -> Parts:
+    """The faults behind a balancer."""
+    rows = detail(report, "Behind a balancer")
+    columns = (
+        "ready nodes",
+        "publishes at ready nodes again ms=publishes again, ms",
+        "other nodes p99 ms=others' pause p99, ms",
+        "victim's subscribers again ms=subscribers again, ms",
+        "new owners in the second half=late changes of owner",
+    )
+    return [table(rows, "fault", "balancer", *columns, "lost", "reordered"), not_run(report)]
+
+
+def not_run(report: Report) -> str:
+    skipped = dict.fromkeys((line["scenario"], line["notRun"]) for line in report["measurements"] if "notRun" in line)
+    return "\n".join(f"- Not run: {fault} ({reason.splitlines()[0]})" for fault, reason in skipped)
+
+
 def faults(report: Report) -> Parts:
     """One row per fault, with the worst times and the total counts of its victims."""
     times = ["publishers p50 ms=pause p50, ms", "p99 ms=p99, ms", "its clients served s=own clients served after, s"]
     counts = ["acknowledged", "lost", "duplicated", "reordered"]
     rows = []
-    for fault in dict.fromkeys(line["scenario"] for line in measurements(report)):
+    for fault in dict.fromkeys(line["scenario"] for line in measurements(report) if "behind" not in line["target"]):
         pauses, checks = (
             [row for row in detail(report, title) if row["fault"] == fault]
             for title in ("Longest silence", "What the checker found")
         )
         worst = {key: highest(pauses, key) for key in (column.split("=")[0] for column in times)}
         rows.append({"fault": fault} | worst | {key: sum(int(row[key]) for row in checks) for key in counts})
-    skipped = {line["scenario"]: line["notRun"] for line in report["measurements"] if "notRun" in line}
-    notes = [f"- Not run: {fault} ({reason.splitlines()[0]})" for fault, reason in skipped.items()]
-    return [table(rows, "fault", *times, *counts), "\n".join(notes)]
+    return [table(rows, "fault", *times, *counts), *link(report)]
 
 
 def memory(report: Report) -> Parts:
@@ -183,6 +199,7 @@ RATE = ("rate=per second", P50, P99)
 
 BLOCKS: dict[str, Callable[..., Parts]] = {
     **{make.__name__: make for make in (peers, profiles, ramp, sizing, overload, regions, faults, memory, replicated)},
+    "link": link,
     "compare": lines("scenario", "target=system", *RATE, "silenceMilliseconds=longest pause, ms", FAULTY),
     "encodings": lines("target=encoding", "bytesPerDelivery=bytes per delivery", "cpuMicroseconds=CPU, µs"),
     "scale": lines("scenario", "target=case", "connections", "rate=messages per second", P95, P99, FAULTY),
