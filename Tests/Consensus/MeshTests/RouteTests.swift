@@ -14,7 +14,7 @@ import Testing
     /// The steps within three seconds if the peer is last heard at 0, and every question gets an offer.
     private func steps(_ route: Route) -> [String] {
         var route = route
-        return stride(from: 0, to: 3000, by: 50).compactMap { time in
+        return stride(from: UInt64(0), to: 3000, by: 50).compactMap { time in
             guard route.startQuestion(heard: at(0), at: at(time)) else { return nil }
             return "\(time) \(route.takeOffer(heard: at(0), at: at(time)))"
         }
