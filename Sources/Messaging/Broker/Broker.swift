@@ -144,6 +144,7 @@ package final class Broker {
             driver: driver,
             keys: keys,
             peerMonitor: peerMonitor,
+            timekeeper: timekeeper,
             controlFollower: controlFollower,
             controlAgent: controlAgent,
             memberships: memberships,
@@ -309,6 +310,12 @@ package final class Broker {
     }
 
     package func onPeerDown(_ node: NodeID) { peerMonitor.linkWentDown(to: node) }
+
+    /// Takes all peers whose links lose many packets.
+    package func onLossyLinks(_ nodes: [NodeID]) {
+        pacer.noteInput()
+        peerMonitor.noteLossyLinks(to: nodes)
+    }
 
     package func onPeerMessage(from node: NodeID, _ message: PeerMessage) {
         pacer.note(message)

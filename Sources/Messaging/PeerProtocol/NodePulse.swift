@@ -16,10 +16,8 @@ package struct NodePulse: Equatable, Sendable {
     package var hasDiskSpace: Bool
     /// Whether the sender's memory is almost full. False below feature level 3.
     package var isShortOfMemory: Bool
-    /// Whether the sender's links to most other nodes are lossy. False below feature level 5, like `wasPaused`.
+    /// Whether the sender's links to most other nodes are lossy. False below feature level 5.
     package var hasLossyLinks: Bool
-    /// The sender has just been silent because its process did not run.
-    package var wasPaused: Bool
 
     package init(
         sent: Instant,
@@ -28,8 +26,7 @@ package struct NodePulse: Equatable, Sendable {
         held: Interval = .zero,
         hasDiskSpace: Bool = true,
         isShortOfMemory: Bool = false,
-        hasLossyLinks: Bool = false,
-        wasPaused: Bool = false
+        hasLossyLinks: Bool = false
     ) {
         self.sent = sent
         self.wall = wall
@@ -38,7 +35,6 @@ package struct NodePulse: Equatable, Sendable {
         self.hasDiskSpace = hasDiskSpace
         self.isShortOfMemory = isShortOfMemory
         self.hasLossyLinks = hasLossyLinks
-        self.wasPaused = wasPaused
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -46,8 +42,7 @@ package struct NodePulse: Equatable, Sendable {
         writer.writeVarint(wall)
         writer.writeVarint(echo.nanoseconds)
         writer.writeVarint(held.nanoseconds)
-        let flags = [hasDiskSpace, isShortOfMemory, hasLossyLinks, wasPaused]
-        writer.write(flags.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
+        writer.write(UInt8(hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0) | (hasLossyLinks ? 4 : 0))
     }
 }
 
@@ -58,7 +53,7 @@ extension PeerDecoder {
         let echo = Instant(nanoseconds: try reader.readVarint())
         let held = Interval(nanoseconds: try reader.readVarint())
         let flags = try reader.readByte()
-        guard flags < 16 else { throw .malformed("room") }
+        guard flags < 8 else { throw .malformed("room") }
         return NodePulse(
             sent: sent,
             wall: wall,
@@ -66,8 +61,7 @@ extension PeerDecoder {
             held: held,
             hasDiskSpace: flags & 1 != 0,
             isShortOfMemory: flags & 2 != 0,
-            hasLossyLinks: flags & 4 != 0,
-            wasPaused: flags & 8 != 0
+            hasLossyLinks: flags & 4 != 0
         )
     }
 }

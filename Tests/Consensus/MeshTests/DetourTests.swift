@@ -66,7 +66,7 @@ private final class Triangle: Sendable {
             }
         }
         for (x, y) in [(0, 1), (0, 2), (1, 2)] { #expect(try await bothUp(nodes[x], nodes[y])) }
-        for node in nodes { try await node.onLoop { $0.allowDetours() } }
+        for node in nodes { try await node.onLoop { $0.watchPaths() } }
         #expect(try await eventually { try await link().messagesIn > 0 })
     }
 

@@ -60,6 +60,7 @@ final class TestNode: Sendable {
                 switch event {
                 case .up(_, let name): seen.ups.append(name)
                 case .down(_, let name, let reason): seen.downs.append("\(name): \(reason)")
+                case .lossy: break
                 case .refused(_, let reason, let isUnauthenticated):
                     seen.refusals.append(reason)
                     if isUnauthenticated { seen.strangersRefusals += 1 }

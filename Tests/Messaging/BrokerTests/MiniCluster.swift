@@ -305,13 +305,6 @@ final class MiniCluster {
         kill(number)
     }
 
-    /// Stops a node's process for a while. Its links stay up.
-    func freeze(_ number: Int, milliseconds: Int) {
-        let frozen = brokers.removeValue(forKey: NodeID(UInt64(number)))
-        run(milliseconds: milliseconds)
-        brokers[NodeID(UInt64(number))] = frozen
-    }
-
     /// Resumes a frozen node with its old state.
     func resume(_ number: Int) {
         let id = NodeID(UInt64(number))

@@ -217,8 +217,7 @@ struct RandomMessages {
                     held: Interval(nanoseconds: number()),
                     hasDiskSpace: flip(),
                     isShortOfMemory: flip(),
-                    hasLossyLinks: flip(),
-                    wasPaused: flip()
+                    hasLossyLinks: flip()
                 )
             )
         default:

@@ -10,6 +10,7 @@ enum NodeEvent {
     case deliver(from: Int, epoch: UInt32, PeerLane)
     case peerUp(Int)
     case peerDown(Int)
+    case lossy(NodeID, isOn: Bool)
     /// The batch in flight is durable.
     case synced
     /// A batch that found the disk full is tried again.

@@ -50,7 +50,7 @@ package enum Fault: CaseIterable, Sendable {
     case permanent
     /// At the end, one replica's log is altered, and its checksums match.
     case changedLog
-    /// Again and again, all links of one node stall at random.
+    /// Again and again, all links of one node lose packets.
     case lossyNode
 
     var isRepeated: Bool {

@@ -27,6 +27,9 @@ package final class Mesh: @unchecked Sendable {
         /// Nil while there is a direct link.
         var outage: LinkOutage? = LinkOutage(since: MonotonicClock.now())
         var flaps = LinkFlaps()
+        var loss = LossMeter()
+        /// The peer's identity on the latest link.
+        var lastNode = NodeID(0)
         var isDialling = false
         var nextDial = Instant.zero
         var failures = 0
@@ -52,7 +55,9 @@ package final class Mesh: @unchecked Sendable {
     private var ownWatermark: [UInt8] = []
 
     private var peers: [PeerState] = []
-    /// Nil until `allowDetours`.
+    private var lossy: [NodeID] = []
+    private var nextLossSample = Instant.zero
+    /// Nil until `watchPaths`.
     private var tunnels: Tunnels?
     /// How many nodes are asked at a time whether they hear a silent peer.
     private static let nodesAsked = 3
@@ -196,6 +201,7 @@ package final class Mesh: @unchecked Sendable {
         if let tunnels {
             tunnels.tick(now)
             askForDetours()
+            if now >= nextLossSample { measureLoss() }
         }
         for index in peers.indices where peers[index].isGone && peers[index].endsAt <= now {
             peers[index].link?.reset("the node does not belong to the cluster any more")
@@ -330,7 +336,7 @@ package final class Mesh: @unchecked Sendable {
             row.node = state.link?.node
             row.isDetour = state.link?.path == .detour
             row.problem = state.outage?.problem
-            row.isFlapping = state.flaps.isFlapping(at: now)
+            row.isFlapping = state.flaps.isFlapping(at: now) || state.loss.isLossy(at: now)
             row.queuedBytes = state.link?.queuedBytes ?? 0
             row.bulkQueuedBytes = state.link?.bulk.bytes ?? 0
             row.bulkQueuedMessages = state.link?.bulk.count ?? 0
@@ -465,11 +471,25 @@ package final class Mesh: @unchecked Sendable {
         peers[index].nextDial = MonotonicClock.now() + pause
     }
 
-    // MARK: Detours
+    // MARK: Paths
 
-    /// From now on, this node takes detours and carries those of others. Until it has entered its cluster, it must only
-    /// meet the nodes at the addresses that it knows itself. Must be called on the shard's loop.
-    package func allowDetours() { tunnels = tunnels ?? Tunnels(shard: shard, settings: streamSettings) }
+    /// From now on, this node reports packet loss, takes detours and carries those of others. Until it has entered its
+    /// cluster, it must only meet the nodes at the addresses that it knows itself. Must be called on the shard's loop.
+    package func watchPaths() { tunnels = tunnels ?? Tunnels(shard: shard, settings: streamSettings) }
+
+    private func measureLoss() {
+        nextLossSample = now + LossMeter.interval
+        var found: [NodeID] = []
+        for index in peers.indices where !peers[index].isGone {
+            if let link = peers[index].link, let sample = LossMeter.Sample(socket: link.stream.number) {
+                peers[index].loss.note(sample, at: now)
+            }
+            if peers[index].loss.isLossy(at: now) { found.append(peers[index].lastNode) }
+        }
+        guard found != lossy else { return }
+        lossy = found
+        onEvent(.lossy(found))
+    }
 
     private func askForDetours() {
         for index in peers.indices where !peers[index].isGone {
@@ -484,7 +504,8 @@ package final class Mesh: @unchecked Sendable {
     /// Whether the peer can be one end of a leg of a detour.
     private func mayCarryDetour(to index: Int) -> Bool {
         guard let link = peers[index].link, link.supportsDetours, peers[index].peer.port != 0 else { return false }
-        return !peers[index].isGone && peers[index].route?.mayCarryDetour(heard: link.heard, at: now) == true
+        return !peers[index].isGone && !peers[index].loss.isLossy(at: now)
+            && peers[index].route?.mayCarryDetour(heard: link.heard, at: now) == true
     }
 
     func receive(_ frame: DetourFrame, on link: MeshLink) {
@@ -605,6 +626,8 @@ package final class Mesh: @unchecked Sendable {
         duplicates.accept(link.process)
         peers[index].link = link
         peers[index].route?.linkCameUp(link.path, at: now)
+        peers[index].loss.beginConnection()
+        peers[index].lastNode = link.node
         if link.path == .direct { (peers[index].outage, peers[index].isDialling) = (nil, false) }
         peers[index].statistics.connects += 1
         logger.info(

@@ -66,6 +66,8 @@ package enum MeshEvent: Sendable {
     /// The link has ended, and messages in both directions may be lost. Both sides continue from their last known
     /// positions.
     case down(NodeID, name: String, reason: String)
+    /// The peers whose paths lose many packets have changed (see `LossMeter`).
+    case lossy([NodeID])
     /// A handshake ended with a refusal by either side. Only a few of these are reported per second. If
     /// `isUnauthenticated` is true, the reason was written by a client that has not proven that it knows the secret.
     case refused(address: String, reason: String, isUnauthenticated: Bool)
@@ -123,7 +125,7 @@ package struct LinkStatistics: Equatable, Sendable {
     package var isDetour = false
     /// While there is no direct link: the address that was tried, and what failed.
     package var problem: String?
-    /// See `LinkFlaps`. The node also sets it for a link that keeps stalling.
+    /// See `LinkFlaps` and `LossMeter`.
     package var isFlapping = false
     /// Bytes of the TCP streams, including handshakes.
     package var bytesIn: UInt64 = 0
@@ -146,6 +148,6 @@ package struct LinkStatistics: Equatable, Sendable {
 
     package init(name: String) { self.name = name }
 
-    /// There is a direct link, and it does not keep breaking.
+    /// There is a direct link, and it neither loses many packets nor keeps breaking.
     package var isUp: Bool { node != nil && !isDetour && !isFlapping }
 }

@@ -82,12 +82,10 @@ final class Timekeeper {
     }
 
     /// Reports a change of this node's disk, memory or links without waiting for the next tick.
-    func broadcastPulse(wasPaused: Bool = false) {
-        for peer in context.peers where peer.isUp { sendPulse(to: peer, wasPaused: wasPaused) }
-    }
+    func broadcastPulse() { for peer in context.peers where peer.isUp { sendPulse(to: peer) } }
 
     /// - Parameter asks: requests an immediate answer.
-    func sendPulse(to peer: Peer, asks: Bool = false, wasPaused: Bool = false) {
+    func sendPulse(to peer: Peer, asks: Bool = false) {
         guard sendsPulses, context.settings.shard == 0 else { return }
         let pulse = NodePulse(
             sent: context.now,
@@ -96,8 +94,7 @@ final class Timekeeper {
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
             hasDiskSpace: context.disk != .full,
             isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory,
-            hasLossyLinks: context.peers.hasLossyLinks,
-            wasPaused: wasPaused
+            hasLossyLinks: context.featureLevel >= FeatureLevel.lossyLinks && context.peers.hasLossyLinks
         )
         context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
     }

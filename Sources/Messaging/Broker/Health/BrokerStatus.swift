@@ -64,8 +64,6 @@ package struct BrokerStatus: Sendable {
         package var id: NodeID
         package var isUp: Bool
         package var isSuspected: Bool
-        /// See `LinkStalls`.
-        package var isLossy = false
     }
 
     package var node: NodeID

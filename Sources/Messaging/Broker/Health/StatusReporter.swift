@@ -66,14 +66,7 @@ final class StatusReporter {
     }
 
     var peerStatus: [BrokerStatus.Peer] {
-        context.peers.map {
-            BrokerStatus.Peer(
-                id: $0.id,
-                isUp: $0.isUp,
-                isSuspected: $0.isSuspected,
-                isLossy: context.peers.lossy.contains($0.id)
-            )
-        }
+        context.peers.map { BrokerStatus.Peer(id: $0.id, isUp: $0.isUp, isSuspected: $0.isSuspected) }
     }
 
     func status() -> BrokerStatus {

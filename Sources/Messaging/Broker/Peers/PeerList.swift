@@ -32,7 +32,7 @@ struct PeerList: Sequence {
     private var peers: [Peer]
     /// Shard 0 has told this shard that all connected peers are alive (see `PeerLiveness`).
     private(set) var areVouchedFor = false
-    /// The peers whose links to this node are lossy, as shard 0 has found (see `LinkStalls`).
+    /// The peers whose links to this node are lossy, as the mesh has found.
     var lossy: [NodeID] = []
 
     init(_ nodes: [NodeID]) { peers = nodes.map { Peer(id: $0) } }

@@ -8,6 +8,4 @@ package enum PeerLiveness: Sendable {
     case overdue(lastHeard: [(node: NodeID, at: Instant)])
     /// Forwarded while a peer is overdue.
     case keepalive(from: NodeID)
-    /// The peers whose links are lossy have changed (see `LinkStalls`).
-    case lossy([NodeID])
 }

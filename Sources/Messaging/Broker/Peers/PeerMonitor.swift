@@ -13,8 +13,8 @@ final class PeerMonitor {
     private let longestGap: Interval
     /// On shard 0: the other shards were last told that the peers are steady.
     private var isVouching = false
-    /// Only used on shard 0.
-    private var stalls: LinkStalls
+    /// Until then, followers campaign against leaders behind lossy links.
+    private var contestsUntil = Instant.zero
 
     private let context: ShardContext
     private let timekeeper: Timekeeper
@@ -34,7 +34,6 @@ final class PeerMonitor {
         self.elections = elections
         self.leaderships = leaderships
         self.ownerships = ownerships
-        stalls = LinkStalls(context.settings)
         nextKeepalive = context.now
         longestGap = max(context.settings.keepalive, context.settings.lightTick)
     }
@@ -80,17 +79,20 @@ final class PeerMonitor {
         else { return false }
         if wasSuspected {
             context.outbox.events.append(.peerRecovered(node))
-            // Until its first pulse, a peer may have been silent because it was still starting.
-            if isJudgingStalls, context.peers[node]?.pulse != nil { stalls.note(node, at: context.now) }
             // A starting node's link is up before its brokers are, so earlier campaigns may have lacked its vote.
             elections.campaignWhereNobodyLeads()
         }
         return true
     }
 
-    func receive(_ pulse: NodePulse, from node: NodeID) {
-        if pulse.wasPaused { stalls.excuse(node, at: context.now) }
-        timekeeper.receivePulse(pulse, from: node)
+    /// Older versions do not report their own loss, so all nodes could blame themselves.
+    func noteLossyLinks(to nodes: [NodeID]) {
+        guard context.featureLevel >= FeatureLevel.lossyLinks else { return }
+        if !nodes.allSatisfy(context.peers.lossy.contains) {
+            contestsUntil = context.now + context.settings.suspectAfter * 8
+        }
+        context.peers.lossy = nodes
+        timekeeper.broadcastPulse()
     }
 
     /// The peer has announced whether it accepts leaderships.
@@ -109,9 +111,6 @@ final class PeerMonitor {
         guard nextKeepalive <= now + early || now + pause - lastKeepalive > longestGap else { return }
         // Keeps the rhythm although ticks are early or late.
         nextKeepalive = min(max(nextKeepalive + interval, now + half), now + interval + early)
-        if isJudgingStalls, (now - lastKeepalive) * 4 > context.settings.suspectAfter * 3 {
-            timekeeper.broadcastPulse(wasPaused: true)
-        }
         lastKeepalive = now
         context.broadcast(.keepalive)
     }
@@ -126,21 +125,7 @@ final class PeerMonitor {
         case .overdue(let lastHeard): context.peers.endVouching(lastHeard: lastHeard)
         // The news of a broken link may have overtaken it.
         case .keepalive(let node): if context.peers[node]?.isUp == true { _ = admitMessage(from: node) }
-        case .lossy(let nodes): context.peers.lossy = nodes
         }
-    }
-
-    /// Older versions do not explain their pauses.
-    private var isJudgingStalls: Bool {
-        context.settings.shard == 0 && context.control.featureLevel >= FeatureLevel.lossyLinks
-    }
-
-    private func judgeStalls() {
-        let lossy = stalls.lossyPeers(at: context.now)
-        guard lossy != context.peers.lossy else { return }
-        context.peers.lossy = lossy
-        tellShards(.lossy(lossy))
-        timekeeper.broadcastPulse()
     }
 
     private func vouchForPeers() {
@@ -158,13 +143,14 @@ final class PeerMonitor {
     }
 
     func checkLiveness() {
-        if context.settings.shard == 0 {
-            vouchForPeers()
-            judgeStalls()
-        }
+        if context.settings.shard == 0 { vouchForPeers() }
         for peer in context.peers where peer.isUp && !peer.isSuspected {
             let silent = context.now - peer.lastHeard
             if silent > context.settings.suspectAfter { suspect(peer, silent: silent) }
+        }
+        // They only win if other voters see the loss too, which may take these a moment longer.
+        if context.now < contestsUntil {
+            for peer in context.peers where context.peers.isNetworkLossy(at: peer) { elections.replaceLeader(peer) }
         }
         // A frozen process keeps its connections open, but its partitions still need another owner.
         for peer in context.peers

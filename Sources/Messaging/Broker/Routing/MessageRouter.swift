@@ -15,6 +15,7 @@ final class MessageRouter {
     private let driver: RaftDriver
     private let keys: KeyAccess
     private let peerMonitor: PeerMonitor
+    private let timekeeper: Timekeeper
     private let controlFollower: ControlFollower
     private let controlAgent: ControlAgent
     private let memberships: MembershipChanges
@@ -29,6 +30,7 @@ final class MessageRouter {
         driver: RaftDriver,
         keys: KeyAccess,
         peerMonitor: PeerMonitor,
+        timekeeper: Timekeeper,
         controlFollower: ControlFollower,
         controlAgent: ControlAgent,
         memberships: MembershipChanges,
@@ -42,6 +44,7 @@ final class MessageRouter {
         self.driver = driver
         self.keys = keys
         self.peerMonitor = peerMonitor
+        self.timekeeper = timekeeper
         self.controlFollower = controlFollower
         self.controlAgent = controlAgent
         self.memberships = memberships
@@ -155,7 +158,7 @@ final class MessageRouter {
         case .adminRequest, .adminReply, .quotaUsage, .emulation: break
         case .standing(let mayLead): peerMonitor.noteEligibility(of: node, mayLead: mayLead)
         case .overloaded(let isSevere): overload.receiveReport(isSevere: isSevere)
-        case .pulse(let pulse): peerMonitor.receive(pulse, from: node)
+        case .pulse(let pulse): timekeeper.receivePulse(pulse, from: node)
         case .loads(let loads): controlAgent.controlLeader?.receive(loads, from: node)
         case .settings(let shared): controlAgent.controlLeader?.receive(shared, from: node)
         case .controlRequest(let token, let request): controlAgent.receive(request, token: token, from: node)

@@ -112,12 +112,12 @@ struct NodeCauses {
             return [
                 Cause(
                     .warning,
-                    "\(node)'s links to all other nodes keep stalling or breaking. \(cure)",
+                    "\(node)'s links to all other nodes lose packets or keep breaking. \(cure)",
                     see: "NodeIsolated"
                 )
             ]
         }
-        let texts: [String] = flapping.map { "\($0.name)'s link to \(node) keeps stalling or breaking. \(cure)" }
+        let texts: [String] = flapping.map { "\($0.name)'s link to \(node) loses packets or keeps breaking. \(cure)" }
         return (texts + NodeMesh.problems(of: links, at: node)).map { Cause(.warning, $0, see: "NodeUnreachable") }
     }
 

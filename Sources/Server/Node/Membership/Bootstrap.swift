@@ -81,6 +81,7 @@ final class Bootstrap: @unchecked Sendable {
             linked.removeAll { $0.0 == node }
             kept.removeAll { $0.node == node }
             search.part(from: node)
+        case .lossy: break
         case .refused(_, let reason, let isUnauthenticated):
             if isUnauthenticated { break }
             if router == nil, reason.hasPrefix("refused by the peer: \(MemberList.givenUp)") {

@@ -34,7 +34,7 @@ final class MeshRouter: Sendable {
         logger = node.logger
     }
 
-    /// A link went up or down, or was refused.
+    /// A link went up or down, was refused, or loses packets.
     func receive(_ event: MeshEvent) {
         switch event {
         case .up(let node, let peer):
@@ -46,6 +46,9 @@ final class MeshRouter: Sendable {
             relay.lost(node)
             quotas?.link(to: node, isUp: false)
             for shard in 0..<map.shards { first.deliver(.peerDown(node), to: shard) }
+        case .lossy(let nodes):
+            logger.notice("the links that lose packets have changed", metadata: ["nodes": "\(nodes)"])
+            for shard in 0..<map.shards { first.deliver(.call { $0.broker.onLossyLinks(nodes) }, to: shard) }
         case .refused(let address, let reason, let isUnauthenticated):
             logger.warning("mesh connection refused", metadata: ["address": "\(address)", "reason": "\(reason)"])
             guard !isUnauthenticated else { return }

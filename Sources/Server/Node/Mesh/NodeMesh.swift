@@ -219,7 +219,7 @@ final class NodeMesh: Sendable {
         let router = MeshRouter(node, shards, relay, emulation)
         try await loop.submit { [bootstrap, links] in
             bootstrap.open(router)
-            links.allowDetours()
+            links.watchPaths()
         }.get()
         return relay
     }

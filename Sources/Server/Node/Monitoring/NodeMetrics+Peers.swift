@@ -97,7 +97,7 @@ extension NodeMetrics {
             peers(
                 "mesh_link_up",
                 .gauge,
-                "1 while the direct link to the peer is up, unless it keeps stalling or breaking."
+                "1 while the direct link to the peer is up, unless it loses packets or keeps breaking."
             ) {
                 $0.isUp ? 1 : 0
             },

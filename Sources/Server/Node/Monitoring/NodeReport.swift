@@ -62,11 +62,6 @@ package struct NodeReport: NodeReporting {
                         failedHandshakes: links?.failedHandshakes ?? 0,
                         pendingAppends: runtime.pendingAppends
                     )
-                    for peer in report.broker.peers where peer.isLossy {
-                        if let row = report.links.firstIndex(where: { $0.node == peer.id }) {
-                            report.links[row].isFlapping = true
-                        }
-                    }
                     guard withCensus else { return continuation.resume(returning: report) }
                     CensusTaker.count(runtime.gateway) {
                         report.census = $0
@@ -138,7 +133,7 @@ package struct NodeReport: NodeReporting {
             )
         }
         if needsQuorum, verdicts.contains(.lossy) {
-            return .unhealthy("the node's links to most other nodes keep stalling")
+            return .unhealthy("the node's links to most other nodes lose packets")
         }
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }

@@ -12,16 +12,10 @@ import Testing
         return cluster
     }
 
-    /// The links fall silent one after the other, so that no leader loses its majority.
-    private func stall(_ links: [(UInt64, UInt64)], rounds: Int, in cluster: MiniCluster) {
-        for _ in 0..<rounds {
-            for (a, b) in links {
-                cluster.cut = [[NodeID(a), NodeID(b)], [NodeID(b), NodeID(a)]]
-                cluster.run(milliseconds: 500)
-                cluster.cut = []
-                cluster.run(milliseconds: 500)
-            }
-        }
+    /// Tells each node which of its links are lossy.
+    private func report(_ lossy: [Int: [UInt64]], in cluster: MiniCluster, milliseconds: Int = 1000) {
+        for number in 1...3 { cluster.broker(number).onLossyLinks((lossy[number] ?? []).map { NodeID($0) }) }
+        cluster.run(milliseconds: milliseconds)
     }
 
     private func verdicts(_ cluster: MiniCluster) -> [Readiness.Verdict] {
@@ -32,47 +26,48 @@ import Testing
         (0..<8).count { cluster.broker(number).isServing(PartitionID($0)) }
     }
 
-    @Test("a node whose links keep stalling is not ready and leads nothing until they have recovered")
+    @Test("a node with lossy links is not ready and leads nothing until they have recovered")
     func lossyNode() throws {
         let cluster = try start()
         let share = owned(by: 3, in: cluster)
         #expect(share > 0)
-        stall([(1, 3), (2, 3)], rounds: 1, in: cluster)
-        #expect(verdicts(cluster) == [.ready, .ready, .ready])
-        stall([(1, 3), (2, 3)], rounds: 2, in: cluster)
+        report([3: [1, 2]], in: cluster)
         for _ in 0..<10 {
             #expect(verdicts(cluster) == [.ready, .ready, .lossy])
             #expect(owned(by: 3, in: cluster) == 0)
             cluster.run(milliseconds: 1000)
         }
-        cluster.run(milliseconds: 15_000)
+        report([:], in: cluster, milliseconds: 5000)
         #expect(verdicts(cluster) == [.ready, .ready, .ready])
         #expect(owned(by: 3, in: cluster) == share)
     }
 
-    @Test("one lossy link is reported, and takes no node out")
-    func oneLink() throws {
+    @Test("followers that both see the loss take over without waiting for the leader, and give nothing back")
+    func takeOver() throws {
         let cluster = try start()
-        stall([(1, 3)], rounds: 4, in: cluster)
-        #expect(cluster.broker(1).peerStatus.map(\.isLossy) == [false, true])
-        #expect(verdicts(cluster) == [.ready, .ready, .ready])
-    }
-
-    @Test("if all links are lossy, all nodes stay ready")
-    func allLinks() throws {
-        let cluster = try start()
-        stall([(1, 3), (2, 3), (1, 2)], rounds: 3, in: cluster)
-        #expect(verdicts(cluster) == [.ready, .ready, .ready])
-    }
-
-    @Test("pauses of the other nodes are not blamed on this node's network", arguments: [4, FeatureLevel.newest])
-    func pausedPeers(level: UInt16) throws {
-        let cluster = try start(level: level)
-        for number in [1, 2, 1, 2, 1, 2] {
-            cluster.freeze(number, milliseconds: 600)
-            cluster.run(milliseconds: 600)
+        report([1: [3], 2: [3]], in: cluster, milliseconds: 300)
+        for _ in 0..<10 {
+            #expect(owned(by: 1, in: cluster) + owned(by: 2, in: cluster) == 8)
+            cluster.run(milliseconds: 1000)
         }
-        #expect(cluster.broker(3).peerStatus.map(\.isLossy) == [false, false])
+    }
+
+    @Test(
+        "nothing moves if one link is lossy, or all of them are",
+        arguments: [[1: [3], 3: [1]], [1: [2, 3], 2: [1, 3], 3: [1, 2]]] as [[Int: [UInt64]]]
+    )
+    func nobodyToBlame(lossy: [Int: [UInt64]]) throws {
+        let cluster = try start()
+        let shares = (1...3).map { owned(by: $0, in: cluster) }
+        report(lossy, in: cluster, milliseconds: 8000)
+        #expect(verdicts(cluster) == [.ready, .ready, .ready])
+        #expect((1...3).map { owned(by: $0, in: cluster) } == shares)
+    }
+
+    @Test("beside earlier releases, which report no loss, a node does not blame itself")
+    func earlierRelease() throws {
+        let cluster = try start(level: 4)
+        report([3: [1, 2]], in: cluster)
         #expect(verdicts(cluster) == [.ready, .ready, .ready])
     }
 }

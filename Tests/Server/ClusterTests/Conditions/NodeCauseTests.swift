@@ -55,8 +55,10 @@ import Testing
         }
         let atFirst = [link("n2", isFlapping: false), link("n3", isFlapping: true)]
         let atThird = [link("n1", isFlapping: true), link("n2", isFlapping: true)]
-        #expect(heads(NodeCauses(node: "n1").links(atFirst)) == ["warning n3's link to n1 keeps stalling or breaking"])
-        #expect(heads(causes.links(atThird)) == ["warning n3's links to all other nodes keep stalling or breaking"])
+        #expect(
+            heads(NodeCauses(node: "n1").links(atFirst)) == ["warning n3's link to n1 loses packets or keeps breaking"]
+        )
+        #expect(heads(causes.links(atThird)) == ["warning n3's links to all other nodes lose packets or keep breaking"])
         let figures = NodeScene.figures(NodeMetrics.links, of: NodeMetrics.Mesh(links: atFirst, failedHandshakes: 0))
         #expect(figures["mesh_link_up n2"] == 1 && figures["mesh_link_up n3"] == 0)
     }

@@ -104,6 +104,8 @@ extension SimulatedCluster {
             for other in nodes.indices where other != node {
                 losePackets(from: node, to: other, until: end)
                 losePackets(from: other, to: node, until: end)
+                reportLoss(from: node, to: other, until: end)
+                reportLoss(from: other, to: node, until: end)
             }
         case .swizzle: swizzle()
         case .diskStall:
@@ -211,6 +213,16 @@ extension SimulatedCluster {
                 if nodes[from].brokers.first?.status().readiness == .lossy { sometimes.note(.lossyNodeNotReady) }
                 losePackets(from: from, to: to, until: end)
             }
+        }
+    }
+
+    /// Each mesh notices the loss after a while, and remembers it for a while.
+    private func reportLoss(from: Int, to: Int, until end: Instant) {
+        let (node, peer, life) = (nodes[from], nodes[to].id, nodes[from].life)
+        after(faultRandom.milliseconds(20...400)) { [unowned self] in
+            guard simulation.isFaultPhase, node.isRunning, node.life == life else { return }
+            schedule(node, .lossy(peer, isOn: true), after: .zero)
+            schedule(node, .lossy(peer, isOn: false), after: end - now + .milliseconds(500))
         }
     }
 

@@ -300,6 +300,9 @@ extension SimulatedCluster {
             network.believesUp[network.link(node.index, peer)] = false
             node.routes[peer].linkWentDown(at: now)
             for broker in node.brokers { broker.onPeerDown(nodes[peer].id) }
+        case .lossy(let peer, let isOn):
+            node.lossyPeers = node.lossyPeers.filter { $0 != peer } + (isOn ? [peer] : [])
+            for broker in node.brokers { broker.onLossyLinks(node.lossyPeers) }
         case .synced: finishWrite(node)
         case .retryAppend:
             node.isWriting = false

@@ -51,6 +51,7 @@ final class SimulatedNode {
     var nextWatermark = Instant.zero
     /// By the peer's index.
     var routes: [Route] = []
+    var lossyPeers: [NodeID] = []
     /// The highest feature level that its binary supports.
     var supportedLevel: UInt16
     /// The feature level of the cluster, as the node keeps it for its next start.
@@ -180,6 +181,7 @@ final class SimulatedNode {
         life += 1
         brokers = []
         duplicates = DuplicateCheck()
+        lossyPeers = []
         bootstrap = nil
         edges = []
         loops = []

@@ -183,14 +183,14 @@ def cut_off_node() -> None:
 
 def lossy_node() -> None:
     def has_none() -> bool:
-        # Links only stall if they carry something.
+        # Links only lose packets if they carry some.
         for room in ROOMS[:6]:
             publish(1, room)
         return owned(3, asking=1) == owned(3, asking=2) == 0 and not report(3)["ready"]
 
     drop("10.0.0.1, 10.0.0.2", "numgen random mod 100 < 20")
     until(has_none, "n3 to give up its leaderships", seconds=120)
-    await_cause(3, "n3's links to most other nodes keep stalling")
+    await_cause(3, "n3's links to all other nodes lose packets")
     # Twice as long as a node takes to recover.
     end = time.monotonic() + 30
     while time.monotonic() < end:
@@ -207,7 +207,7 @@ def black_hole() -> None:
     for room in ROOMS:
         http(1, 8000, "/api/publish", {"channel": room, "data": "x" * 5000})
     until(lambda: links_up(3) == 0 and serves_all(1, 2), "the others to go on without n3")
-    until(lambda: any("check the MTU" in status(node) for node in NODES), lambda: status(1), pause=1)
+    until(lambda: any("check the network's MTU" in status(node) for node in NODES), lambda: status(1), pause=1)
     for _ in range(20):
         assert links_up(3) == 0 and owned(3, asking=1) == 0
         time.sleep(0.5)
