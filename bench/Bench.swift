@@ -19,7 +19,7 @@ struct Bench: ParsableCommand {
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Overload.self,
             Rooms.self,
             BackupBenchmark.self, Resubscribe.self,
-            Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
+            Filters.self, Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
         ]
     )
 }

@@ -164,6 +164,7 @@ paths:
                 limit: {type: integer, description: -1 selects the maximum page size., minimum: -1}
                 since: {$ref: '#/components/schemas/Position'}
                 reverse: {type: boolean}
+                tf: {type: object, description: A filter on the messages' tags.}
       responses:
         '200':
           description: The result.
@@ -180,6 +181,7 @@ paths:
                         items: {$ref: '#/components/schemas/Publication'}
                       epoch: {type: string}
                       offset: {type: integer, minimum: 0}
+                      next: {type: integer, description: The offset at which a filtered history continues.}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/history_remove:

@@ -189,6 +189,7 @@ package final class ClientEdge {
     func remove(_ session: ClientSession) {
         sessions.remove(session)
         dispatcher.delivery.close(session.id.slot)
+        dispatcher.audiences.remove(session.id)
         drainNotices.forget(session.id)
         throttle.forget(session.id)
         broker.closeSession(session.id)
@@ -211,7 +212,9 @@ package final class ClientEdge {
             case .foreign: return .unrecoverablePosition
             }
         }
-        let limit = min(request.limit ?? .max, configuration.historyPage)
+        if case .failure(let error)? = request.filter { return error }
+        var limit = min(request.limit ?? .max, configuration.historyPage)
+        if request.filter != nil, limit > 0 { limit = configuration.historyPage }
         rooms.history(token, pass, since: since, limit: limit, reverse: request.reverse)
         return nil
     }

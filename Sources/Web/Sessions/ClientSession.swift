@@ -255,6 +255,7 @@ class ClientSession: SessionDefaults {
     @discardableResult
     private final func forget(_ room: HubRoomID) -> UInt64? {
         left(room)
+        edge.dispatcher.audiences.remove(id, from: room)
         if extras.isCongested { extras.congestion.pausedRooms.removeAll { $0 == room } }
         if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
             edge.presence.discardBacklog(in: RoomName(name), of: id)

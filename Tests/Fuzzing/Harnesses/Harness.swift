@@ -2,7 +2,7 @@
 package struct Harness: Sendable {
     package static let all: [Harness] = [
         .respRequests, .respReplies, .rdb, .restore, .lua, .json, .jsonCommands, .protobuf, .webSocket, .http, .toml,
-        .jwt, .peer, .gossip, .wal, .logFile, .roomSnapshot, .keySnapshot, .controlSnapshot, .backup,
+        .jwt, .peer, .gossip, .wal, .logFile, .roomSnapshot, .keySnapshot, .controlSnapshot, .backup, .tagFilter,
     ]
 
     package let name: String

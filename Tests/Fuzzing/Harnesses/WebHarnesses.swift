@@ -30,6 +30,25 @@ extension Harness {
         ])
     }
 
+    /// The input serves as a filter in both formats, and as a tag.
+    static let tagFilter = Harness("filter") {
+        let tree = #"{"op":"or","nodes":[{"key":"a","cmp":"ct","val":"aab"},{"key":"n","cmp":"lte","val":"-1.50"}]}"#
+        let list = #"{"op":"not","nodes":[{"key":"a","cmp":"nin","vals":["x","\u00e9"]}]}"#
+        let protobuf: [UInt8] = [0x12, 1, 0x61, 0x1a, 2, 0x65, 0x78]
+        return [Array(tree.utf8), Array(list.utf8), protobuf]
+    } run: { input in
+        var tags = Array(#"{"n":"-1.5","a":"#.utf8)
+        JSONWriter.append(text: input[...], to: &tags)
+        tags.append(UInt8(ascii: "}"))
+        let formats: [ClientFormat] = [.json, .protobuf]
+        let filters = formats.compactMap { try? TagFilter.read(slice(of: input), as: $0).get() }
+        guard !filters.isEmpty else { throw Refusal() }
+        for filter in filters {
+            precondition(filter.cost <= TagFilter.maxCost, "a filter's cost is bounded")
+            _ = filter.matches(MessageTags(tags[...]))
+        }
+    }
+
     /// A message is a part of its connection's buffer, so its indices do not start at 0.
     private static func slice(of input: [UInt8]) -> ArraySlice<UInt8> { ([0, 0, 0] + input)[3...] }
 

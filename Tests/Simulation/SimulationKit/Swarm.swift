@@ -47,7 +47,7 @@ struct Swarm {
     var payload: Int
 
     /// What clients do now and then.
-    enum Habit: CaseIterable { case resubscribe, readSlowly, restartProducer }
+    enum Habit { case resubscribe, readSlowly, restartProducer, filter }
 
     init(_ scenario: Scenario, standbyOf primary: Swarm? = nil) {
         var random = Xoshiro256(seed: SplitMix64.mix(primary == nil ? scenario.seed : ~scenario.seed) &+ 1)
@@ -91,7 +91,9 @@ struct Swarm {
         rooms = Swarm.drawRooms(&random)
         (publishers, subscribers) = (random.pick(2...7), random.pick(1...6))
         kinds = [.plain, .keyed, .stamped].filter { _ in random.chance(2, in: 3) }
-        habits = Habit.allCases.filter { _ in random.chance(2, in: 3) }
+        habits = [.resubscribe, .readSlowly, .restartProducer].filter { _ in random.chance(2, in: 3) }
+        // Both regions agree on these.
+        if SplitMix64.mix(scenario.seed &+ 2) % 3 == 0 { habits.append(.filter) }
         publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = random.pick([8, 40, 300])
 

@@ -59,7 +59,7 @@ struct ClientFrameDecoderTests {
             else { return ["?"] }
             return request.unsupported.map(\.description)
         }
-        #expect(try names(#""tf":{"op":"eq"},"type":4"#) == ["tf", "type"])
+        #expect(try names(#""tf":{"op":"eq"},"type":4"#) == ["type"])
         #expect(try names(#""tf":null,"type":0,"tf2":1"#) == [])
         #expect(try names(#""delta":"fossil","join_leave":true,"flag":1"#) == [])
         func rejects(_ flag: Int) throws -> Bool {

@@ -95,6 +95,14 @@ struct ProtobufTests {
             (7, [text(2, "1"), number(3, 1), text(4, "k")], #"publish":{"data":1,"type":1,"key":"k""#),
             (7, [text(2, "1"), number(3, 1), number(5, 1)], #"publish":{"data":1,"type":1,"removed":true"#),
             (5, [message(13, text(1, "x"))], #"subscribe":{"tf":{"op":"x"}"#),
+            (
+                5, [message(13, text(1, "not") + message(6, text(2, "k") + text(3, "in") + text(5, "v")))],
+                #"subscribe":{"tf":{"op":"not","nodes":[{"key":"k","cmp":"in","vals":["v"]}]}"#
+            ),
+            (
+                10, [message(1001, text(2, "k") + text(3, "gt") + text(4, "1"))],
+                #"history":{"tf":{"key":"k","cmp":"gt","val":"1"}"#
+            ),
             (10, [number(7, 5)], #"history":{"limit":5"#), (1001, [number(2, 7)], #"ack":{"offset":7"#),
             (1002, [number(2, 7), text(3, "f"), text(4, "r")], #"nack":{"offset":7,"epoch":"f","reason":"r""#),
         ]

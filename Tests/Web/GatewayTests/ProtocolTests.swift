@@ -81,7 +81,7 @@ struct ProtocolTests {
         let client = try RawClient(port: node.port)
         _ = client.connect()
         let cases: [(String, Int)] = [
-            (#""subscribe":{"channel":"a","tf":"x"}"#, 108),
+            (#""subscribe":{"channel":"a","tf":"x"}"#, 107),
             (#""subscribe":{"channel":"a","type":1}"#, 108),
             (#""publish":{"channel":"a","type":1,"key":"k","data":1}"#, 108),
             (#""subscribe":{"channel":"a","token":"x"}"#, 101),

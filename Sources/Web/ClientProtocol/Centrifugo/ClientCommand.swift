@@ -115,7 +115,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     /// Our extension: at-least-once delivery with acknowledgements.
     package var acknowledgement: AcknowledgementRequest?
     package var map = MapRequest()
-    /// Unsupported members that would change which messages are sent (`tf`, other values of `type`). If there are any,
+    package var filter: TagFilter.Requested?
+    /// Unsupported members that would change which messages are sent (other values of `type`). If there are any,
     /// refuse the command with 108. Members such as `delta` are only offers, which the result would confirm, so they
     /// can be ignored.
     package var unsupported: [StaticStringName] = []
@@ -183,4 +184,6 @@ package struct HistoryRequest: Equatable, Sendable {
     package var limit: Int? = 0
     package var since: StreamPosition?
     package var reverse = false
+    /// Our extension.
+    package var filter: TagFilter.Requested?
 }

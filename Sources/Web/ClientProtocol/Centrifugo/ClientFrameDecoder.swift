@@ -252,7 +252,7 @@ private struct CommandReader {
                 }
                 if isPresent { request.acknowledgement = acknowledgement }
             case "join_leave": request.wantsJoinLeave = try reader.boolean()
-            case "tf": if try !reader.isUnused() { request.unsupported.append("tf") }
+            case "tf": request.filter = try reader.filter()
             case "type": if !request.map.set(kind: try reader.choice()) { request.unsupported.append("type") }
             case "phase": if !request.map.set(phase: try reader.number()) { reader.isBad = true }
             case "cursor": if !request.map.set(cursor: try reader.text()) { reader.isBad = true }
@@ -325,6 +325,7 @@ extension HistoryRequest {
             let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
             if isPresent { since = position }
         case "reverse": reverse = try reader.boolean()
+        case "tf": filter = try reader.filter()
         default: try reader.skip()
         }
     }

@@ -93,6 +93,11 @@ struct ProtobufCommandReader {
         return EpochText.parse(text).map(EpochField.epoch) ?? .foreign
     }
 
+    private mutating func filter(_ field: Field) -> TagFilter.Requested? {
+        let message = bytes(field)
+        return message.isEmpty ? nil : TagFilter.read(message, as: .protobuf)
+    }
+
     private mutating func requireChannel(_ channel: ArraySlice<UInt8>) { if channel.isEmpty { isBad = true } }
 
     /// Returns the text of the field with this number.
@@ -167,7 +172,7 @@ struct ProtobufCommandReader {
             case 7: request.position.offset = number(field)
             case 8: request.data = bytes(field)
             case 11: request.wantsJoinLeave = boolean(field)
-            case 13: if !bytes(field).isEmpty { request.unsupported.append("tf") }
+            case 13: request.filter = filter(field)
             case 14: request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(number(field))
             case 15: if !request.map.set(kind: number(field)) { request.unsupported.append("type") }
             case 16: if !request.map.set(phase: number(field)) { isBad = true }
@@ -276,6 +281,7 @@ struct ProtobufCommandReader {
                 }
                 request.since = since
             case 9: request.reverse = boolean(field)
+            case 1001: request.filter = filter(field)
             default: break
             }
         }

@@ -163,17 +163,20 @@ package enum ReplyEncoder {
         if isDuplicate { fields.boolean("duplicate", 1003, true, &out) }
     }
 
-    /// `publications` are in the requested order. `epoch` and `offset` are the room's last position.
+    /// `publications` are in the requested order. `epoch` and `offset` are the room's last position. As our
+    /// extension, `next` says where a filtered history continues.
     package static func appendHistory(
         id: UInt32,
         _ publications: [OutgoingPublication],
         epoch: UInt64,
         offset: UInt64,
+        next: UInt64? = nil,
         as format: ClientFormat = .json,
         to out: inout [UInt8]
     ) {
         reply(id, "history", 11, format, &out) { fields, out in
             writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
+            if let next { fields.number("next", 1001, next, &out) }
         }
     }
 

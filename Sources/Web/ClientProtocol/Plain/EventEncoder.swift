@@ -26,6 +26,11 @@ package enum EventEncoder {
         }
     }
 
+    /// The client has all messages up to `offset` that pass its filter.
+    package static func appendPosition(room: ArraySlice<UInt8>, offset: UInt64, to out: inout [UInt8]) {
+        event("position", room, &out) { fields, out in fields.number("offset", 0, offset, &out) }
+    }
+
     package static func appendLeft(room: ArraySlice<UInt8>, to out: inout [UInt8]) {
         event("left", room, &out) { _, _ in }
     }

@@ -68,6 +68,8 @@ package enum ServerResult: Sendable {
     case pipeline([Result<ServerResult, ClientError>])
     /// `epoch` and `offset` are the room's last position.
     case history([OutgoingPublication], epoch: UInt64, offset: UInt64)
+    /// A filtered history that continues at the offset `next`.
+    case partialHistory([OutgoingPublication], epoch: UInt64, offset: UInt64, next: UInt64)
     case changes([OutgoingPublication], epoch: UInt64, offset: UInt64)
     /// `cursor` is nil on the last page.
     case presence([ClientInfo], cursor: UInt64?)
@@ -91,7 +93,7 @@ package enum ServerResult: Sendable {
         case .broadcast: "broadcast"
         case .batch, .pipeline: "batch"
         case .changes: "map_read_stream"
-        case .history: "history"
+        case .history, .partialHistory: "history"
         case .presence: "presence"
         case .presenceStats: "presence_stats"
         case .scheduled: "scheduled"
@@ -141,6 +143,9 @@ package enum ServerResult: Sendable {
             }
             fields.epoch("epoch", 0, epoch, &out)
             fields.number("offset", 0, offset, &out)
+        case .partialHistory(let publications, let epoch, let offset, let next):
+            ServerResult.history(publications, epoch: epoch, offset: offset).write(&fields, &out)
+            fields.number("next", 0, next, &out)
         case .changes(let publications, let epoch, let offset):
             ServerResult.history(publications, epoch: epoch, offset: offset).write(&fields, &out)
             fields.list("entries", 0, publications, &out) { $0.write(&$1, &$2) }

@@ -91,7 +91,7 @@ extension ServerAPI {
         case .publish: return .publish(try decodePublish(body, limits: limits))
         case .broadcast: return .broadcast(try decodeBroadcast(body, limits: limits))
         case .batch: return try CallList.batch(body, limits)
-        case .history: return .history(try decodeHistory(body, limits))
+        case .history: return .history(try decodeHistory(body, limits, moreFields: [("tf", "a filter")]))
         case .mapReadStream:
             let position = [("since_offset", "a whole number"), ("since_epoch", "a string")]
             return .changes(try decodeHistory(body, limits, moreFields: position))

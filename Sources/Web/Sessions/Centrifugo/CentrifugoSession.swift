@@ -83,11 +83,12 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
         var consumers: ConsumerCommands?
         var queries: RoomQueries?
         var maps: MapSubscriptions?
+        var filters: FilteredSubscriptions?
 
         var isBlank: Bool {
             guard case .connected = state else { return false }
             return pausedFrame == nil && $upgrade == nil && emulationKey == nil && consumers == nil && queries == nil
-                && maps == nil
+                && maps == nil && filters == nil
         }
     }
 
@@ -147,7 +148,11 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     override var resumesByPosition: Bool { true }
     override var dialect: (any SessionProtocol)? { self }
 
-    func sendPing() { send(expecting: 2) { PushEncoder.appendPing(as: format, to: &$0) } }
+    func sendPing() {
+        send(expecting: 2) { PushEncoder.appendPing(as: format, to: &$0) }
+        occasional?.filters?.renewAging()
+    }
+
     override func announceCapacity() { send { PushEncoder.appendDrain(as: format, to: &$0) } }
 
     override func willClose(_ disconnect: Disconnect) -> Disconnect {
@@ -163,6 +168,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     var consumers: ConsumerCommands { changeOccasional { handler(&$0.consumers, ConsumerCommands.init) } }
     var queries: RoomQueries { changeOccasional { handler(&$0.queries, RoomQueries.init) } }
     var maps: MapSubscriptions { changeOccasional { handler(&$0.maps, MapSubscriptions.init) } }
+    var filters: FilteredSubscriptions { changeOccasional { handler(&$0.filters, FilteredSubscriptions.init) } }
+    var hasUsedFilters: Bool { occasional?.filters != nil }
     private var tokens: TokenCommands { TokenCommands(session: self) }
 
     private func handler<Handler>(_ stored: inout Handler?, _ make: (CentrifugoSession) -> Handler) -> Handler {

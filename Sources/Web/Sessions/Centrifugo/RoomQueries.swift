@@ -98,9 +98,11 @@ final class RoomQueries: CommandHandler {
 
     func historyAnswered(_ number: UInt64, _ result: Result<Hubs.HistoryResult, RequestError>) {
         guard let (query, page) = finish(number, result.mapError(\.clientError)) else { return }
+        guard case .history(let request) = query.subject else { return reply(query.id, .internalError) }
+        let selected = request.select(from: page)
         var bytes = 0
         // The client can continue after the last publication.
-        let fitting = page.publications.prefix {
+        let fitting: ArraySlice<Publication> = selected.prefix {
             guard bytes == 0 || bytes + $0.body.count <= replyBytes else { return false }
             bytes += $0.body.count + 128
             return true
@@ -112,6 +114,7 @@ final class RoomQueries: CommandHandler {
                 publications,
                 epoch: page.epoch,
                 offset: page.offset,
+                next: request.next(after: fitting, of: page, isCut: fitting.count < selected.count),
                 as: format,
                 to: &out
             )

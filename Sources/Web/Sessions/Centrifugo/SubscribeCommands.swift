@@ -50,8 +50,17 @@ struct SubscribeCommands: CommandHandler {
         } catch {
             return ClientError(code: error.error.code, message: "vencejo.ack: " + error.message)
         }
+        if let error = filterRefusal(of: request) { return error }
         guard let wanted = request.acknowledgement else { return nil }
         return session.consumers.refusal(of: wanted, in: RoomName(request.channel))
+    }
+
+    private func filterRefusal(of request: SubscribeRequest) -> ClientError? {
+        guard let filter = request.filter else { return nil }
+        if case .failure(let error) = filter { return error }
+        if request.map.kind != .none { return .unfilterable("in a map subscription") }
+        if request.acknowledgement != nil { return .unfilterable("with acknowledgements, which cover every message") }
+        return edge.namespaces[edge.namespaces.row(of: RoomName(request.channel))].filterRefusal
     }
 
     /// Subscribes a client that may read the room.
@@ -65,6 +74,8 @@ struct SubscribeCommands: CommandHandler {
             stay = session.takeOver(row)
             options.takesOver = true
         }
+        let filter = try? request.filter?.get()
+        if filter != nil || session.hasUsedFilters { session.filters.prepare(filter, in: name, &options) }
         join(name, request, options, for: UInt64(id), isServerSide: false, grant: grant, stay: stay)
     }
 
@@ -112,6 +123,10 @@ struct SubscribeCommands: CommandHandler {
             {
                 session.leave(name)
                 return reply(id, .unrecoverablePosition)
+            }
+            if session.hasUsedFilters, !session.filters.begin(in: name, success) {
+                session.leave(name)
+                return reply(id, .tooManyFilters)
             }
             fill(&answer, from: &rest, room: success.room)
             if membership.map == .keys {
@@ -182,8 +197,9 @@ struct SubscribeCommands: CommandHandler {
         result.publications.reserveCapacity(min(rest.count, max(0, budget) / 128))
         while let next = rest.first, next.body.count + 128 <= budget {
             rest.removeFirst()
-            budget -= next.body.count + 128
             result.offset = next.offset
+            guard edge.dispatcher.offer(next, room: room, to: session) else { continue }
+            budget -= next.body.count + 128
             guard var outgoing = edge.dispatcher.outgoing(next, room: room, for: session) else { continue }
             outgoing.attempt = session.attempt(at: next.offset, in: room)
             result.publications.append(outgoing.tagged(withAttempt: session.tagsAttempts))

@@ -14,6 +14,7 @@ final class PublicationDispatcher {
     private(set) var rooms = EdgeRooms()
     private(set) var reports = RoomReports()
     var pusherSockets = PusherSockets()
+    let audiences = RoomAudiences()
     let forms: PublicationForms
     /// Counts the turns. A `FrameList` only has a meaning within one.
     private(set) var turn: UInt64 = 0
@@ -141,6 +142,9 @@ final class PublicationDispatcher {
     func broadcast(_ publication: Publication, in room: HubRoomID) {
         let record = record(of: room)
         var subscribers = context.broker.liveSubscribers(of: room)
+        if let audience = audiences[room] {
+            subscribers = audience.recipients(of: publication, among: subscribers, at: context.wall)
+        }
         if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
         tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
         if publication.isStale(at: context.wall) {
@@ -217,8 +221,14 @@ final class PublicationDispatcher {
         return membership.ackWindow == nil && context.namespaces.table(membership.namespace)?.coalesces == true
     }
 
+    /// Returns false if the session's filter rejects a message that was read for it.
+    func offer(_ publication: Publication, room: HubRoomID, to session: ClientSession) -> Bool {
+        audiences[room]?.offer(publication, to: session.id.slot, at: context.wall) ?? true
+    }
+
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
+        guard offer(publication, room: room, to: session) else { return }
         let record = record(of: room)
         let isStale = publication.isStale(at: context.wall)
         let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)

@@ -38,6 +38,7 @@ struct EventEndpoint {
     /// The rooms in the URL.
     private let named: [RoomName]
     private let lastEventID: ArraySlice<UInt8>
+    private let filter: TagFilter.Requested?
 
     /// Returns nil after refusing a request with invalid parameters.
     private init?(_ request: HTTPRequest, _ cache: EventStamp.Cache) {
@@ -48,6 +49,8 @@ struct EventEndpoint {
             named = try head.queryValues("room").map { RoomName($0) }.filter { seen.insert($0).inserted }
             let original = ArraySlice(try head.queryValue("last_event_id") ?? [])
             lastEventID = try request.lastEventID() ?? original
+            let text = try head.queryValue("tf") ?? []
+            filter = text.isEmpty ? nil : TagFilter.read(text[...], as: .json)
         } catch {
             request.refuse(error.status, error.reason)
             return nil
@@ -67,6 +70,7 @@ struct EventEndpoint {
         ClientAdmission(request, transport: EventEndpoint.transport).admit { client in
             let rooms = named.isEmpty ? edge.policy.serverRooms(of: client.identity) : named
             guard !rooms.isEmpty else { return request.refuse(.badRequest, "room is missing, as in /sse?room=news") }
+            if let error = filterRefusal(in: rooms) { return request.refuse(.badRequest, error.message) }
             guard let positions = EventPositions(rooms, areNamed: !named.isEmpty, after: lastEventID) else {
                 return request.refuse(.badRequest, "Last-Event-ID must be the id of an event of these rooms, or 0")
             }
@@ -75,12 +79,25 @@ struct EventEndpoint {
                 guard !edge.isDraining else { return request.refuseAdmission() }
                 let type = HTTPStreamTransport.eventStreamType
                 guard let link = HTTPStreamTransport.accept(request, as: .verbatim, type: type) else { return }
-                let session = EventSession(link, client, id: caller.client, positions, cache)
+                let session: EventSession
+                if case .success(let wanted)? = filter {
+                    let filtered = FilteredEventSession(link, client, id: caller.client, positions, cache)
+                    filtered.filter = wanted
+                    session = filtered
+                } else {
+                    session = EventSession(link, client, id: caller.client, positions, cache)
+                }
                 link.start(session)
                 session.begin(rooms, grants: grants, areServerSide: named.isEmpty)
                 link.connection.updateReading()
             }
         }
+    }
+
+    private func filterRefusal(in rooms: [RoomName]) -> ClientError? {
+        guard let filter else { return nil }
+        if case .failure(let error) = filter { return error }
+        return rooms.compactMap { edge.namespaces[edge.namespaces.row(of: $0)].filterRefusal }.first
     }
 
     /// Calls `done` if the client may read all rooms that it has named, and otherwise refuses the request.

@@ -8,13 +8,13 @@ import Rooms
 /// A session of `/sse`. The client only listens: its request names the rooms, and where to continue in them.
 ///
 /// The number of a subscribe request is the room's index in the `EventPositions`.
-final class EventSession: ClientSession, SessionProtocol {
+class EventSession: ClientSession, SessionProtocol {
     /// The number for a room that a backend has added. It has no position, because a reconnect does not restore it.
     private static let givenNumber = UInt64.max
     /// How long the response waits for the owners of its rooms. That is enough for a failover.
     private static let joinTimeout = Interval.seconds(5)
 
-    private let stamp: EventStamp
+    let stamp: EventStamp
     private var joinDeadline = Instant.distantFuture
 
     init(
@@ -63,10 +63,17 @@ final class EventSession: ClientSession, SessionProtocol {
 
     // MARK: Rooms
 
+    /// Applies the filter of the URL to one of its rooms. Returns false if the room cannot afford it.
+    func narrow(_ start: Hubs.SubscribeResult) -> Bool { true }
+
     func joined(_ number: UInt64, _ name: RoomName, _ result: Result<Hubs.SubscribeResult, RequestError>) {
         switch result {
         case .success(let success):
             guard let membership = enter(name, success) else { return }
+            guard number == EventSession.givenNumber || narrow(success) else {
+                let reason = "\(name): \(ClientError.tooManyFilters.message)"
+                return close(Disconnect(code: Disconnect.tooManyRequests.code, reason: reason))
+            }
             let position = success.isStored ? Position(epoch: success.epoch, offset: success.offset) : nil
             if number != EventSession.givenNumber { stamp.set(Int(number), room: success.room, position: position) }
             if let gap = success.gap { send(reply: form.frame(MessageLoss(gap, in: name.bytes, epoch: success.epoch))) }

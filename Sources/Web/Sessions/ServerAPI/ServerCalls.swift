@@ -172,7 +172,12 @@ struct ServerCalls {
             guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
             return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
         case .history(.success(let page)):
-            let publications = page.publications.map { edge.dispatcher.outgoing($0, epoch: page.epoch) }
+            guard case .history(let request) = step else { return .failure(Failure(.internalError)) }
+            let selected = request.select(from: page)
+            let publications = selected.map { edge.dispatcher.outgoing($0, epoch: page.epoch) }
+            if let next = request.next(after: selected[...], of: page) {
+                return .success(.partialHistory(publications, epoch: page.epoch, offset: page.offset, next: next))
+            }
             return .success(.history(publications, epoch: page.epoch, offset: page.offset))
         case .presence(.success(let page)):
             if case .presenceStats = step { return .success(.presenceStats(clients: page.clients, users: page.users)) }

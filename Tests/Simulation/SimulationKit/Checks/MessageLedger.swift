@@ -19,6 +19,8 @@ final class MessageLedger {
     private var sequences: [RoomName: [UInt64]] = [:]
     /// The newest acknowledged offset.
     private var acknowledged: [Life: UInt64] = [:]
+    /// The messages whose tags pass `filter`.
+    private var selected: Set<UInt64> = []
     private(set) var acknowledgedCount = 0
     private(set) var tables = TableModel()
 
@@ -66,6 +68,23 @@ final class MessageLedger {
     private func record(_ message: UInt64, _ life: Life, _ offset: UInt64) {
         if positions[life] == nil { epochs[life.room, default: []].append(life.epoch) }
         positions[life, default: [:]][offset] = message
+    }
+
+    // MARK: Filters
+
+    static let filter = #"{"key":"rest","cmp":"lt","val":"1"}"#
+
+    /// Returns the tags with which a message is published. One in five passes `filter`.
+    func tags(for message: UInt64) -> ArraySlice<UInt8> {
+        if message % 5 == 0 { selected.insert(message) }
+        return ArraySlice(#"{"rest":"\#(message % 5)"}"#.utf8)
+    }
+
+    func passesFilter(in room: RoomName, at position: Position) -> Bool {
+        let life = Life(room: room, epoch: position.epoch)
+        if positions[life]?[position.offset] == nil { simulation.examineLogs() }
+        guard let message = positions[life]?[position.offset] else { return false }
+        return selected.contains(message)
     }
 
     // MARK: Clients

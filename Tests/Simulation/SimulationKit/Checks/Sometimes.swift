@@ -38,6 +38,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case redelivered = "unacknowledged message delivered again"
     case subscriberPaused = "slow subscriber caught up from the log"
     case sessionResumed = "browser's session resumed without a gap"
+    case filteredSessionResumed = "browser with a filter resumed after messages that it had skipped"
     case sessionPaused = "slow browser caught up from the log"
     case sessionMoved = "browser went to another node because its own was drained"
     case sessionStranded = "subscriber of a node that is cut off asked to reconnect"

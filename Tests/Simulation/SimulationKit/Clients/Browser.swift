@@ -6,7 +6,7 @@ import Rooms
 import Sessions
 
 /// A browser that stays in one room, and resumes from its position wherever it connects next. It reads slowly now and
-/// then.
+/// then. With a filter, it must get exactly the messages that pass.
 final class Browser: CentrifugoClient {
     private enum Phase: Equatable {
         case connecting
@@ -34,6 +34,7 @@ final class Browser: CentrifugoClient {
     }
 
     override func begin() { step() }
+    private var hasFilter: Bool { !isStuck && number % 2 == 0 && simulation.swarm.habits.contains(.filter) }
     var isSubscribed: Bool { phase == .subscribed }
     override var isEstablished: Bool { isSubscribed }
     override func forgetSession() { phase = .connecting }
@@ -44,8 +45,25 @@ final class Browser: CentrifugoClient {
     override func check(in cluster: SimulatedCluster) {
         guard !isStuck else { return }
         simulation.wait(.seconds(60), "browser \(number) reaches the head") {
-            isSubscribed && last ?? 0 >= cluster.lastOffset(of: room)
+            isSubscribed && firstOwed(through: cluster.lastOffset(of: room)) == nil
         }
+    }
+
+    /// The first message after its position that the browser has to get.
+    private func firstOwed(through end: UInt64) -> UInt64? {
+        let next = (last ?? 0) + 1
+        guard next <= end else { return nil }
+        return (next...end).first(where: isWanted)
+    }
+
+    private func isWanted(_ offset: UInt64) -> Bool {
+        !hasFilter || simulation.messages.passesFilter(in: room, at: Position(epoch: epoch, offset: offset))
+    }
+
+    /// Moves up to a message, or to a gap, if the filter has rejected everything before it.
+    private func skip(to next: UInt64) {
+        guard hasFilter, let last, next > last + 1, firstOwed(through: next - 1) == nil else { return }
+        set(next - 1, epoch)
     }
 
     private func step() {
@@ -92,7 +110,7 @@ final class Browser: CentrifugoClient {
             simulation.sometimes.note(.gapSent)
             if phase == .subscribing { gap = (from, to) } else { pass(from, to) }
         case .push(_, .unsubscribe):
-            if !mayEnd { simulation.fail("browser \(number) was unsubscribed from \(room)") }
+            if !mayEnd, !hasFilter { simulation.fail("browser \(number) was unsubscribed from \(room)") }
             phase = .subscribing
             subscribe()
         case .push(_, .dropped): simulation.fail("browser \(number) lost messages of a stored room")
@@ -107,7 +125,8 @@ final class Browser: CentrifugoClient {
         gap = nil
         guard !isStuck else { return say(#"{"id":2,"subscribe":{"channel":"\#(room)","ack":{"cursor":"stuck"}}}"#) }
         let position = last.map { #","recover":true,"offset":\#($0),"epoch":"\#(String(epoch, radix: 16))""# } ?? ""
-        say(#"{"id":2,"subscribe":{"channel":"\#(room)"\#(position)}}"#)
+        let filter = hasFilter ? #","tf":\#(MessageLedger.filter)"# : ""
+        say(#"{"id":2,"subscribe":{"channel":"\#(room)"\#(position)\#(filter)}}"#)
     }
 
     private func subscribed(_ reply: ServerMessage.Reply) {
@@ -115,6 +134,11 @@ final class Browser: CentrifugoClient {
         guard !isStuck else { return }
         let start = reply.publications.first.map { $0.offset - 1 } ?? reply.offset
         let told = reply.epoch ?? 0
+        if told == epoch {
+            let before = last
+            skip(to: gap?.from ?? start + 1)
+            if last != before, reply.recovered { simulation.sometimes.note(.filteredSessionResumed) }
+        }
         if let last, gap == nil, !mayEnd {
             guard reply.recovered, told == epoch, start == last else {
                 return simulation.fail(
@@ -132,6 +156,7 @@ final class Browser: CentrifugoClient {
     }
 
     private func pass(_ from: UInt64, _ to: UInt64) {
+        skip(to: from)
         if let last, from != last + 1 {
             simulation.fail("browser \(number) at \(last) of \(room) was told of a gap from \(from)")
         }
@@ -145,6 +170,7 @@ final class Browser: CentrifugoClient {
     }
 
     private func take(_ publication: ServerMessage.Publication) {
+        skip(to: publication.offset)
         guard phase == .subscribed, let last else {
             return simulation.fail("browser \(number) got a message of \(room) before it was in it")
         }
@@ -155,6 +181,7 @@ final class Browser: CentrifugoClient {
         let message = messageNumber(json: publication.data)
         note(.receive, publication.offset, message: message)
         simulation.messages.observe(message, in: room, at: Position(epoch: epoch, offset: publication.offset))
+        if !isWanted(publication.offset) { simulation.fail("browser \(number) got \(message) despite its filter") }
     }
 
     private func note(_ kind: RecordKind, _ offset: UInt64, message: UInt64) {

@@ -143,7 +143,8 @@ final class Publisher: Client {
             count: Int(simulation.clientRandom.below(UInt64(simulation.swarm.payload)))
         )
         let payload = Array(#"{"n":\#(message.number),"x":"\#(filling)"}"#.utf8)
-        let body = MessageBody(payload: payload[...]).encoded()
+        let tags = simulation.swarm.habits.contains(.filter) ? simulation.messages.tags(for: message.number) : []
+        let body = MessageBody(payload: payload[...], tags: tags).encoded()
         let room = room
         let stamp =
             kind == .stamped

@@ -1,0 +1,19 @@
+// The same as follow.py, with an unmodified centrifuge-js.
+// Usage: node follow.mjs URL CHANNEL OPTION SDK
+import { readFileSync } from "node:fs";
+import process from "node:process";
+import { runInThisContext } from "node:vm";
+
+const [url, channel, option, sdk] = process.argv.slice(2);
+const options = {
+  filter: { tagsFilter: { op: "not", nodes: [{ key: "rest", cmp: "gte", val: "0.5" }] } },
+};
+
+runInThisContext(readFileSync(sdk, "utf8"));
+const client = new globalThis.Centrifuge(url, { maxReconnectDelay: 1000 });
+client
+  .newSubscription(channel, options[option])
+  .on("subscribed", () => process.stdout.write("subscribed\n"))
+  .on("publication", ({ data }) => process.stdout.write(`got ${data.text}\n`))
+  .subscribe();
+client.connect();
