@@ -138,7 +138,7 @@ struct List: ParsableCommand {
                 ],
                 ["resubscribe", "clients leave and resume a busy room", "time to resume; nothing lost or reordered"],
                 ["rooms", "one message to each of 5 million rooms", "memory and disk stay flat"],
-                ["filters", "10,000 subscribers with 100 filters", "CPU per message, beside a room for each filter"],
+                ["filters", "10,000 subscribers with 100 filters; deltas", "CPU per message; bytes per delta"],
                 ["presence", "10,000 members join one room on 3 nodes", "time to join, to count and to list; memory"],
                 ["table", "a keyed room of 100,000 keys", "time to subscribe, changes/s, memory beside a Redis hash"],
                 ["schedule", "100,000 scheduled messages, kill -9 of nodes", "lateness, nothing lost or duplicated"],

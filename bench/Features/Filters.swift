@@ -1,6 +1,7 @@
 import ArgumentParser
 
 /// Measures a room whose subscribers have different filters, beside the same deliveries from a room for each filter.
+/// Also measures the size of deltas.
 struct Filters: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Publishes to subscribers with different filters, on one node."
@@ -22,7 +23,8 @@ struct Filters: ParsableCommand {
     }
 
     func run() throws {
-        let cluster = try VencejoCluster("filters", nodes: 1, [], servers, try servers.makeWorkspace())
+        let special = [("document", "delta = true\npublish_rate = 0")]
+        let cluster = try VencejoCluster("filters", nodes: 1, special, servers, try servers.makeWorkspace())
         defer { cluster.stop() }
         let node = cluster.file.nodes[0]
         let publisher = try BlockingClient(node)
@@ -52,6 +54,26 @@ struct Filters: ParsableCommand {
         figures.add("CPU per message, with a room for each filter", try measure(room: { "ticker\($0)" }), "µs")
         figures.add("CPU per message that passes one filter", try measure(room: { _ in "ticker" }), "µs")
         figures.add("CPU per message that passes none", try measure(room: { _ in "ticker" }, isWanted: false), "µs")
+        let whole = try documentBytes(at: node, options: "")
+        figures.add("a document of 4 KB with five changes, whole", whole, "bytes")
+        figures.add("the same as a delta", try documentBytes(at: node, options: #","delta":"fossil""#), "bytes")
         try output.finish(figures.report("filters", ["subscribers": subscribers, "filters": filters]), Thresholds())
+    }
+
+    /// Returns the average size of a push, including the first one.
+    private func documentBytes(at node: ClusterFile.Node, options: String) throws -> Double {
+        let (publisher, reader) = (try BlockingClient(node), try BlockingClient(node))
+        try reader.ask(#""subscribe":{"channel":"document"\#(options)}"#)
+        var prices = [Int](repeating: 100, count: 80)
+        var bytes = 0
+        for change in 1...1000 {
+            prices[change * 37 % prices.count] = change
+            guard change % 5 == 0 else { continue }
+            let rows = prices.indices.map { #"{"symbol":"S\#($0)","currency":"EUR","last_price":\#(prices[$0])}"# }
+            let document = rows.joined(separator: ",")
+            try publisher.ask(#""publish":{"channel":"document","data":[\#(document)]}"#)
+            bytes += try reader.next().count
+        }
+        return Double(bytes) / 200
     }
 }

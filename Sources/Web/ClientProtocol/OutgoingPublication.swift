@@ -19,6 +19,8 @@ package struct OutgoingPublication: Equatable, Sendable {
     /// The row of a keyed room that it sets or removes.
     package var key: [UInt8]?
     package var isRemoval: Bool
+    /// `data` is a `FossilDelta` from the subscription's previous publication.
+    package var isDelta = false
 
     package init(
         data: ArraySlice<UInt8>,

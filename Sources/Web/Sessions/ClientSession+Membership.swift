@@ -24,13 +24,14 @@ extension ClientSession {
             var ackWindow: UInt32?
             var isGrantedByHook = false
             var sharesCursor = false
+            var wantsDeltas = false
             var pending: UInt64?
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
                 pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
                     && cursor.isEmpty
-                    && details.isEmpty && !isGrantedByHook && !sharesCursor
+                    && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas
             }
         }
 
@@ -79,6 +80,11 @@ extension ClientSession {
         var sharesCursor: Bool {
             get { $terms?.sharesCursor ?? false }
             set { terms.sharesCursor = newValue }
+        }
+        /// The reply is going to confirm deltas.
+        var wantsDeltas: Bool {
+            get { $terms?.wantsDeltas ?? false }
+            set { terms.wantsDeltas = newValue }
         }
         var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
         var hasData: Bool { $terms?.details.data.isEmpty == false }

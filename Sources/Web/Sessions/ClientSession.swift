@@ -260,6 +260,7 @@ class ClientSession: SessionDefaults {
         if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
             edge.presence.discardBacklog(in: RoomName(name), of: id)
         }
+        if (extras.outputStamp as? DeltaStamp)?.end(in: room) == true { spill() }
         guard let backlog else { return nil }
         let before = backlog.bytes
         defer { edge.metrics.queuedBytes -= before - backlog.bytes }

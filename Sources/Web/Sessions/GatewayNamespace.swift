@@ -30,6 +30,8 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var isCritical = false
     /// Compress publications for connections that support it (permessage-deflate).
     package var compression = false
+    /// Send deltas to the subscriptions that offer to decode them.
+    package var hasDeltas = false
     /// The heartbeat of connections that subscribe to these rooms, if it is tighter than their own.
     package var heartbeat: Heartbeat?
     package var presence = PresenceRules()

@@ -47,7 +47,7 @@ struct Swarm {
     var payload: Int
 
     /// What clients do now and then.
-    enum Habit { case resubscribe, readSlowly, restartProducer, filter }
+    enum Habit { case resubscribe, readSlowly, restartProducer, filter, delta }
 
     init(_ scenario: Scenario, standbyOf primary: Swarm? = nil) {
         var random = Xoshiro256(seed: SplitMix64.mix(primary == nil ? scenario.seed : ~scenario.seed) &+ 1)
@@ -94,6 +94,7 @@ struct Swarm {
         habits = [.resubscribe, .readSlowly, .restartProducer].filter { _ in random.chance(2, in: 3) }
         // Both regions agree on these.
         if SplitMix64.mix(scenario.seed &+ 2) % 3 == 0 { habits.append(.filter) }
+        if SplitMix64.mix(scenario.seed &+ 3) % 3 == 0 { habits.append(.delta) }
         publishSpacing = random.pick([.milliseconds(5), .milliseconds(20), .milliseconds(50)])
         payload = random.pick([8, 40, 300])
 

@@ -23,6 +23,7 @@ extension ClusterConfiguration {
         package var anonymousSubscribe = false
         package var anonymousPublish = false
         package var compression = false
+        package var hasDeltas = false
         /// Maximum payload of a publication in bytes, or 0 for `limits.max_size`. Use `maxPublicationBytes` instead.
         package var maxMessageSize = 0
         package var presence = false
@@ -308,6 +309,14 @@ extension ClusterConfiguration.Namespace {
             Compress messages (permessage-deflate) for clients that support it, as browsers do. Each message is \
             compressed once for all of them, and longer ones shrink more. For an example and its CPU cost, see \
             docs/reference/measurements.md.
+            """
+        ),
+        .boolean(
+            "delta",
+            \.hasDeltas,
+            """
+            Send only what has changed since the room's previous message, to SDKs that subscribe with \
+            `delta: "fossil"`. Ignored in Redis mode.
             """
         ),
         .size(

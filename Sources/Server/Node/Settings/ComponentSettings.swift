@@ -275,6 +275,7 @@ extension GatewayNamespace {
         publishBurst = namespace.publishBurst
         maxMessageSize = namespace.maxPublicationBytes(limits: configuration.limits)
         compression = namespace.compression
+        hasDeltas = namespace.hasDeltas && configuration.mode != .redis
         presence = PresenceRules(
             answers: namespace.presence,
             announces: namespace.joinLeave,

@@ -110,6 +110,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var rejectsUnrecovered = false
     /// Send join and leave events, if the channel has them enabled.
     package var wantsJoinLeave = false
+    /// The client offers to decode Fossil deltas.
+    package var wantsDeltas = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.
@@ -117,8 +119,7 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var map = MapRequest()
     package var filter: TagFilter.Requested?
     /// Unsupported members that would change which messages are sent (other values of `type`). If there are any,
-    /// refuse the command with 108. Members such as `delta` are only offers, which the result would confirm, so they
-    /// can be ignored.
+    /// refuse the command with 108. Offers, which the result would confirm, can be ignored.
     package var unsupported: [StaticStringName] = []
 }
 

@@ -257,6 +257,9 @@ private struct CommandReader {
             case "phase": if !request.map.set(phase: try reader.number()) { reader.isBad = true }
             case "cursor": if !request.map.set(cursor: try reader.text()) { reader.isBad = true }
             case "limit": request.map.limit = Int32(clamping: try reader.number())
+            case "delta":
+                let value = try reader.scanner.value()
+                request.wantsDeltas = value.kind == .string && reader.content(value).elementsEqual("fossil".utf8)
             case "flag": request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(try reader.number())
             default: try reader.skip()
             }

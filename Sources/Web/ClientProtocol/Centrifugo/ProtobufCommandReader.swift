@@ -172,6 +172,7 @@ struct ProtobufCommandReader {
             case 7: request.position.offset = number(field)
             case 8: request.data = bytes(field)
             case 11: request.wantsJoinLeave = boolean(field)
+            case 12: request.wantsDeltas = field.bytes?.elementsEqual("fossil".utf8) == true
             case 13: request.filter = filter(field)
             case 14: request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(number(field))
             case 15: if !request.map.set(kind: number(field)) { request.unsupported.append("type") }

@@ -153,6 +153,7 @@ extension OutgoingPublication {
     /// Used in pushes, histories and recoveries.
     func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         fields.payload(4, data, form, &out)
+        if isDelta { fields.boolean("delta", 8, true, &out) }
         if let key { fields.text("key", 11, key[...], &out) }
         if isRemoval { fields.boolean("removed", 12, true, &out) }
         if offset > 0 { fields.number("offset", 6, offset, &out) }

@@ -109,6 +109,7 @@ package enum ReplyEncoder {
         if result.recovered { fields.boolean("recovered", 8, true, &out) }
         if result.wasRecovering { fields.boolean("was_recovering", 12, true, &out) }
         if !result.data.isEmpty { fields.value("data", 11, result.data, &out) }
+        if result.hasDeltas { fields.boolean("delta", 13, true, &out) }
         result.map?.write(&fields, &out)
         if let grant = result.acknowledgement {
             fields.message("ack", 1001, &out) { fields, out in

@@ -32,6 +32,7 @@ package struct ServerMessage {
         package var time: UInt64 = 0
         package var id: [UInt8] = []
         package var tags: [UInt8] = []
+        package var isDelta = false
     }
 
     package enum Push {
@@ -169,6 +170,7 @@ package struct ServerMessage {
                 publication.data = scanner.raw(value)
             case "b64data": publication.data = try text(&scanner)
             case "offset": publication.offset = try number(&scanner)
+            case "delta": publication.isDelta = try flag(&scanner)
             case "time": publication.time = try number(&scanner)
             case "id": publication.id = try text(&scanner)
             case "tags":

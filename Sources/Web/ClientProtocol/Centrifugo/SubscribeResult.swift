@@ -10,6 +10,8 @@ package struct SubscribeResult: Equatable, Sendable {
     /// No message is missing between the client's position and `publications`.
     package var recovered = false
     package var wasRecovering = false
+    /// Confirms the client's offer of `delta`.
+    package var hasDeltas = false
     /// The subscription's token expires in `timeToLive` seconds.
     package var expires = false
     package var timeToLive: UInt32 = 0

@@ -12,6 +12,7 @@ final class NamespaceRules {
     /// Nil means that the connection's own heartbeat applies.
     var heartbeat: Heartbeat?
     var isDeflated = false
+    var hasDeltas = false
     var isAudited = false
     var isCritical = false
     var isKeyed = false
@@ -28,6 +29,7 @@ final class NamespaceRules {
         }
         heartbeat = namespace.heartbeat
         isDeflated = namespace.compression
+        hasDeltas = namespace.hasDeltas
         isAudited = namespace.isAudited
         isCritical = namespace.isCritical
         isKeyed = namespace.table != nil

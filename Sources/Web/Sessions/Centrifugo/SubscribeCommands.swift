@@ -110,6 +110,10 @@ struct SubscribeCommands: CommandHandler {
             membership.cursor = Array(wanted.cursor)
             membership.sharesCursor = wanted.isShared
         }
+        // The deltas of a map would be by key, and a consumer gets messages again.
+        if request?.wantsDeltas == true, !isServerSide, membership.map == .none, membership.ackWindow == nil {
+            membership.wantsDeltas = edge.namespaces[membership.namespace].hasDeltas
+        }
         session.join(membership, options)
     }
 
@@ -128,7 +132,14 @@ struct SubscribeCommands: CommandHandler {
                 session.leave(name)
                 return reply(id, .tooManyFilters)
             }
-            fill(&answer, from: &rest, room: success.room)
+            if membership.wantsDeltas, let row = session.row(of: name) {
+                // Missed publications follow the reply, so that they are deltas too.
+                session.memberships[row].wantsDeltas = false
+                answer.hasDeltas = true
+                DeltaStamp.begin(in: success.room, for: session)
+            } else {
+                fill(&answer, from: &rest, room: success.room)
+            }
             if membership.map == .keys {
                 // The SDK only passes the table that it has read to the application if `recovered` is false.
                 (answer.recovered, answer.wasRecovering) = (membership.recovers, membership.recovers)

@@ -13,6 +13,7 @@ struct RoomRecord {
     var priority: RoomPriority
     /// Publications are compressed for clients that support it.
     var isDeflated: Bool
+    var hasDeltas = false
     var countsDeliveries = false
     /// See `NamespaceLatencies`.
     var latencySlot: UInt8 = 0
@@ -75,10 +76,11 @@ struct EncodedPublication {
     var tagsAttempt = false
     /// See `OutboundFrame.traceNumber`.
     var traceNumber: UInt32 = 0
+    var deltaFrames: DeltaFrames?
     /// The message exceeds a connection's entire write limit. Clients get a notice instead.
     let isSkipped: Bool
     /// While a room's delivery class is changing, it may carry both stored and unstored messages.
-    private var isStored: Bool { record.isStored && publication.offset > 0 }
+    var isStored: Bool { record.isStored && publication.offset > 0 }
     private var frames: ContiguousArray<(form: UInt16, frame: OutboundFrame)> = []
 
     init(
@@ -158,6 +160,7 @@ struct EncodedPublication {
             )
         }
         frame.traceNumber = traceNumber
+        if let deltaFrames { frame.deltaFrames = deltaFrames }
         frames.append((number, frame))
         return frame
     }

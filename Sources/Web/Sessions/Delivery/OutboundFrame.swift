@@ -24,6 +24,8 @@ struct OutboundFrame: SharedFrame {
     var isStored: Bool
     /// See `ClientSession.sendRequested`.
     var isRequested = false
+    /// Set for a publication in a namespace with deltas.
+    var deltaFrames: DeltaFrames?
 
     init(bytes: [UInt8], room: HubRoomID, offset: UInt64, priority: RoomPriority, isStored: Bool) {
         self.bytes = bytes

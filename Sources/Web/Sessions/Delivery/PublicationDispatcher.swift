@@ -16,6 +16,7 @@ final class PublicationDispatcher {
     var pusherSockets = PusherSockets()
     let audiences = RoomAudiences()
     let forms: PublicationForms
+    let deltas = DeltaCache()
     /// Counts the turns. A `FrameList` only has a meaning within one.
     private(set) var turn: UInt64 = 0
     private var pacer = FlushPacer()
@@ -109,6 +110,7 @@ final class PublicationDispatcher {
         if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
         let row = context.namespaces.row(of: name)
         let rules = context.namespaces[row]
+        if rules.hasDeltas { deltas.restart(room) }
         rooms.set(
             room,
             RoomRecord(
@@ -118,6 +120,7 @@ final class PublicationDispatcher {
                 deliveryClass: policy.deliveryClass,
                 priority: policy.priority,
                 isDeflated: rules.isDeflated,
+                hasDeltas: rules.hasDeltas,
                 countsDeliveries: rules.countsDeliveries,
                 latencySlot: NamespaceLatencies.slot(of: row, in: context.namespaces)
             )
@@ -201,6 +204,10 @@ final class PublicationDispatcher {
             writeLimit: maySkip ? max(context.configuration.writeLimit, context.configuration.maxSize) : .max
         )
         if let tracer, !encoded.isSkipped { encoded.traceNumber = tracer.number(publication, in: record) }
+        if record.hasDeltas, !encoded.isSkipped {
+            let key = deltas.key(in: room, offset: encoded.isStored ? publication.offset : nil)
+            encoded.deltaFrames = DeltaFrames(encoded, key: key)
+        }
         return encoded
     }
 

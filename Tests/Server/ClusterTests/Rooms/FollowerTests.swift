@@ -8,7 +8,7 @@ import Testing
 
 /// An SDK's process, which follows a room with one of its subscription options.
 private struct Follower {
-    static let options = ["filter"]
+    static let options = ["filter", "delta"]
 
     let option: String
     let process: ChildProcess
@@ -78,7 +78,7 @@ extension RealProcesses {
         }
 
         @Test(
-            "SDKs with subscription options get exactly their messages through kill -9 of the owner and of their node",
+            "SDKs with filters or deltas get exactly their messages through kill -9 of the owner and of their node",
             .enabled(if: Python.has("centrifuge"), "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5))
         )
@@ -88,6 +88,7 @@ extension RealProcesses {
                 [[namespace]]
                 prefix = "followed:"
                 class = "guaranteed"
+                delta = true
                 publish_rate = 0
                 anonymous_subscribe = true
                 anonymous_publish = true
@@ -116,6 +117,9 @@ extension RealProcesses {
                 try await expect(followers, through: 85)
                 try await publish(86...100, at: third, cluster)
                 try await expect(followers, through: 100)
+                for follower in followers where follower.option == "delta" {
+                    #expect(follower.lines.all.contains("delta"), "some messages have arrived as deltas")
+                }
             }
         }
     }

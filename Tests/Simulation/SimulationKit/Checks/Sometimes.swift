@@ -40,6 +40,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case sessionResumed = "browser's session resumed without a gap"
     case filteredSessionResumed = "browser with a filter resumed after messages that it had skipped"
     case sessionPaused = "slow browser caught up from the log"
+    case deltaApplied = "browser restored a message from a delta"
     case sessionMoved = "browser went to another node because its own was drained"
     case sessionStranded = "subscriber of a node that is cut off asked to reconnect"
     case redisClientMoved = "idle Redis client disconnected because its node was drained"

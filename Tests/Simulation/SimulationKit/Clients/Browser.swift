@@ -1,6 +1,7 @@
 import ClientProtocol
 import HistoryChecker
 import Hubs
+import JSON
 import Primitives
 import Rooms
 import Sessions
@@ -25,6 +26,8 @@ final class Browser: CentrifugoClient {
     /// The gap announced since the subscribe request.
     private var gap: (from: UInt64, to: UInt64)?
     private var slowUntil = Instant.zero
+    /// The subscription's last message, to which a delta applies.
+    private var document: [UInt8] = []
 
     init(_ simulation: Simulation, room: String, isStuck: Bool = false) {
         self.room = RoomName(room)
@@ -122,11 +125,12 @@ final class Browser: CentrifugoClient {
     private var mayEnd: Bool { simulation.mayBeginEpoch(room) || last ?? 0 == 0 }
 
     private func subscribe() {
-        gap = nil
+        (gap, document) = (nil, [])
         guard !isStuck else { return say(#"{"id":2,"subscribe":{"channel":"\#(room)","ack":{"cursor":"stuck"}}}"#) }
         let position = last.map { #","recover":true,"offset":\#($0),"epoch":"\#(String(epoch, radix: 16))""# } ?? ""
         let filter = hasFilter ? #","tf":\#(MessageLedger.filter)"# : ""
-        say(#"{"id":2,"subscribe":{"channel":"\#(room)"\#(position)\#(filter)}}"#)
+        let delta = simulation.swarm.habits.contains(.delta) ? #","delta":"fossil""# : ""
+        say(#"{"id":2,"subscribe":{"channel":"\#(room)"\#(position)\#(filter)\#(delta)}}"#)
     }
 
     private func subscribed(_ reply: ServerMessage.Reply) {
@@ -178,10 +182,25 @@ final class Browser: CentrifugoClient {
             return simulation.fail("browser \(number) at \(last) of \(room) got message \(publication.offset)")
         }
         self.last = publication.offset
-        let message = messageNumber(json: publication.data)
+        let message = messageNumber(json: payload(of: publication))
         note(.receive, publication.offset, message: message)
         simulation.messages.observe(message, in: room, at: Position(epoch: epoch, offset: publication.offset))
         if !isWanted(publication.offset) { simulation.fail("browser \(number) got \(message) despite its filter") }
+    }
+
+    /// The checksum of a delta proves that its result is exact.
+    private func payload(of publication: ServerMessage.Publication) -> [UInt8] {
+        guard simulation.swarm.habits.contains(.delta) else { return publication.data }
+        let object: [UInt8] = Array(#"{"data":"#.utf8) + publication.data + [UInt8(ascii: "}")]
+        guard let data = (try? JSONMembers(object))?.text("data"),
+            let restored = publication.isDelta ? FossilDelta.apply(data, to: document) : data
+        else {
+            simulation.fail("browser \(number) cannot restore message \(publication.offset) of \(room)")
+            return []
+        }
+        if publication.isDelta { simulation.sometimes.note(.deltaApplied) }
+        document = restored
+        return restored
     }
 
     private func note(_ kind: RecordKind, _ offset: UInt64, message: UInt64) {

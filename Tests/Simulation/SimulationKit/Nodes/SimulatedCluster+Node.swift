@@ -127,6 +127,10 @@ extension SimulatedCluster {
         configuration.slowTimeout = .seconds(2)
         configuration.closeTimeout = .milliseconds(200)
         if scenario.has(.lifecycle) { LifecycleCheck.configure(&configuration) }
+        if swarm.habits.contains(.delta) {
+            if configuration.namespaces.isEmpty { configuration.namespaces = [GatewayNamespace()] }
+            configuration.namespaces[0].hasDeltas = true
+        }
         if scenario.has(.revocations) { configuration.tokens = SimulatedTokens() }
         let actions = RESPActions(
             save: { _, done in done(.done) },

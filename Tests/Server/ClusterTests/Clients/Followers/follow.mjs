@@ -7,13 +7,17 @@ import { runInThisContext } from "node:vm";
 const [url, channel, option, sdk] = process.argv.slice(2);
 const options = {
   filter: { tagsFilter: { op: "not", nodes: [{ key: "rest", cmp: "gte", val: "0.5" }] } },
+  delta: { delta: "fossil" },
 };
 
 runInThisContext(readFileSync(sdk, "utf8"));
 const client = new globalThis.Centrifuge(url, { maxReconnectDelay: 1000 });
-client
-  .newSubscription(channel, options[option])
+const subscription = client.newSubscription(channel, options[option]);
+subscription
   .on("subscribed", () => process.stdout.write("subscribed\n"))
-  .on("publication", ({ data }) => process.stdout.write(`got ${data.text}\n`))
+  .on("publication", ({ data }) => {
+    if (subscription.deltaStats().numDeltaPayloads > 0) process.stdout.write("delta\n");
+    process.stdout.write(`got ${data.text}\n`);
+  })
   .subscribe();
 client.connect();

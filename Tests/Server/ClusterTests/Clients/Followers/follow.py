@@ -13,6 +13,7 @@ import centrifuge
 URL, CHANNEL, OPTION, FORMAT = sys.argv[1:]
 OPTIONS: dict[str, dict[str, Any]] = {
     "filter": {"tags_filter": centrifuge.Filter.negate(centrifuge.Filter.gte("rest", "0.5"))},
+    "delta": {"delta": centrifuge.DeltaType.FOSSIL},
 }
 
 
@@ -21,6 +22,8 @@ class Room(centrifuge.SubscriptionEventHandler):
         print("subscribed", flush=True)
 
     async def on_publication(self, ctx: centrifuge.PublicationContext) -> None:
+        if ctx.pub.delta:
+            print("delta", flush=True)
         data = json.loads(ctx.pub.data) if FORMAT == "protobuf" else ctx.pub.data
         sys.stdout.buffer.write(f"got {data['text']}\n".encode())
         sys.stdout.buffer.flush()
