@@ -110,14 +110,16 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var rejectsUnrecovered = false
     /// Send join and leave events, if the channel has them enabled.
     package var wantsJoinLeave = false
+    /// The client offers to decode Fossil deltas.
+    package var wantsDeltas = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.
     package var acknowledgement: AcknowledgementRequest?
     package var map = MapRequest()
-    /// Unsupported members that would change which messages are sent (`tf`, other values of `type`). If there are any,
-    /// refuse the command with 108. Members such as `delta` are only offers, which the result would confirm, so they
-    /// can be ignored.
+    package var filter: TagFilter.Requested?
+    /// Unsupported members that would change which messages are sent (other values of `type`). If there are any,
+    /// refuse the command with 108. Offers, which the result would confirm, can be ignored.
     package var unsupported: [StaticStringName] = []
 }
 
@@ -183,4 +185,6 @@ package struct HistoryRequest: Equatable, Sendable {
     package var limit: Int? = 0
     package var since: StreamPosition?
     package var reverse = false
+    /// Our extension.
+    package var filter: TagFilter.Requested?
 }

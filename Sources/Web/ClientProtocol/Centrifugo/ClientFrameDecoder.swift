@@ -252,11 +252,14 @@ private struct CommandReader {
                 }
                 if isPresent { request.acknowledgement = acknowledgement }
             case "join_leave": request.wantsJoinLeave = try reader.boolean()
-            case "tf": if try !reader.isUnused() { request.unsupported.append("tf") }
+            case "tf": request.filter = try reader.filter()
             case "type": if !request.map.set(kind: try reader.choice()) { request.unsupported.append("type") }
             case "phase": if !request.map.set(phase: try reader.number()) { reader.isBad = true }
             case "cursor": if !request.map.set(cursor: try reader.text()) { reader.isBad = true }
             case "limit": request.map.limit = Int32(clamping: try reader.number())
+            case "delta":
+                let value = try reader.scanner.value()
+                request.wantsDeltas = value.kind == .string && reader.content(value).elementsEqual("fossil".utf8)
             case "flag": request.rejectsUnrecovered = SubscribeRequest.rejectsUnrecovered(try reader.number())
             default: try reader.skip()
             }
@@ -325,6 +328,7 @@ extension HistoryRequest {
             let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
             if isPresent { since = position }
         case "reverse": reverse = try reader.boolean()
+        case "tf": filter = try reader.filter()
         default: try reader.skip()
         }
     }

@@ -109,6 +109,7 @@ package enum ReplyEncoder {
         if result.recovered { fields.boolean("recovered", 8, true, &out) }
         if result.wasRecovering { fields.boolean("was_recovering", 12, true, &out) }
         if !result.data.isEmpty { fields.value("data", 11, result.data, &out) }
+        if result.hasDeltas { fields.boolean("delta", 13, true, &out) }
         result.map?.write(&fields, &out)
         if let grant = result.acknowledgement {
             fields.message("ack", 1001, &out) { fields, out in
@@ -163,17 +164,20 @@ package enum ReplyEncoder {
         if isDuplicate { fields.boolean("duplicate", 1003, true, &out) }
     }
 
-    /// `publications` are in the requested order. `epoch` and `offset` are the room's last position.
+    /// `publications` are in the requested order. `epoch` and `offset` are the room's last position. As our
+    /// extension, `next` says where a filtered history continues.
     package static func appendHistory(
         id: UInt32,
         _ publications: [OutgoingPublication],
         epoch: UInt64,
         offset: UInt64,
+        next: UInt64? = nil,
         as format: ClientFormat = .json,
         to out: inout [UInt8]
     ) {
         reply(id, "history", 11, format, &out) { fields, out in
             writeHistory(publications, epoch: epoch, offset: offset, &fields, &out)
+            if let next { fields.number("next", 1001, next, &out) }
         }
     }
 

@@ -14,7 +14,9 @@ final class PublicationDispatcher {
     private(set) var rooms = EdgeRooms()
     private(set) var reports = RoomReports()
     var pusherSockets = PusherSockets()
+    let audiences = RoomAudiences()
     let forms: PublicationForms
+    let deltas = DeltaCache()
     /// Counts the turns. A `FrameList` only has a meaning within one.
     private(set) var turn: UInt64 = 0
     private var pacer = FlushPacer()
@@ -108,6 +110,7 @@ final class PublicationDispatcher {
         if let known = rooms[room], known.epoch == epoch, RoomName(known.name) == name { return }
         let row = context.namespaces.row(of: name)
         let rules = context.namespaces[row]
+        if rules.hasDeltas { deltas.restart(room) }
         rooms.set(
             room,
             RoomRecord(
@@ -117,6 +120,7 @@ final class PublicationDispatcher {
                 deliveryClass: policy.deliveryClass,
                 priority: policy.priority,
                 isDeflated: rules.isDeflated,
+                hasDeltas: rules.hasDeltas,
                 countsDeliveries: rules.countsDeliveries,
                 latencySlot: NamespaceLatencies.slot(of: row, in: context.namespaces)
             )
@@ -141,6 +145,9 @@ final class PublicationDispatcher {
     func broadcast(_ publication: Publication, in room: HubRoomID) {
         let record = record(of: room)
         var subscribers = context.broker.liveSubscribers(of: room)
+        if let audience = audiences[room] {
+            subscribers = audience.recipients(of: publication, among: subscribers, at: context.wall)
+        }
         if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
         tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
         if publication.isStale(at: context.wall) {
@@ -197,6 +204,10 @@ final class PublicationDispatcher {
             writeLimit: maySkip ? max(context.configuration.writeLimit, context.configuration.maxSize) : .max
         )
         if let tracer, !encoded.isSkipped { encoded.traceNumber = tracer.number(publication, in: record) }
+        if record.hasDeltas, !encoded.isSkipped {
+            let key = deltas.key(in: room, offset: encoded.isStored ? publication.offset : nil)
+            encoded.deltaFrames = DeltaFrames(encoded, key: key)
+        }
         return encoded
     }
 
@@ -217,8 +228,14 @@ final class PublicationDispatcher {
         return membership.ackWindow == nil && context.namespaces.table(membership.namespace)?.coalesces == true
     }
 
+    /// Returns false if the session's filter rejects a message that was read for it.
+    func offer(_ publication: Publication, room: HubRoomID, to session: ClientSession) -> Bool {
+        audiences[room]?.offer(publication, to: session.id.slot, at: context.wall) ?? true
+    }
+
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
+        guard offer(publication, room: room, to: session) else { return }
         let record = record(of: room)
         let isStale = publication.isStale(at: context.wall)
         let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)
