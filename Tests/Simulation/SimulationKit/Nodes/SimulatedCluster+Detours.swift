@@ -70,7 +70,8 @@ extension SimulatedCluster {
 
     /// Blocks one link until `body` returns. Before that, all nodes must have found all owners again.
     func whileLinkIsBlocked(_ body: () -> Bool) -> Bool {
-        var core = nodes.filter { $0.takesDetours && !$0.isAbandoned }
+        let staying = (latestControl?.members ?? []).filter { !$0.isLeaving }.map { node($0.id) }
+        var core = staying.filter { $0.takesDetours && !$0.isAbandoned }
         guard core.count >= 3 else { return body() }
         faultRandom.shuffle(&core)
         let (a, b) = (core[0].index, core[1].index)
