@@ -15,6 +15,8 @@ final class SnapshotSender {
         var isReading = false
         /// The offset to continue from when the rate limit allows it.
         var held: UInt64?
+        /// The most that the follower has reported.
+        var received: UInt64 = 0
 
         /// The length of the transfer: the number of state bytes plus the number of entries.
         var end: UInt64 { UInt64(state.count) + (descriptor.index + 1 - firstEntry) }
@@ -22,6 +24,9 @@ final class SnapshotSender {
         /// How long the follower may be silent. At the end, it writes and decodes everything before it answers.
         var timeout: Interval { .seconds(10 + UInt64(state.count >> 23)) }
     }
+
+    /// A follower gives up a silent transfer, so one that waits for the rate limit sends empty chunks.
+    private static let longestSilence = Interval.seconds(2)
 
     /// The replica owns this.
     private unowned(unsafe) let replica: Replica
@@ -124,7 +129,10 @@ final class SnapshotSender {
     /// The follower has `received` bytes and entries of the transfer. A value above the total means that the snapshot
     /// is installed.
     func noteProgress(of node: NodeID, index: LogIndex, received: UInt64) {
-        guard let transfer = transfers[node], transfer.descriptor.index == index, !transfer.isEncoding else { return }
+        guard let transfer = transfers[node], transfer.descriptor.index == index, !transfer.isEncoding,
+            received > transfer.received
+        else { return }
+        transfers[node]?.received = received
         transfers[node]?.lastProgress = context.now
         if received > transfer.end {
             end(to: node, succeeded: true)
@@ -136,11 +144,15 @@ final class SnapshotSender {
     func tick() {
         guard !transfers.isEmpty else { return }
         for node in transfers.keys.sorted() {
-            if let offset = transfers[node]?.held {
-                guard context.transferLimit.allowsChunk(at: context.now) else { continue }
-                transfers[node]?.held = nil
-                transfers[node]?.lastProgress = context.now
-                send(to: node, from: offset)
+            if let transfer = transfers[node], let offset = transfer.held {
+                if context.transferLimit.allowsChunk(at: context.now) {
+                    transfers[node]?.held = nil
+                    transfers[node]?.lastProgress = context.now
+                    send(to: node, from: offset)
+                } else if context.now - transfer.lastProgress > SnapshotSender.longestSilence {
+                    transfers[node]?.lastProgress = context.now
+                    send(transfer, to: node, offset: offset, state: [], [])
+                }
             } else if let transfer = transfers[node], !transfer.isEncoding,
                 context.now - transfer.lastProgress > transfer.timeout
             {

@@ -54,6 +54,17 @@ import Testing
         #expect([begun, installed] == [1, 1])
     }
 
+    @Test("a transfer ends even if its rate allows less than one chunk per timeout")
+    func throttled() throws {
+        let damaged = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
+        let cluster = try MiniCluster(restored: [(GroupID(partition: PartitionID(0)), damaged)]) {
+            ($0.snapshotChunkBytes, $0.transferRate) = (12, 1)
+        }
+        for _ in 0..<300 where cluster.broker(1).counters.snapshotsInstalled == 0 { cluster.run(milliseconds: 1000) }
+        #expect(cluster.broker(1).counters.snapshotsInstalled == 1)
+        #expect((1...3).map { cluster.broker($0).counters.snapshotsSent }.reduce(0, +) == 1)
+    }
+
     @Test("a transfer whose chunk is lost starts over after its timeout")
     func stalled() throws {
         try deliverChunk()
