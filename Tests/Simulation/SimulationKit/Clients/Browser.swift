@@ -204,6 +204,8 @@ final class Browser: CentrifugoClient {
     }
 
     private func note(_ kind: RecordKind, _ offset: UInt64, message: UInt64) {
+        // The history checker expects every message of the room.
+        guard !hasFilter else { return }
         record(
             HistoryRecord(
                 invoked: simulation.now,
