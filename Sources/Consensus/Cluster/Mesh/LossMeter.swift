@@ -16,7 +16,7 @@ struct LossMeter {
 
     static let interval = Interval.milliseconds(20)
     /// How long a path counts as lossy after it was last found so.
-    private static let memory = Interval.seconds(15)
+    static let memory = Interval.seconds(15)
     private static let weight = 20
     private static let threshold = 100
     /// An interruption loses a whole window at once, and is not what this looks for.

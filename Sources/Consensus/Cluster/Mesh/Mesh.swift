@@ -484,7 +484,12 @@ package final class Mesh: @unchecked Sendable {
             if let link = peers[index].link, let sample = LossMeter.Sample(socket: link.stream.number) {
                 peers[index].loss.note(sample, at: now)
             }
-            if peers[index].loss.isLossy(at: now) { found.append(peers[index].lastNode) }
+            if peers[index].loss.isLossy(at: now) {
+                found.append(peers[index].lastNode)
+            } else if let link = peers[index].link, lossy.contains(link.node), now - link.since > LossMeter.memory {
+                // BBR takes heavy loss for a rate limit, and may keep to that rate for minutes.
+                link.reset("the packet loss has ended")
+            }
         }
         guard found != lossy else { return }
         lossy = found
