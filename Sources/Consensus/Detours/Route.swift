@@ -92,6 +92,8 @@ package struct Route: Sendable {
         return .takeDetour
     }
 
+    package var hasTriedDetour: Bool { attempts > 0 }
+
     package func needsDirectLink(at now: Instant) -> Bool { path == nil || path == .detour && now >= returnsAt ?? now }
 
     private var half: Interval { Interval(nanoseconds: patience.nanoseconds / 2) }

@@ -1,3 +1,4 @@
+import EventLoops
 import Foundation
 import Locks
 import PeerProtocol
@@ -138,6 +139,18 @@ private final class Triangle: Sendable {
         #expect(try await !triangle.link().isDetour)
         #expect(triangle.nodes.flatMap { $0.seen(\.downs) } == [])
         try await triangle.stop()
+    }
+
+    @Test("a repeated question gets the same ticket, until that has expired")
+    func repeatedQuestion() async throws {
+        let node = TestNode(identity("b"), port: 0, peers: [])
+        let tunnels = Tunnels(shard: node.shards[0], settings: StreamSettings())
+        let tickets = [0, 1, 9].map { (second: UInt64) in
+            tunnels.tick(Instant.zero + .seconds(second))
+            return tunnels.makeTicket(from: "a", to: peer("c", 1), at: Instant.zero + .seconds(second))
+        }
+        #expect(tickets[0] == tickets[1] && tickets[1] != tickets[2])
+        try await node.stop()
     }
 
     @Test("a connection without a valid ticket is closed, and reaches nobody")

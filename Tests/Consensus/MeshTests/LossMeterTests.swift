@@ -33,6 +33,22 @@ import Testing
         #expect(!connection.isLossy)
     }
 
+    @Test("a busy link is judged by its share of losses", arguments: [(10, false), (100, true)] as [(Int32, Bool)])
+    func busy(lost: Int32, isLossy: Bool) {
+        var connection = Connection()
+        for _ in 0..<10 { connection.step(sent: 1000, lost: lost) }
+        #expect(connection.isLossy == isLossy)
+    }
+
+    @Test("a connection is renewed if it is older than the last loss, but only once in ten minutes")
+    func renewal() {
+        var meter = LossMeter()
+        let answers = [10, 20, 60, 620].map {
+            meter.startRenewal(ofConnectionFrom: .zero, at: Instant.zero + .seconds($0))
+        }
+        #expect(answers == [false, true, false, true])
+    }
+
     @Test("light loss, an interruption and needless retransmissions do not count")
     func harmless() {
         var connection = Connection()

@@ -16,7 +16,7 @@ struct LossMeter {
 
     static let interval = Interval.milliseconds(20)
     /// How long a path counts as lossy after it was last found so.
-    static let memory = Interval.seconds(15)
+    private static let memory = Interval.seconds(15)
     private static let weight = 20
     private static let threshold = 100
     /// An interruption loses a whole window at once, and is not what this looks for.
@@ -25,15 +25,27 @@ struct LossMeter {
     private var last = Sample()
     private var score = 0
     private var lossyUntil = Instant.zero
+    private var nextRenewal = Instant.zero
 
     func isLossy(at now: Instant) -> Bool { now < lossyUntil }
+
+    /// Whether to replace a connection that has come through the loss, which BBR takes for a rate limit that it may
+    /// keep to for minutes. Transfers then start over, so loss that comes and goes must not cause this each time.
+    mutating func startRenewal(ofConnectionFrom start: Instant, at now: Instant) -> Bool {
+        guard now - start > LossMeter.memory, now >= nextRenewal else { return false }
+        nextRenewal = now + .seconds(600)
+        return true
+    }
 
     mutating func beginConnection() { last = Sample() }
 
     mutating func note(_ sample: Sample, at now: Instant) {
         guard sample.acknowledgedBytes != last.acknowledgedBytes else { return }
-        let lost = min(Int(Int32(bitPattern: sample.lost &- last.lost)), LossMeter.lossesPerSample)
-        score = min(max(score + lost * LossMeter.weight - Int(sample.sent &- last.sent), 0), LossMeter.threshold)
+        var (lost, sent) = (Int(Int32(bitPattern: sample.lost &- last.lost)), Int(sample.sent &- last.sent))
+        if lost > LossMeter.lossesPerSample {
+            (lost, sent) = (LossMeter.lossesPerSample, sent * LossMeter.lossesPerSample / lost)
+        }
+        score = min(max(score + lost * LossMeter.weight - sent, 0), LossMeter.threshold)
         last = sample
         if lost > 0, score == LossMeter.threshold { lossyUntil = now + LossMeter.memory }
     }

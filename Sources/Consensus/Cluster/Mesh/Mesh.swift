@@ -486,8 +486,9 @@ package final class Mesh: @unchecked Sendable {
             }
             if peers[index].loss.isLossy(at: now) {
                 found.append(peers[index].lastNode)
-            } else if let link = peers[index].link, lossy.contains(link.node), now - link.since > LossMeter.memory {
-                // BBR takes heavy loss for a rate limit, and may keep to that rate for minutes.
+            } else if let link = peers[index].link, lossy.contains(link.node),
+                peers[index].loss.startRenewal(ofConnectionFrom: link.since, at: now)
+            {
                 link.reset("the packet loss has ended")
             }
         }
@@ -502,7 +503,9 @@ package final class Mesh: @unchecked Sendable {
             guard peers[index].route?.startQuestion(heard: heard, at: now) == true else { continue }
             var others = peers.indices.filter { $0 != index && mayCarryDetour(to: $0) }
             others.shuffle(using: &random)
-            for other in others.prefix(Mesh.nodesAsked) { peers[other].link?.send(.question(peers[index].peer.name)) }
+            // The quickest to offer may be unable to open the tunnel.
+            let count = peers[index].route?.hasTriedDetour == true ? 1 : Mesh.nodesAsked
+            for other in others.prefix(count) { peers[other].link?.send(.question(peers[index].peer.name)) }
         }
     }
 

@@ -31,8 +31,11 @@ final class Tunnels {
     init(shard: Shard, settings: StreamSettings) { (self.shard, self.settings) = (shard, settings) }
 
     func makeTicket(from origin: String, to destination: MeshPeer, at now: Instant) -> [UInt8]? {
-        guard let bytes = try? SecureRandom.bytes(count: Tunnels.ticketBytes) else { return nil }
         let pair = Pair(origin: origin, destination: destination.name)
+        // Over a slow link, the question is repeated while the first answer is on its way.
+        guard let bytes = tickets[pair]?.bytes ?? (try? SecureRandom.bytes(count: Tunnels.ticketBytes)) else {
+            return nil
+        }
         tickets[pair] = (bytes, destination, now + Tunnels.ticketLifetime)
         return bytes
     }

@@ -13,7 +13,7 @@ package struct Readiness {
         case replaying(partitions: Int)
         /// The node reaches too few members of the cluster, itself included.
         case cutOff(reached: Int, members: Int)
-        /// The node's links to most others lose packets, and those of another node do not.
+        /// The node's links to most others lose packets, and those of most nodes do not.
         case lossy
         /// The node has not heard from the control group since it started.
         case unplaced

@@ -44,8 +44,8 @@ struct PeerList: Sequence {
     /// True if the links to most peers are lossy. With a single peer, nobody can tell which end is at fault.
     var hasLossyLinks: Bool { lossy.count > 1 && peers.count { lossy.contains($0.id) } * 2 > peers.count }
 
-    /// True if the loss is at this node. Where all nodes suffer alike, none is to blame.
-    var isOwnNetworkLossy: Bool { hasLossyLinks && peers.contains { $0.isUp && !$0.hasLossyLinks } }
+    /// True if the loss is at this node. Where most nodes suffer alike, none is to blame.
+    var isOwnNetworkLossy: Bool { hasLossyLinks && peers.count { !$0.hasLossyLinks } * 2 > peers.count }
 
     /// True if the peer's network is worse than this node's.
     func isNetworkLossy(at peer: Peer) -> Bool { !hasLossyLinks && (peer.hasLossyLinks || lossy.contains(peer.id)) }

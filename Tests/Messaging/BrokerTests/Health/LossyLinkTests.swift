@@ -64,6 +64,13 @@ import Testing
         #expect((1...3).map { owned(by: $0, in: cluster) } == shares)
     }
 
+    @Test("a single node that has not noticed a general loss does not put the blame on all others")
+    func oneUnaware() throws {
+        let cluster = try start()
+        report([1: [2, 3], 2: [1, 3]], in: cluster)
+        #expect(verdicts(cluster) == [.ready, .ready, .ready])
+    }
+
     @Test("beside earlier releases, which report no loss, a node does not blame itself")
     func earlierRelease() throws {
         let cluster = try start(level: 4)
