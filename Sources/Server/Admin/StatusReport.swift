@@ -98,6 +98,8 @@ package struct StatusReport: AdminReport, Sendable {
         package var hasConflict: Bool?
         /// Some partitions refuse writes for lack of disk space. Nil from older versions.
         package var hasFullDisks: Bool?
+        /// A link of this node runs through a third one, which must therefore stay up. Nil from older versions.
+        package var hasDetour: Bool?
 
         package init(_ problems: [String], missingCopies: Int?, hasConflict: Bool = false, hasFullDisks: Bool = false) {
             self.hasFullDisks = hasFullDisks
@@ -107,6 +109,9 @@ package struct StatusReport: AdminReport, Sendable {
             self.missingCopies = missingCopies
         }
     }
+
+    /// The `reason` of a node that is not ready because of its network.
+    package static let lossyLinks = "the node's links to most other nodes lose packets"
 
     /// The progress of a drain.
     package struct Drain: AdminReport, Sendable {

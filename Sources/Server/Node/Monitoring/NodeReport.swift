@@ -133,7 +133,7 @@ package struct NodeReport: NodeReporting {
             )
         }
         if needsQuorum, verdicts.contains(.lossy) {
-            return .unhealthy("the node's links to most other nodes lose packets")
+            return .unhealthy(StatusReport.lossyLinks)
         }
         var replaying = 0
         for case .replaying(let partitions) in verdicts { replaying += partitions }
@@ -154,9 +154,10 @@ package struct NodeReport: NodeReporting {
     }
 
     /// Cluster-wide problems. They do not affect readiness, because no other node would serve clients better.
-    private static func health(_ shards: [BrokerStatus], splitBrain: String?) -> StatusReport.Health {
+    private static func health(_ shards: [BrokerStatus], splitBrain: String?, detours: [String]) -> StatusReport.Health
+    {
         let missing = shards.missingCopies
-        var problems = splitBrain.map { [$0] } ?? []
+        var problems = (splitBrain.map { [$0] } ?? []) + detours
         if shards.contains(where: { $0.placementVersion == 0 }) { problems.append(unplaced) }
         if let ownerless = ownerless(shards) { problems.append(ownerless) }
         let full = shards.flatMap(\.partitions).count(where: \.lacksDiskSpace)
@@ -166,12 +167,14 @@ package struct NodeReport: NodeReporting {
             problems.append("the replicas of \(differing.map(\.description).joined(separator: ", ")) differ")
         }
         if let missing, missing > 0 { problems.append("\(missing) \(missing == 1 ? "replica" : "replicas") to go") }
-        return StatusReport.Health(
+        var health = StatusReport.Health(
             problems,
             missingCopies: missing,
             hasConflict: splitBrain != nil || !differing.isEmpty,
             hasFullDisks: full > 0
         )
+        health.hasDetour = !detours.isEmpty
+        return health
     }
 
     // MARK: Status
@@ -276,7 +279,10 @@ package struct NodeReport: NodeReporting {
         report.clusterID = node.storage.directory.record.cluster?.description
         report.health = NodeReport.health(
             reports.map(\.broker),
-            splitBrain: SplitBrainDetector.problem(node.members.splitBrain, own: node.name)
+            splitBrain: SplitBrainDetector.problem(node.members.splitBrain, own: node.name),
+            detours: reports.flatMap(\.links).filter(\.isDetour).map {
+                "\(node.name) needs a third node to reach \($0.name)"
+            }
         )
         report.load = NodeReport.load(reports.map(\.broker), configuration)
         report.causes = causes(links: reports.flatMap(\.links))

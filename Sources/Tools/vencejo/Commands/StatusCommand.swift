@@ -79,7 +79,9 @@ struct StatusCommand: AsyncParsableCommand {
         printConditions(reports)
         if let health = ClusterSurvey.worst(reports), !health.healthy {
             Output.line("\nThe cluster is not healthy: \(health.reason)")
-            if health.missingCopies ?? 0 > 0 { Output.line("Do not stop or replace another node until it is.") }
+            if health.missingCopies ?? 0 > 0 || health.hasDetour == true {
+                Output.line("Do not stop or replace another node until it is.")
+            }
         }
         if ClusterSurvey.isFullyDrained(answers) {
             Output.line("\nNo node accepts clients: all are drained or draining. Run `vencejo undrain <node>`.")
@@ -212,8 +214,8 @@ struct ClusterSurvey {
         }
     }
 
-    /// True if every member answers, and none knows of a replica that is missing or differs. Nodes below feature level
-    /// 3 cannot know, so there all members have to be ready.
+    /// True if every member answers, and none knows of a detour, or of a replica that is missing or differs. Nodes
+    /// below feature level 3 cannot know, so there all members have to be ready.
     ///
     /// A node of feature level 1 answers on its own machine only. During an upgrade from there, it is enough that
     /// others see it up.
@@ -229,6 +231,7 @@ struct ClusterSurvey {
                     && reports.allSatisfy { $0.nodes.contains { $0.name == answer.node.id && $0.state == "up" } }
             }
             if report.mode == "redis", report.health?.healthy == false { return false }
+            if report.health?.hasDetour == true { return false }
             return report.health?.missingCopies.map { $0 == 0 } ?? report.ready
         }
     }
@@ -257,6 +260,7 @@ struct ClusterSurvey {
         if let drain = report.drain { return drain.state == "empty" ? "drained" : "draining" }
         if report.degraded { return "degraded" }
         if isFailing(report) { return "failing" }
+        if report.reason == StatusReport.lossyLinks { return "lossy links" }
         return !report.diskHealthy ? "disk \(report.diskProblem ?? "trouble")" : report.ready ? "ready" : "starting"
     }
 

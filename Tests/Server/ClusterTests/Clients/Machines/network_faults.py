@@ -156,6 +156,8 @@ def blocked_link() -> None:
     await_cause(1, "n1 cannot reach n3 directly, and routes through a third node")
     check_delivery()
     assert [links_up(node) for node in NODES] == [1, 2, 1]
+    refusal = shell(on(2, f"{VENCEJO} status --config ../cluster.toml || echo 'exit 1'"))
+    assert "Do not stop" in refusal and "exit 1" in refusal, refusal
     if DRILL == "link":
         until(lambda: "NodeUnreachable" in alerts(1), "the alert", seconds=240, pause=2)
         check_delivery()
