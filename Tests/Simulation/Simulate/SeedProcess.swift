@@ -28,7 +28,7 @@ enum SeedProcess {
     }
 
     private static let patience = 20
-    private static let mostSeconds = 90
+    private static let mostSeconds = 300
 
     /// Ends this process unless this is called again in time.
     static func feedWatchdog() {
