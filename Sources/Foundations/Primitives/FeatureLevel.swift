@@ -126,6 +126,6 @@ package enum FeatureLevel {
     @inlinable package static var recordedDoubt: UInt16 { 5 }
     /// A former primary that is promoted again remembers where its unsaved tail begins.
     @inlinable package static var keptTails: UInt16 { 5 }
-    /// Pulses say whether the sender was paused, and whether most of its links are lossy.
+    /// Pulses say whether most of the sender's links are lossy.
     @inlinable package static var lossyLinks: UInt16 { 5 }
 }

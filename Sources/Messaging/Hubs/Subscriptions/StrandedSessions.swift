@@ -2,7 +2,7 @@ import Primitives
 
 /// Finds the sessions that an `Outage` has left in a stored room without an owner.
 ///
-/// Only subscriptions from before the first request count, so a client that no other node has taken is not sent away again.
+/// Only subscriptions from before the first request count, so a client that no other node has taken may stay.
 final class StrandedSessions {
     /// A search takes this many ticks, so that the clients do not all reconnect at once.
     private static let ticksPerSearch = 100
