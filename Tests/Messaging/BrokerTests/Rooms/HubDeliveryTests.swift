@@ -38,6 +38,18 @@ import Testing
         }
     }
 
+    @Test("a subscriber that started on the answer to an earlier registration reads what the relay has skipped")
+    func staleRegistration() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.expect("started after 5 []")
+        scene.head.next = 8
+        scene.hub.receive(.registered(scene.room, head: scene.head, live: true))
+        scene.answerReads()
+        scene.deliver(8..<9)
+        scene.expect("read 1000 from 6; messages [6, 7]; broadcast 8")
+    }
+
     @Test("a failed first read refuses a subscription with a definite error, unless it has no timeout")
     func failedStart() {
         let cases: [(SubscribeOptions.Timeout, RequestError, String)] = [
