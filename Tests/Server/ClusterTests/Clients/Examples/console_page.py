@@ -181,7 +181,9 @@ def failover(starter):
     until(lambda: publish(starter, MARKUP) or {"–", "0"} & set(page.texts(".plot strong")[:3]), set())
     until(lambda: page.texts(".halves bdi").count(MARKUP), 2)
     assert page.run("document.documentElement.scrollWidth <= 360 && !document.querySelector('main img')")
-    assert all("–" not in page.texts(f"[data-label^={label}]") for label in ("CPU", "Disk", "Descriptors"))
+    # The plots start with the first node that has answered twice, and a node's CPU figure with its own second answer.
+    cells = "[data-label=CPU], [data-label^=Disk], [data-label=Descriptors]"
+    until(lambda: sum(text != "–" for text in page.texts(cells)), 9)
     polls_little(page)
     plots_errors(starter, page)
     assert figure(page, "memory", "process_resident_memory_bytes 0") == "NaN"
