@@ -30,8 +30,13 @@ final class RoomRegistrations {
     }
 
     func confirm(_ name: RoomName, head: RoomHead, isLive: Bool, formerEpochs: [HubMessage.FormerEpoch]) {
-        guard let room = registry.room(named: name), !registry[room].isLive || skipsMessages(head, in: room) else {
-            return
+        guard let room = registry.room(named: name) else { return }
+        if registry[room].isLive {
+            // If the hub leaves a room and returns at once, it takes the answer to its first registration for that to
+            // the second. The relay has started over meanwhile, and does not report what happened in between.
+            guard router.route == .cluster, registry[room].isStored, head.next != 0 else { return }
+            guard head.epoch == registry[room].epoch else { return reset(name) }
+            guard head.next > registry[room].next else { return }
         }
         if registry[room].isStored, head.next == 0 {
             // The relay treats the room as best-effort. Either its class is about to change here, or the relay's shard
@@ -47,13 +52,6 @@ final class RoomRegistrations {
         registry[room].next = head.next
         if hasPositions { delivery.resume(name, epoch: head.epoch, next: head.next) }
         subscribes.startWaiting(in: room)
-    }
-
-    /// If the hub leaves a room and returns at once, it takes the answer to its first registration for that to the
-    /// second. The relay has started over meanwhile, and does not send what was published in between.
-    private func skipsMessages(_ head: RoomHead, in room: HubRoomID) -> Bool {
-        router.route == .cluster && registry[room].isStored && head.epoch == registry[room].epoch
-            && head.next > registry[room].next
     }
 
     /// A stored room was registered again while its sessions kept their positions, as happens during a takeover. Live

@@ -50,6 +50,15 @@ import Testing
         scene.expect("read 1000 from 6; messages [6, 7]; broadcast 8")
     }
 
+    @Test("a subscriber that started on the answer to an earlier registration resubscribes if the epoch has changed")
+    func staleEpoch() {
+        let scene = HubScene()
+        scene.subscribe()
+        scene.expect("started after 5 []")
+        scene.hub.receive(.registered(scene.room, head: RoomHead(epoch: 6, first: 1, next: 2), live: true))
+        scene.expect("resubscribe; unregister")
+    }
+
     @Test("a failed first read refuses a subscription with a definite error, unless it has no timeout")
     func failedStart() {
         let cases: [(SubscribeOptions.Timeout, RequestError, String)] = [
