@@ -15,6 +15,8 @@ enum NodeEvent {
     case synced
     /// A batch that found the disk full is tried again.
     case retryAppend
+    /// A slow shard reads its inbox.
+    case shardResumes
     /// The first of the slower jobs is due.
     case work
     case flush

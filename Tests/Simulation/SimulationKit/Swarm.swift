@@ -20,6 +20,7 @@ struct Swarm {
     var allPartitions: Int { partitions + keyPartitions }
     /// Shard counts that nodes cycle through, moving to the next on a restart.
     var shards: [Int]
+    var hasSlowShards = false
     var replicationFactor: Int
     /// The feature level of the binaries with which the cluster is founded.
     var firstLevel: UInt16
@@ -59,6 +60,7 @@ struct Swarm {
         partitions = random.pick([1, 1, 1, 1, 1, 2, 2, 2, 4, 4, 8, 16])
         shards = (0..<5).map { _ in random.pick([1, 2, 2, 3, 3, 8, 70]) }
         if random.chance(2, in: 3) { shards = [1] }
+        hasSlowShards = SplitMix64.mix(scenario.seed &+ 4) % 3 != 0
         if scenario.has(.standby) {
             (partitions, shards) = (primary?.partitions ?? min(partitions, 4), shards.map { min($0, 3) })
         }

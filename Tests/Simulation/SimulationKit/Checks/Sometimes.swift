@@ -73,6 +73,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case keyAnsweredEarly = "owner of keys lost with what it had answered early"
     case keyKeptEarly = "owner of keys answered early and lost nothing"
     case shardCrossed = "publish crossed shards"
+    case shardDelayed = "shard read its inbox late"
     case oldFile = "a node started with an outdated configuration"
     case upgraded = "a cluster of older versions was upgraded node by node"
     case nodeJoined = "a node joined"

@@ -310,6 +310,7 @@ extension SimulatedCluster {
         case .synced: finishWrite(node)
         case .retryAppend:
             node.isWriting = false
+        case .shardResumes: node.shardMail.endDelay()
         case .work: work(node)
         case .flush: flush(node)
         case .request(let connection, let body): connection.handle(body)
@@ -340,10 +341,7 @@ extension SimulatedCluster {
                 for decision in box.decisions { execute(decision, at: node) }
                 for request in box.storage { store(request, shard: shard, at: node) }
                 for item in box.peers { send(item.message, from: node, to: item.to) }
-                for (to, message) in box.shards {
-                    if case .request(.publish) = message { sometimes.note(.shardCrossed) }
-                    node.shardMail.append((to, message))
-                }
+                for (to, message) in box.shards { send(message, toShard: to, of: node) }
                 for directive in box.edge { ClientDispatch(node, shard: shard).deliver(directive) }
                 if !box.edge.isEmpty {
                     node.edges[shard].browsers.handle(box.edge)
@@ -357,12 +355,22 @@ extension SimulatedCluster {
                 node.edges[shard].redis.flush()
                 isBusy = true
             }
-            while let (to, message) = node.shardMail.popFirst() {
+            while let (to, message) = node.shardMail.next() {
                 isBusy = true
                 node.brokers[to].onShardMessage(message)
             }
         }
         pumpWriter(node)
+    }
+
+    private func send(_ message: ShardMessage, toShard shard: Int, of node: SimulatedNode) {
+        if case .request(.publish) = message { sometimes.note(.shardCrossed) }
+        if swarm.hasSlowShards, !node.shardMail.hasSlowShard, networkRandom.chance(1, in: 4) {
+            node.shardMail.delay(shard)
+            schedule(node, .shardResumes, after: networkRandom.microseconds(20...20_000))
+            sometimes.note(.shardDelayed)
+        }
+        node.shardMail.send(message, to: shard)
     }
 
     private func execute(_ decision: BrokerDecision, at node: SimulatedNode) {

@@ -114,8 +114,7 @@ final class SimulatedNode {
     var sessions: [[Connection?]] = []
     /// Every connection of this life.
     var connections: [Connection] = []
-    /// Messages between shards.
-    var shardMail: Deque<(to: Int, message: ShardMessage)> = []
+    var shardMail = ShardMail()
 
     init(of cluster: SimulatedCluster, index: Int) {
         self.cluster = cluster
@@ -197,7 +196,7 @@ final class SimulatedNode {
         isWorking = false
         sessions = []
         connections = []
-        shardMail = []
+        shardMail = ShardMail()
         settledShards = []
     }
 }
