@@ -60,7 +60,7 @@ final class SnapshotSender {
     func receiveRequest(from node: NodeID) {
         guard replica.raft.role == .leader, replica.raft.membership.members.contains(node) else { return }
         if !isSending(to: node) { replica.raft.onPeerDamaged(node) }
-        if mayRepair(node) { begin(to: node) }
+        begin(to: node)
     }
 
     /// Starts sending the current state, if the limits allow it.

@@ -65,6 +65,28 @@ import Testing
         #expect((1...3).map { cluster.broker($0).counters.snapshotsSent }.reduce(0, +) == 1)
     }
 
+    @Test("a follower catches up if it does not repeat a request that the leader had to refuse")
+    func requestNotRepeated() throws {
+        let cluster = try MiniCluster()
+        // No leader has committed an entry of its own yet.
+        cluster.change = { _, message in
+            guard case .raft(let group, let raft) = message, group.partition != nil, case .appendReply = raft.body
+            else { return }
+            message = .snapshotRequest(group)
+        }
+        cluster.isLost = { _, _, message in
+            guard case .raft(let group, let raft) = message, case .append(let request) = raft.body else { return false }
+            return group.partition != nil && request.entries.isEmpty
+        }
+        cluster.run(milliseconds: 500)
+        (cluster.change, cluster.isLost) = ({ _, _ in }, { _, _, _ in false })
+        let client = MiniClient(cluster, on: 1)
+        let command = client.publish("a", "1")
+        cluster.run(milliseconds: 1000)
+        MiniClient.deliver(cluster, [client])
+        _ = try #require(client.published[command]).get()
+    }
+
     @Test("a transfer whose chunk is lost starts over after its timeout")
     func stalled() throws {
         try deliverChunk()
