@@ -50,12 +50,26 @@ struct DrainCommand: AsyncParsableCommand {
                 throw ExitCode.failure
             }
             let seconds = drain.elapsedMilliseconds / 1000
-            if drain.state == "empty" { return try report(drain) }
+            if drain.state == "empty" {
+                await warnOfDetours(in: cluster)
+                return try report(drain)
+            }
             let left = "\(drain.state): \(drain.owners) leaderships, \(drain.clients) clients left"
             if left != shown { Output.line("\(node) \(left), \(seconds) s of \(drain.budgetMilliseconds / 1000) s") }
             shown = left
             try await Task.sleep(for: .milliseconds(200))
         }
+    }
+
+    /// Only the two ends of a detour report it, and they do not name the node that carries it.
+    private func warnOfDetours(in cluster: ClusterAdmin) async {
+        let reports: [StatusReport?] = await cluster.each { try? await cluster.status(of: $0.id, timeout: .seconds(1)) }
+        let ends = reports.compactMap { $0 }.filter { $0.node != node && $0.health?.hasDetour == true }.map(\.node)
+        guard ends.count >= 2 else { return }
+        Output.error(
+            "vencejo: warning: stopping \(node) may cut a link: \(ends.joined(separator: ", ")) route through a "
+                + "third node. Do not stop it until `vencejo status` succeeds."
+        )
     }
 
     private func report(_ drain: StatusReport.Drain) throws {

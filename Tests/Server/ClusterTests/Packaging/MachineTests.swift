@@ -123,7 +123,7 @@ extension RealProcesses {
         @Test("the doctor finds each fault that is planted on or between two machines", .thorough)
         func faults() async throws { try await run("doctor_faults.py") }
 
-        @Test("with one blocked link every room works at every node, and the alert fires and clears", .thorough)
+        @Test("with one blocked link all rooms work everywhere, drain warns, and the alert fires and clears", .thorough)
         func blockedLink() async throws { try await run("network_faults.py", "link") }
 
         @Test("a blocked link is also routed around with mesh TLS", .thorough)

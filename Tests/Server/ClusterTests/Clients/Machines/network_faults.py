@@ -150,6 +150,15 @@ def check_delivery() -> None:
             subscriber.socket.shutdown(socket.SHUT_RDWR)
 
 
+def drain_warns(node: int) -> bool:
+    """Drains the node, which must succeed, and puts it back into service."""
+    output = shell(on(node, f"{VENCEJO} drain n{node} --config ../cluster.toml 2>&1 && echo 'exit 0'"))
+    assert "exit 0" in output, output
+    shell(on(node, f"{VENCEJO} undrain n{node} --config ../cluster.toml"))
+    until(lambda: serves_all(*NODES), "every room to work after the drain", seconds=60)
+    return f"stopping n{node} may cut a link" in output
+
+
 def blocked_link() -> None:
     drop("10.0.0.1")
     until(lambda: serves_all(*NODES), "every room to work at every node", seconds=30)
@@ -161,6 +170,8 @@ def blocked_link() -> None:
     if DRILL == "link":
         until(lambda: "NodeUnreachable" in alerts(1), "the alert", seconds=240, pause=2)
         check_delivery()
+        assert drain_warns(2), "no warning for the node that carries the detour"
+        assert not drain_warns(1), "a warning for an end of the detour"
     drop()
     await_health()
     until(lambda: not any("NodeUnreachable" in alerts(node) for node in NODES), "the alert to clear", seconds=180)
