@@ -1,3 +1,4 @@
+import Glibc
 import WebSocket
 
 /// A client of the Centrifugo protocol that waits for its replies, for benchmarks whose steps follow each other.
@@ -51,6 +52,16 @@ final class BlockingClient {
             guard message.count == 2 else { return message }
             try write(frame: "{}")
         }
+    }
+
+    /// Does not wait, and keeps all other messages for `next`.
+    func answerPings() throws {
+        var request = pollfd(fd: socket.descriptor, events: Int16(POLLIN), revents: 0)
+        if poll(&request, 1, 0) > 0 { try read() }
+        _ = try takeFrames()
+        guard messages.contains(where: { $0.count == 2 }) else { return }
+        messages.removeAll { $0.count == 2 }
+        try write(frame: "{}")
     }
 
     private func takeFrames() throws -> Bool {
