@@ -10,7 +10,7 @@ import SystemOpenSSL
 /// The node with the smaller name (by bytes) dials until it succeeds, and the other one accepts. A link is up when both
 /// sides have proven that they know the cluster's secret, and have admitted each other. It delivers messages in order
 /// until it is reset. After that, both sides continue from their last known positions, so nothing is stored for an
-/// absent peer. A link whose path is blocked is established anew through a tunnel at a third node (`Route`).
+/// absent peer. A link whose path is blocked is established anew through a tunnel at a third node (`MeshPaths`).
 ///
 /// Everything except `init`, `start`, `stop` and `direct` must be used on the shard's loop. The closures are called
 /// there, too.
@@ -22,14 +22,9 @@ package final class Mesh: @unchecked Sendable {
         /// When to close the link to a node that has left the cluster.
         var endsAt = Instant.zero
         var link: MeshLink?
-        /// Nil if detours are off.
-        var route: Route?
         /// Nil while there is a direct link.
         var outage: LinkOutage? = LinkOutage(since: MonotonicClock.now())
         var flaps = LinkFlaps()
-        var loss = LossMeter()
-        /// The peer's identity on the latest link.
-        var lastNode = NodeID(0)
         var isDialling = false
         var nextDial = Instant.zero
         var failures = 0
@@ -55,12 +50,7 @@ package final class Mesh: @unchecked Sendable {
     private var ownWatermark: [UInt8] = []
 
     private var peers: [PeerState] = []
-    private var lossy: [NodeID] = []
-    private var nextLossSample = Instant.zero
-    /// Nil until `watchPaths`.
-    private var tunnels: Tunnels?
-    /// How many nodes are asked at a time whether they hear a silent peer.
-    private static let nodesAsked = 3
+    let paths = MeshPaths()
     private var duplicates = DuplicateCheck()
     /// Connections whose handshake is not complete, oldest first.
     private var handshakes: [MeshLink] = []
@@ -135,10 +125,8 @@ package final class Mesh: @unchecked Sendable {
     }
 
     private func add(_ peer: MeshPeer) {
-        let route = settings.detourAfter.map {
-            Route(patience: $0, isDialler: isDialler(to: peer.name), now: MonotonicClock.now())
-        }
-        peers.append(PeerState(peer: peer, route: route, statistics: LinkStatistics(name: peer.name)))
+        paths.addPeer(detourAfter: settings.detourAfter, isDialler: isDialler(to: peer.name))
+        peers.append(PeerState(peer: peer, statistics: LinkStatistics(name: peer.name)))
     }
 
     // MARK: Lifecycle
@@ -169,7 +157,7 @@ package final class Mesh: @unchecked Sendable {
             self.isStopped = true
             for link in self.handshakes { link.reset("this node stops") }
             for index in self.peers.indices { self.peers[index].link?.reset("this node stops") }
-            self.tunnels?.closeAll()
+            self.paths.closeTunnels()
             return self.listener
         }.get()
         await listener?.close()
@@ -198,19 +186,13 @@ package final class Mesh: @unchecked Sendable {
         while let oldest = handshakes.first(where: { $0.deadline <= now }) {
             timeOut(oldest)
         }
-        if let tunnels {
-            tunnels.tick(now)
-            askForDetours()
-            if now >= nextLossSample { measureLoss() }
-        }
+        if let lossy = paths.tick(self) { onEvent(.lossy(lossy)) }
         for index in peers.indices where peers[index].isGone && peers[index].endsAt <= now {
             peers[index].link?.reset("the node does not belong to the cluster any more")
         }
         for index in peers.indices where !peers[index].isGone && peers[index].link?.path != .direct {
             if mayDial(index) {
-                if !peers[index].isDialling, peers[index].nextDial <= now,
-                    peers[index].route?.needsDirectLink(at: now) != false
-                {
+                if !peers[index].isDialling, peers[index].nextDial <= now, paths.needsDirectLink(to: index, at: now) {
                     dial(index)
                 }
             } else if peers[index].link == nil, peers[index].peer.port != 0,
@@ -331,12 +313,13 @@ package final class Mesh: @unchecked Sendable {
 
     /// One row per peer, in the order in which they were added.
     package var linkStatistics: [LinkStatistics] {
-        peers.filter { !$0.isGone }.map { state in
+        peers.indices.filter { !peers[$0].isGone }.map { index in
+            let state = peers[index]
             var row = state.statistics
             row.node = state.link?.node
             row.isDetour = state.link?.path == .detour
             row.problem = state.outage?.problem
-            row.isFlapping = state.flaps.isFlapping(at: now) || state.loss.isLossy(at: now)
+            row.isFlapping = state.flaps.isFlapping(at: now) || paths.isLossy(index, at: now)
             row.queuedBytes = state.link?.queuedBytes ?? 0
             row.bulkQueuedBytes = state.link?.bulk.bytes ?? 0
             row.bulkQueuedMessages = state.link?.bulk.count ?? 0
@@ -475,69 +458,17 @@ package final class Mesh: @unchecked Sendable {
 
     /// From now on, this node reports packet loss, takes detours and carries those of others. Until it has entered its
     /// cluster, it must only meet the nodes at the addresses that it knows itself. Must be called on the shard's loop.
-    package func watchPaths() { tunnels = tunnels ?? Tunnels(shard: shard, settings: streamSettings) }
+    package func watchPaths() { paths.watch(on: shard, settings: streamSettings) }
 
-    private func measureLoss() {
-        nextLossSample = now + LossMeter.interval
-        var found: [NodeID] = []
-        for index in peers.indices where !peers[index].isGone {
-            if let link = peers[index].link, let sample = LossMeter.Sample(socket: link.stream.number) {
-                peers[index].loss.note(sample, at: now)
-            }
-            if peers[index].loss.isLossy(at: now) {
-                found.append(peers[index].lastNode)
-            } else if let link = peers[index].link, lossy.contains(link.node),
-                peers[index].loss.startRenewal(ofConnectionFrom: link.since, at: now)
-            {
-                link.reset("the packet loss has ended")
-            }
-        }
-        guard found != lossy else { return }
-        lossy = found
-        onEvent(.lossy(found))
-    }
+    /// Nil if the peer has left.
+    func peer(at index: Int) -> MeshPeer? { peers[index].isGone ? nil : peers[index].peer }
 
-    private func askForDetours() {
-        for index in peers.indices where !peers[index].isGone {
-            let heard = peers[index].link?.heard
-            guard peers[index].route?.startQuestion(heard: heard, at: now) == true else { continue }
-            var others = peers.indices.filter { $0 != index && mayCarryDetour(to: $0) }
-            others.shuffle(using: &random)
-            // The quickest to offer may be unable to open the tunnel.
-            let count = peers[index].route?.hasTriedDetour == true ? 1 : Mesh.nodesAsked
-            for other in others.prefix(count) { peers[other].link?.send(.question(peers[index].peer.name)) }
-        }
-    }
+    func currentLink(at index: Int) -> MeshLink? { peers[index].link }
 
-    /// Whether the peer can be one end of a leg of a detour.
-    private func mayCarryDetour(to index: Int) -> Bool {
-        guard let link = peers[index].link, link.supportsDetours, peers[index].peer.port != 0 else { return false }
-        return !peers[index].isGone && !peers[index].loss.isLossy(at: now)
-            && peers[index].route?.mayCarryDetour(heard: link.heard, at: now) == true
-    }
+    func dialDirectly(_ index: Int) { if !peers[index].isDialling, mayDial(index) { dial(index) } }
 
-    func receive(_ frame: DetourFrame, on link: MeshLink) {
-        switch frame {
-        case .question(let name):
-            guard let index = peerIndex(named: name), mayCarryDetour(to: index),
-                let ticket = tunnels?.makeTicket(from: link.name, to: peers[index].peer, at: now)
-            else { return }
-            link.send(.offer(name, ticket: ticket))
-        case .offer(let name, let ticket):
-            guard let index = peerIndex(named: name), let carrier = link.expected else { return }
-            let heard = peers[index].link?.heard
-            switch peers[index].route?.takeOffer(heard: heard, at: now) {
-            case .dialDirectly: if !peers[index].isDialling, mayDial(index) { dial(index) }
-            case .takeDetour:
-                link.send(.acceptance)
-                dial(index, through: peers[carrier].peer, ticket: ticket)
-            case .ignore, nil: break
-            }
-        case .acceptance: break
-        }
-    }
-
-    private func dial(_ index: Int, through carrier: MeshPeer, ticket: [UInt8]) {
+    func dial(_ index: Int, through third: Int, ticket: [UInt8]) {
+        let carrier = peers[third].peer
         Dialer.connect(from: shard, host: carrier.host, port: carrier.port, settings: streamSettings) { [self] stream in
             guard !isStopped else { return nil }
             let address = "\(peers[index].peer.name) (through \(carrier.name))"
@@ -553,15 +484,9 @@ package final class Mesh: @unchecked Sendable {
     }
 
     func openTunnel(for link: MeshLink, ticket: [UInt8]) -> Bool {
-        guard tunnels?.open(link.stream, ticket: ticket) == true else { return false }
+        guard paths.openTunnel(link.stream, ticket: ticket) else { return false }
         handshakes.removeAll { $0 === link }
         return true
-    }
-
-    /// Whether the link that a dialled detour was to replace has recovered meanwhile.
-    func isNeedless(_ link: MeshLink) -> Bool {
-        guard link.path == .detour, let index = link.expected, let old = peers[index].link else { return false }
-        return peers[index].route?.isBlocked(heard: old.heard, at: now) == false
     }
 
     // MARK: Admission
@@ -633,9 +558,7 @@ package final class Mesh: @unchecked Sendable {
         peers[index].link?.reset("replaced by a newer link")
         duplicates.accept(link.process)
         peers[index].link = link
-        peers[index].route?.linkCameUp(link.path, at: now)
-        peers[index].loss.beginConnection()
-        peers[index].lastNode = link.node
+        paths.linkCameUp(link, to: index, at: now)
         if link.path == .direct { (peers[index].outage, peers[index].isDialling) = (nil, false) }
         peers[index].statistics.connects += 1
         logger.info(
@@ -662,7 +585,7 @@ package final class Mesh: @unchecked Sendable {
         guard let index = link.expected, peers[index].link === link else { return }
         direct.use(nil, for: link.node)
         peers[index].link = nil
-        peers[index].route?.linkWentDown(at: now)
+        paths.linkWentDown(to: index, at: now)
         if link.path == .direct { peers[index].outage = LinkOutage(since: now) }
         peers[index].flaps.noteBreak(of: link.process.incarnation, maxSilence: settings.maxSilence, at: now)
         // A link that ends immediately counts as a failure, so that two nodes that replace each other's links do not do

@@ -200,7 +200,7 @@ final class MeshLink: ByteStreamHandler {
                 if state == .awaitingProof { state = .awaitingReady }
             } else {
                 if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return refuse(why) }
-                if mesh.isNeedless(self) { return reset("the other link works again") }
+                if mesh.paths.isNeedless(self, in: mesh) { return reset("the other link works again") }
                 sendNow(HandshakeFrame.ready.encoded())
                 establish()
             }
@@ -559,7 +559,7 @@ final class MeshLink: ByteStreamHandler {
                     witness.hear([UInt8](watermark), from: node)
                 } else if frame[PeerFrame.prefixBytes] == DetourFrame.tag, supportsDetours {
                     let content = UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...])
-                    mesh.receive(try DetourFrame(decoding: content), on: self)
+                    mesh.paths.receive(try DetourFrame(decoding: content), on: self, in: mesh)
                 } else {
                     try mesh.onMessage(UnsafeRawBufferPointer(rebasing: frame[PeerFrame.prefixBytes...]), node)
                     mesh.count(self) { $0.messagesIn += 1 }
