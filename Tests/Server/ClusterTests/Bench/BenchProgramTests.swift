@@ -37,6 +37,20 @@ extension RealProcesses {
             #expect(result.lines.contains { $0.contains(expected) }, "\(result.lines)")
         }
 
+        @Test("the subscribers of `bench filters` answer pings while they wait for their turn", .thorough)
+        func filters() async throws {
+            let result = try await Executable.run(
+                BenchProgram.path(),
+                ["filters", "--subscribers", "20", "--filters", "2", "--sync-delay", "100"],
+                environment: Executable.environment([
+                    "VENCEJO_HEARTBEAT_STANDARD_PING_INTERVAL": "200ms",
+                    "VENCEJO_HEARTBEAT_STANDARD_PING_TIMEOUT": "3s",
+                ]),
+                within: 300
+            )
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
         @Test("a flood that overloads nothing fails as inconclusive", .thorough, .timeLimit(.minutes(3)))
         func weakFlood() async throws {
             let result = try await BenchProgram.run(
