@@ -135,7 +135,7 @@ targets["Sources/Storage"] = [
 ]
 targets["Sources/StateMachines"] = [
     pure("Lua", ["Primitives"]),
-    pure("Rooms", ["Primitives"]),
+    pure("Rooms", ["JSON"]),
     pure("Keys", ["Lua", "RESP"]),
 ]
 targets["Sources/Messaging"] = [

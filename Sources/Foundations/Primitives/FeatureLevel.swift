@@ -128,4 +128,6 @@ package enum FeatureLevel {
     @inlinable package static var keptTails: UInt16 { 5 }
     /// Pulses say whether most of the sender's links are lossy.
     @inlinable package static var lossyLinks: UInt16 { 5 }
+    /// Namespaces can be editable: messages are changed, and read folded.
+    @inlinable package static var edits: UInt16 { 5 }
 }

@@ -186,6 +186,7 @@ package final class Broker {
         hub.supportsEpochConditions = featureLevel >= FeatureLevel.epochConditions
         hub.supportsStreams = featureLevel >= FeatureLevel.durableStreams
         hub.supportsStreamParameters = featureLevel >= FeatureLevel.streamParameters
+        hub.supportsEdits = featureLevel >= FeatureLevel.edits
         hub.tracksAuthorsAndAttempts = featureLevel >= FeatureLevel.messageIdentity
         context.tickRoomInvalidator()
         peerMonitor.checkLiveness()

@@ -64,6 +64,8 @@ package enum RequestError: Error, Equatable, Sendable {
     case notStored
     /// Room operations and tables need a cluster at feature level 3 whose rooms are not in Redis. Nothing was done.
     case operationsUnsupported
+    /// Changes and folded reads need a cluster at feature level 5 whose rooms are not in Redis. Nothing was done.
+    case editsUnsupported
     /// The publish names a producer, but its room is in Redis. Nothing was done.
     case producersUnsupported
     /// The room is keyed, and the message has no key.

@@ -140,6 +140,12 @@ package final class Hub {
         set { context.tracksAuthorsAndAttempts = newValue }
     }
 
+    /// Whether the rooms' owners support changes to messages, and folded reads.
+    package var supportsEdits: Bool {
+        get { context.supportsEdits }
+        set { context.supportsEdits = newValue }
+    }
+
     /// Applies the namespaces that the cluster has agreed on.
     package func follow(_ namespaces: NamespaceTable) {
         classChanges.adopt(namespaces)
@@ -338,6 +344,12 @@ package final class Hub {
         historyQueries.start(token, room: room, since: since, limit: limit, reverse: reverse)
     }
 
+    /// Like `history`, but returns each message once, with its changes applied.
+    package func foldedHistory(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
+        if let error = router.editRefusal(in: room) { return context.emit(.history(token, room, .failure(error))) }
+        historyQueries.start(token, room: room, since: since, limit: limit, reverse: reverse, isFolded: true)
+    }
+
     /// Like `history`, but the result also has the stored cursor of the session's named consumer.
     package func unacknowledged(_ token: RequestToken, room: RoomName, since: Position, limit: Int) {
         let consumer = registry.subscription(of: token.session, to: room).flatMap {
@@ -485,9 +497,12 @@ package final class Hub {
 
     // MARK: Keyed rooms
 
-    /// Sets or removes a key of a room's table. Answered by `.published`.
+    /// Sets or removes a key of a room's table, or changes a message. Answered by `.published`.
     package func change(_ token: RequestToken, _ command: PublishCommand) {
         observer?.willPublish(command.body, to: command.room, token, isAnswered: true)
+        if command.changeTerms != nil, let error = router.editRefusal(in: command.room) {
+            return context.emit(.published(token, .failure(error)))
+        }
         if let error = tableRefusal(command.room) { return context.emit(.published(token, .failure(error))) }
         guard supportsEpochConditions || command.terms?.dependsOnEpoch != true else {
             return context.emit(.published(token, .failure(.operationsUnsupported)))

@@ -9,6 +9,8 @@ final class HubContext {
     var directives: [EdgeDirective] = []
     /// See `Hub.tracksAuthorsAndAttempts`.
     var tracksAuthorsAndAttempts = false
+    /// See `Hub.supportsEdits`.
+    var supportsEdits = false
     /// See `Hub.writeRefusal`.
     var writeRefusal: RequestError?
     private(set) var gapsAnnounced: UInt64 = 0

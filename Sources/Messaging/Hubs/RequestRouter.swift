@@ -63,6 +63,12 @@ final class RequestRouter {
         }
     }
 
+    /// Returns why the room's messages can be neither changed nor read folded.
+    func editRefusal(in room: RoomName) -> RequestError? {
+        guard context.supportsEdits, route == .cluster else { return .editsUnsupported }
+        return context.policy(for: room).edits == nil ? .refused(.changeRefused(.notEditable)) : nil
+    }
+
     // MARK: Takeover
 
     var route: RoomRoute { takeover?.route ?? .cluster }

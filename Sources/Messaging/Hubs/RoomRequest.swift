@@ -41,6 +41,8 @@ package enum RoomRequest: Sendable {
         package var limit: UInt32
         package var consumer: [UInt8]
         package var author = Author.unknown
+        /// Nil unless messages are read folded.
+        package var foldOrder: FoldOrder?
         /// The answer is not needed after this time.
         package var deadline = Instant.distantFuture
 

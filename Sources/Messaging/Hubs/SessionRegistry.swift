@@ -76,6 +76,7 @@ final class SessionRegistry {
         var isFetching = false
         /// The connection's queue is full. Nothing is read for the subscription until the connection is writable again.
         var isPaused = false
+        var folding: Folding
         /// The next offset to deliver.
         var next: UInt64 = 0
         @Sparse private var window: Window?
@@ -83,6 +84,7 @@ final class SessionRegistry {
         init(room: HubRoomID, serial: UInt32, options: SubscribeOptions) {
             self.room = room
             self.serial = serial
+            folding = options.isFolded ? .pending : .off
             window = options.ackWindow.map { Window(size: $0, consumer: NamedConsumer(options)) }
         }
 

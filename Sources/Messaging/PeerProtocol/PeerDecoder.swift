@@ -186,7 +186,9 @@ struct PeerDecoder {
         let room = try roomName()
         let flags = try reader.readByte()
         let known = FetchRequest.registerFlag | FetchRequest.linearizableFlag | FetchRequest.authorFlag
-        guard flags & ~known == 0 else { throw .unknown(field: "fetch flags", value: UInt64(flags)) }
+        guard flags & ~(known | FetchRequest.foldFlag) == 0 else {
+            throw .unknown(field: "fetch flags", value: UInt64(flags))
+        }
         let epoch = try reader.read(UInt64.self)
         let from = try reader.readVarint()
         let limit = try uint32("fetch limit")
@@ -204,6 +206,10 @@ struct PeerDecoder {
             subscribers: subscribers
         )
         if flags & FetchRequest.authorFlag != 0 { request.author = try Author(from: &reader) }
+        if flags & FetchRequest.foldFlag != 0 {
+            guard let order = FoldOrder(rawValue: try reader.readByte()) else { throw .malformed("order of a read") }
+            request.foldOrder = order
+        }
         return request
     }
 

@@ -272,12 +272,14 @@ extension FetchRequest {
     static let registerFlag: UInt8 = 1
     static let linearizableFlag: UInt8 = 2
     static let authorFlag: UInt8 = 4
+    static let foldFlag: UInt8 = 16
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
         writer.writeVarint(token)
         writer.writeBytes(room.bytes)
-        let flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
+        var flags = (register ? FetchRequest.registerFlag : 0) | (linearizable ? FetchRequest.linearizableFlag : 0)
+        if foldOrder != nil { flags |= FetchRequest.foldFlag }
         writer.write(author.isKnown ? flags | FetchRequest.authorFlag : flags)
         writer.write(epoch)
         writer.writeVarint(from)
@@ -285,6 +287,7 @@ extension FetchRequest {
         writer.writeVarint(UInt64(subscribers))
         writer.writeBytes(consumer)
         if author.isKnown { author.encode(into: &writer) }
+        if let foldOrder { writer.write(foldOrder.rawValue) }
     }
 }
 

@@ -231,6 +231,8 @@ package struct FetchRequest: Equatable, Sendable {
     package var consumer: [UInt8]
     /// The user who would create the cursor. Since feature level 4.
     package var author = Author.unknown
+    /// Nil unless messages are read folded. Since feature level 5.
+    package var foldOrder: FoldOrder?
     /// With `register`: the number of subscribers that the sender has in the room.
     package var subscribers: UInt32
 

@@ -40,6 +40,7 @@ package struct SharedSettings: Equatable, Sendable {
     package func limited(to level: UInt16) -> SharedSettings {
         var limited = self
         limited.keyCategories = keyCategories.limited(to: level)
+        limited.namespaces = namespaces.limited(to: level)
         return limited
     }
 

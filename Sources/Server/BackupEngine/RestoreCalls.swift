@@ -46,6 +46,12 @@ package struct RestoreCalls: Sendable {
             send(1) {
                 hub.history($0, room: room, since: Position(epoch: 0, offset: after), limit: limit, reverse: false)
             }
+        case .folded(let room, let after):
+            guard hub.supportsEdits, hub.policy(for: room).edits != nil else {
+                return done(.success(RestoreAnswer().encoded()))
+            }
+            let since = Position(epoch: 0, offset: after)
+            send(1) { hub.foldedHistory($0, room: room, since: since, limit: .max, reverse: false) }
         case .scheduled(let room, let place):
             send(1) { hub.scheduled($0, room: room, after: place, limit: SchedulePage.limitMax) }
         case .publish(let commands):

@@ -37,7 +37,7 @@ package struct Publication: Equatable, Sendable {
 /// The content of a message: the payload and the publisher's options.
 ///
 /// Format: flags u8, then if flagged the time to live as a varint, and the length-prefixed key, tags and parts of the
-/// sender, then the payload up to the end.
+/// sender, and the `MessageChange`, then the payload up to the end.
 package struct MessageBody: Equatable, Sendable {
     /// The payload is one JSON value, which is sent unchanged. Otherwise it is opaque bytes.
     package var isJSON: Bool
@@ -51,6 +51,8 @@ package struct MessageBody: Equatable, Sendable {
     /// The row of a keyed room that the message sets or removes. Since feature level 3.
     package var key: [UInt8]?
     package var isRemoval = false
+    /// Nil unless the publication changes an earlier message, or is a message that was changed.
+    package var change: MessageChange?
 
     package struct Sender: Equatable, Sendable {
         package var user: ArraySlice<UInt8>
@@ -103,6 +105,7 @@ package struct MessageBody: Equatable, Sendable {
     private static let signedForRoom: UInt8 = 16
     private static let keyed: UInt8 = 32
     private static let removal: UInt8 = 64
+    private static let changing: UInt8 = 128
 
     package func encode(into writer: inout ByteWriter) {
         var flags: UInt8 = 0
@@ -111,6 +114,7 @@ package struct MessageBody: Equatable, Sendable {
         if !tags.isEmpty { flags |= MessageBody.tagged }
         if let sender { flags |= sender.roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
         if key != nil { flags |= isRemoval ? MessageBody.keyed | MessageBody.removal : MessageBody.keyed }
+        if change != nil { flags |= MessageBody.changing }
         writer.write(flags)
         if timeToLive > 0 { writer.writeVarint(timeToLive) }
         if let key { writer.writeBytes(key) }
@@ -119,6 +123,7 @@ package struct MessageBody: Equatable, Sendable {
             for part in [sender.user, sender.client, sender.info] { writer.writeBytes(part) }
             if !sender.roomInfo.isEmpty { writer.writeBytes(sender.roomInfo) }
         }
+        change?.encode(into: &writer)
         writer.writeRaw(payload)
     }
 
@@ -143,7 +148,6 @@ package struct MessageBody: Equatable, Sendable {
             var reader = ByteReader(raw)
             do throws(DecodeError) {
                 let flags = try reader.readByte()
-                guard flags & ~127 == 0 else { throw .unknown(field: "message flags", value: UInt64(flags)) }
                 let ttl = flags & MessageBody.ttl != 0 ? try reader.readVarint() : 0
                 func part(_ name: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
                     let count = try reader.readCount(limit: reader.remaining, name)
@@ -159,6 +163,7 @@ package struct MessageBody: Equatable, Sendable {
                     sender = Sender(user: user, client: client, info: try part("sender"))
                     if flags & MessageBody.signedForRoom != 0 { sender?.roomInfo = try part("sender") }
                 }
+                let change = flags & MessageBody.changing != 0 ? try MessageChange(from: &reader) : nil
                 var message = MessageBody(
                     payload: body[(body.startIndex + reader.position)...],
                     isJSON: flags & MessageBody.json != 0,
@@ -167,6 +172,7 @@ package struct MessageBody: Equatable, Sendable {
                     sender: sender
                 )
                 (message.key, message.isRemoval) = (key, flags & MessageBody.removal != 0)
+                message.change = change
                 return .success(message)
             } catch {
                 return .failure(error)
@@ -195,6 +201,7 @@ package struct MessageBody: Equatable, Sendable {
         body.first == json ? body.dropFirst() : nil
     }
 
+    package static func isChange(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & changing != 0 }
     static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }
     static func isRemoval(_ body: some Collection<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 

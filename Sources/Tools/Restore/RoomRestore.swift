@@ -50,6 +50,8 @@ struct RoomRestore: Sendable {
     private let logs: RestoredLogs<PosixDisk>
     private let began = WallClock.now()
     private var outcome = Outcome()
+    /// Replaces the saved history if that may have changes.
+    private var folded: [Publication]?
 
     /// Restores the rooms whose names match `pattern`.
     static func run(_ job: Job, _ pattern: Glob, from restore: NodeRestore) async throws -> Outcome {
@@ -105,6 +107,7 @@ struct RoomRestore: Sendable {
 
     /// - Parameter overdue: scheduled messages whose time has come since the backup. The room may have published them.
     private mutating func restoreMessages(overdue: [ScheduledMessage]) async throws {
+        folded = try foldedMessages()
         let stream = StreamRestore(room, in: state, to: job.target)
         let hasExpired = stream?.hasExpired(at: began) == true
         var missing = MissingMessages()
@@ -145,6 +148,21 @@ struct RoomRestore: Sendable {
         }
     }
 
+    /// Nil unless the room is editable in the backup, or has changes from when it was.
+    private func foldedMessages() throws -> [Publication]? {
+        var (hasChanges, offset) = (state.isEditable(room), UInt64(1))
+        while !hasChanges, state.mayHaveChanges, let page = try savedPage(from: &offset, []) {
+            hasChanges = page.contains { MessageBody.isChange($0.body) }
+        }
+        guard hasChanges else { return nil }
+        var history = FoldedHistory(of: room, in: state)
+        offset = 1
+        while let page = try savedPage(from: &offset, []) {
+            for publication in page { history.add(publication) }
+        }
+        return history.messages
+    }
+
     /// Reports the messages of a room whose namespace has become keyed since the backup.
     private mutating func refuseMessagesWithoutKeys() throws {
         var offset: UInt64 = 1
@@ -159,7 +177,13 @@ struct RoomRestore: Sendable {
     private func savedPage(from offset: inout UInt64, _ overdue: [ScheduledMessage]) throws -> [Publication]? {
         // Skip messages that had expired and were only kept for a webhook.
         let head = state.head(of: room, at: state.now)
-        var page = try logs.messages(of: room, in: state, from: max(offset, head.first))
+        var page: [Publication]
+        if let folded {
+            let start = offset
+            page = Array(folded.drop(while: { $0.offset < start }).prefix(4096))
+        } else {
+            page = try logs.messages(of: room, in: state, from: max(offset, head.first))
+        }
         if page.isEmpty, offset <= head.next {
             page = zip(head.next..., overdue).map { Publication(offset: $0, timestamp: $1.due, body: $1.body[...]) }
         }
@@ -176,6 +200,12 @@ struct RoomRestore: Sendable {
             for publication in page { missing.notePresent(publication) }
             guard last.offset < first.top else { break }
             page = try await job.target.call(.history(room, after: last.offset, limit: .max)).publications
+        }
+        var after: UInt64? = folded == nil ? nil : 0
+        while let offset = after {
+            page = try await job.target.call(.folded(room, after: offset)).publications
+            for publication in page { missing.notePresent(publication) }
+            after = page.last?.offset
         }
         return first
     }
@@ -316,6 +346,7 @@ struct RoomRestore: Sendable {
                 case .fenced: reasons.append("another restore is writing to it")
                 case .limitReached: reasons.append("its partition has too many rooms, or the room too many producers")
                 case .scheduleFull: reasons.append("its partition has too many scheduled messages")
+                case .changeRefused: reasons.append("it is editable, and a message looks like a change")
                 case .tableFull: reasons.append("its table is full: see max_keys")
                 default: reasons.append("it has changed meanwhile: run the command again")
                 }

@@ -118,6 +118,7 @@ struct ClientRooms: RoomTarget {
                 Output.error("vencejo: warning: \(room) cannot be read (\(refusal)), so it may get messages twice")
             }
         case .scheduled: break
+        case .folded: throw RoomRefusal(description: "it is editable: \(ClientRooms.advice)")
         case .operation(let operations):
             let what = if case .stream = operations.first { "is a durable stream" } else { "has scheduled messages" }
             throw RoomRefusal(description: "it \(what): \(ClientRooms.advice)")

@@ -21,6 +21,7 @@ package struct OutgoingPublication: Equatable, Sendable {
     package var isRemoval: Bool
     /// `data` is a `FossilDelta` from the subscription's previous publication.
     package var isDelta = false
+    package var change: OutgoingChange?
 
     package init(
         data: ArraySlice<UInt8>,
@@ -44,9 +45,9 @@ package struct OutgoingPublication: Equatable, Sendable {
         self.isRemoval = isRemoval
     }
 
-    /// The publication with its key, removal and attempt repeated as tags, which all SDKs pass to the application.
+    /// The publication with its key, removal, attempt and change repeated as tags, which SDKs pass to the application.
     package var tagged: OutgoingPublication {
-        guard key != nil || attempt > 0 else { return self }
+        guard key != nil || attempt > 0 || change != nil else { return self }
         let own: KeyValuePairs<String, [UInt8]?> = [
             "vencejo.key": key,
             "vencejo.removed": isRemoval ? Array("true".utf8) : nil,
@@ -58,6 +59,7 @@ package struct OutgoingPublication: Equatable, Sendable {
             members.removeAll { $0.key.elementsEqual(name.utf8) }
             if let value { members.append((Array(name.utf8), value)) }
         }
+        if let change { members += change.tags }
         var out: [UInt8] = []
         var object = JSONObjectWriter(&out)
         for (name, value) in members {

@@ -66,6 +66,10 @@ package final class HTTPHook: BackendHook {
         if let room = request.room { members.add("channel", room.bytes) }
         members.add("key", request.key[...])
         if request.isRemoval { members.add("removed", json: ArraySlice("true".utf8)) }
+        if let target = request.target {
+            let change = #"{"kind":"\#(target.kind.rawValue)","message":\#(target.offset)}"#
+            members.add("change", json: ArraySlice(change.utf8))
+        }
         members.add("meta", json: caller.identity.meta[...])
         return members.body
     }

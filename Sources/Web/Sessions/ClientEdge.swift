@@ -215,7 +215,11 @@ package final class ClientEdge {
         if case .failure(let error)? = request.filter { return error }
         var limit = min(request.limit ?? .max, configuration.historyPage)
         if request.filter != nil, limit > 0 { limit = configuration.historyPage }
-        rooms.history(token, pass, since: since, limit: limit, reverse: request.reverse)
+        if request.isFolded {
+            rooms.foldedHistory(token, pass, since: since, limit: limit, reverse: request.reverse)
+        } else {
+            rooms.history(token, pass, since: since, limit: limit, reverse: request.reverse)
+        }
         return nil
     }
 

@@ -25,13 +25,14 @@ extension ClientSession {
             var isGrantedByHook = false
             var sharesCursor = false
             var wantsDeltas = false
+            var isFolded = false
             var pending: UInt64?
 
             static var blank: Terms { Terms() }
             var isBlank: Bool {
                 pending == nil && ackWindow == nil && tokenEnd == nil && tokenDeadline == .distantFuture
                     && cursor.isEmpty
-                    && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas
+                    && details.isEmpty && !isGrantedByHook && !sharesCursor && !wantsDeltas && !isFolded
             }
         }
 
@@ -85,6 +86,10 @@ extension ClientSession {
         var wantsDeltas: Bool {
             get { $terms?.wantsDeltas ?? false }
             set { terms.wantsDeltas = newValue }
+        }
+        var isFolded: Bool {
+            get { $terms?.isFolded ?? false }
+            set { terms.isFolded = newValue }
         }
         var grant: RoomGrant.Source? { hasToken ? (isGrantedByHook ? .hook : .token) : nil }
         var hasData: Bool { $terms?.details.data.isEmpty == false }

@@ -269,9 +269,9 @@ class ClientSession: SessionDefaults {
 
     /// Announces missing messages of a room.
     final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
-        // A table that misses a change would stay wrong. The SDK reconnects, is refused its position, and reads the
-        // table again.
-        guard !memberships.contains(where: { $0.room == room && $0.map == .keys }) else {
+        // A table or a folded message that misses a change would stay wrong. The client reconnects, and reads the
+        // table or the message again.
+        guard !memberships.contains(where: { $0.room == room && ($0.map == .keys || $0.isFolded) }) else {
             return close(.insufficientState)
         }
         let frame = form.frame(MessageLoss(gap, in: record.name, epoch: record.epoch))

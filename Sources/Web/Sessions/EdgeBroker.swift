@@ -63,7 +63,7 @@ package protocol EdgeBroker: SessionBroker {
     func perform(_ token: RequestToken, _ operation: RoomOperation)
     /// Answered by `.channels`.
     func scheduled(_ token: RequestToken, room: RoomName, after place: SchedulePosition, limit: Int)
-    /// Sets or removes a key of a room's table. Answered by `.published`.
+    /// Sets or removes a key of a room's table, or changes a message. Answered by `.published`.
     func change(_ token: RequestToken, _ command: PublishCommand)
     /// Answered by `.channels`.
     func table(_ token: RequestToken, query: TableQuery)
@@ -71,6 +71,8 @@ package protocol EdgeBroker: SessionBroker {
     func subscribe(_ token: RequestToken, room: RoomName, options: SubscribeOptions)
     /// Answered by `.history`.
     func history(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
+    /// The same, with each message once and its changes applied.
+    func foldedHistory(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool)
     /// Answered by `.presenceAnswered`.
     func presence(_ token: RequestToken, query: PresenceQuery)
     /// Sets a member's presence data. Returns false if the session is not a member of the room.

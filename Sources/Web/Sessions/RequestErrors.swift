@@ -58,6 +58,12 @@ extension RequestError {
                 message: "not available in Redis mode, during a takeover from Redis, or in a cluster below feature "
                     + "level 3, or 4 for the epoch of expected_position (see vencejo status)"
             )
+        case .editsUnsupported:
+            ClientError(
+                code: 108,
+                message: "not available: editing needs a cluster at feature level 5 (see vencejo status), and works "
+                    + "neither in Redis mode nor during a takeover from Redis"
+            )
         case .producersUnsupported:
             ClientError(code: 107, message: "producers are not available in Redis mode: use an idempotency key")
         case .tooLong: .badRequest
@@ -94,6 +100,7 @@ extension PublishOutcome {
                 message: "limit reached: max_keys of the room, or \(KeyedTable.bytesMax >> 20) MiB of tables per "
                     + "partition; remove some keys"
             )
+        case .changeRefused(let reason, let number): reason.clientError(number)
         case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream: .badRequest
         }
     }

@@ -111,8 +111,8 @@ final class MessageForwarder {
     ) {
         guard var lane = lanes.removeValue(forKey: partition) else { return }
         switch result {
-        // A room that cannot be created would otherwise block all others of its partition.
-        case .success, .failure(.refused(.limitReached)):
+        // A message that its room refuses would otherwise block all others of its partition.
+        case .success, .failure(.refused(.limitReached)), .failure(.refused(.changeRefused)):
             // A partition decides messages in order, so this answer covers those whose own were lost.
             while let first = lane.queue.first?.entry, first.number <= number {
                 lane.queue.removeFirst()

@@ -4,6 +4,7 @@ import PeerProtocol
 import Placement
 import Primitives
 import Raft
+import Rooms
 
 /// Keeps the shard's `ControlState` up to date and puts it into effect. Shard 0 applies the control group's log and
 /// passes each new state on to the other shards.
@@ -148,10 +149,14 @@ final class ControlFollower {
             $0.revision < $1.revision
         }
         let shared = isAlone ? context.settings.shared : newest?.settings ?? context.settings.shared
-        guard shared != context.shared else { return }
-        context.shared = shared
-        for relay in context.relays.all { relay.settingsChanged() }
-        context.hub.follow(shared.namespaces)
+        if shared != context.shared {
+            context.shared = shared
+            for relay in context.relays.all { relay.settingsChanged() }
+            context.hub.follow(shared.namespaces)
+        } else if !shared.namespaces.hasEditableRooms {
+            // Otherwise owners may have waited for the feature level.
+            return
+        }
         for replica in context.replicas.all where replica.isServing { replica.owner?.settingsChanged() }
     }
 

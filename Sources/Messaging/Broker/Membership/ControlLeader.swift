@@ -3,6 +3,7 @@ import PeerProtocol
 import Placement
 import Primitives
 import Raft
+import Rooms
 
 /// The work of the control group's leader: it admits nodes, replaces lost ones, and makes the placement table. It takes
 /// one step at a time, and each step is committed before it looks for the next.
@@ -206,14 +207,14 @@ final class ControlLeader {
         {
             return false
         }
-        // A new cluster passes through a level at which members report their categories without invalidation rules.
-        // Counting those reports would turn the rules off until the next ones arrive.
-        let withoutRules = own.keyCategories.limited(to: FeatureLevel.sharedSettings)
-        if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout, withoutRules != own.keyCategories,
-            reported.values.contains(where: { $0.keyCategories == withoutRules })
-        {
-            return false
+        // A new cluster passes through levels at which members report their categories without invalidation rules, and
+        // no editable namespaces. Counting those reports would turn these off until the next ones arrive.
+        let early = own.limited(to: FeatureLevel.sharedSettings)
+        let isAnyEarly = reported.values.contains { (report: SharedSettings) -> Bool in
+            if early.keyCategories != own.keyCategories, report.keyCategories == early.keyCategories { return true }
+            return early.namespaces != own.namespaces && report.namespaces == early.namespaces
         }
+        if control.agreed == nil, now - levelChangedAt < ControlLeader.timeout, isAnyEarly { return false }
         let before = control.agreed?.settings ?? own
         let agreed = before.changed(by: members.compactMap { reported[$0] }, members: members.count)
         guard agreed != control.agreed?.settings else {

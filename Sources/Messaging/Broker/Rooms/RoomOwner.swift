@@ -76,10 +76,16 @@ final class RoomOwner: Owner {
 
     override var isBegun: Bool { state.epochSeed != 0 && !isInDoubt }
 
+    /// What all replicas can read. A partition that has been editable proves the feature level, which a starting node
+    /// may not know yet.
+    private var namespaces: NamespaceTable {
+        context.shared.namespaces.limited(to: state.mayHaveChanges ? FeatureLevel.edits : context.featureLevel)
+    }
+
     override func configuration() -> [UInt8]? {
-        guard !isBegun || state.namespaces != context.shared.namespaces else { return nil }
+        guard !isBegun || state.namespaces != namespaces else { return nil }
         var batch = RoomEntryWriter(timestamp: newestTime)
-        batch.configure(context.shared.namespaces, epochSeed: context.random.next() | 1)
+        batch.configure(namespaces, epochSeed: context.random.next() | 1)
         if isInDoubt {
             outdated = (replica.raft.term, state.epochSeed)
             batch.recover(epochSeed: context.random.next() | 1)
@@ -89,14 +95,17 @@ final class RoomOwner: Owner {
 
     override func settingsChanged() {
         // A former change may still be on its way through the log.
-        guard acceptsWrites, (configured ?? state.namespaces) != context.shared.namespaces else { return }
-        configured = context.shared.namespaces
-        gather { $0.configure(context.shared.namespaces, epochSeed: context.random.next() | 1) }
+        let wanted = namespaces
+        guard acceptsWrites, (configured ?? state.namespaces) != wanted else { return }
+        configured = wanted
+        gather { $0.configure(wanted, epochSeed: context.random.next() | 1) }
     }
 
     override func began() {
         deletions.interestWasLost(at: now)
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
+        // The feature level may have risen while the first configuration was being written.
+        if context.shared.namespaces.hasEditableRooms { settingsChanged() }
     }
 
     override func ended() {
@@ -478,10 +487,18 @@ final class RoomOwner: Owner {
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }
         if request.register, isOtherEpoch { reply.lineage = state.lineage(of: room) }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
+        let limit = min(Int(request.limit), context.settings.historyLimit)
+        if let order = request.foldOrder, !isOtherEpoch {
+            let bytes = context.settings.fetchBytes
+            let page = state.readFolded(room, order, from: request.from, limit: limit, maxBytes: bytes, at: time)
+            reply.head.first = page.first
+            reply.publications = page.publications
+            reply.lineage = state.lineage(of: room)
+            return context.send(.fetched(reply), to: node)
+        }
         guard request.from > 0, request.from < head.next, request.limit > 0, !isOtherEpoch else {
             return context.send(.fetched(reply), to: node)
         }
-        let limit = min(Int(request.limit), context.settings.historyLimit)
         let from = max(request.from, head.first)
         reply.lineage = state.lineage(of: room)
         switch state.read(

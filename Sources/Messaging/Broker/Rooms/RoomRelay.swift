@@ -469,7 +469,7 @@ final class RoomRelay: Relay {
             limit: fetch.limit,
             consumer: known(fetch.consumer)
         )
-        request.author = fetch.author
+        (request.author, request.foldOrder) = (fetch.author, fetch.foldOrder)
         ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
     }
 

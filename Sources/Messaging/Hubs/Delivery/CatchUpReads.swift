@@ -8,6 +8,8 @@ final class CatchUpReads {
         let session: SessionID
         let room: HubRoomID
         let serial: UInt32
+        /// Where a folded read starts.
+        let foldedFrom: UInt64?
     }
 
     private let context: HubContext
@@ -31,7 +33,8 @@ final class CatchUpReads {
         guard subscription.mode == .behind, !subscription.isFetching, !subscription.isPaused else { return }
         let room = subscription.room
         let livePosition = registry[room].next
-        if subscription.next >= livePosition {
+        let isFolding = subscription.folding == .pending
+        if subscription.next >= livePosition, !isFolding {
             guard subscription.ackWindow == nil, subscription.next == livePosition else { return }
             guard !registry.hasPendingBroadcast(in: room) else { return deferred.append((slot, room)) }
             return registry.makeLive(slot, row)
@@ -39,7 +42,7 @@ final class CatchUpReads {
         let limit = min(subscription.windowLeft, context.settings.historyLimit)
         guard limit > 0 else { return }
         registry[slot, row].isFetching = true
-        let request = RoomRequest.Fetch(
+        var request = RoomRequest.Fetch(
             token: context.nextNumber(),
             partition: registry[room].partition,
             room: registry[room].name,
@@ -48,7 +51,13 @@ final class CatchUpReads {
             limit: UInt32(limit),
             consumer: subscription.consumer?.nameForReads ?? []
         )
-        inFlight[request.token] = Read(session: registry.session(slot), room: room, serial: subscription.serial)
+        if isFolding { request.foldForSubscription() }
+        inFlight[request.token] = Read(
+            session: registry.session(slot),
+            room: room,
+            serial: subscription.serial,
+            foldedFrom: isFolding ? subscription.next : nil
+        )
         router.fetch(request)
     }
 
@@ -78,7 +87,7 @@ final class CatchUpReads {
             guard let row = registry.row(slot, room) else { continue }
             let subscription = registry[slot, row]
             if !subscription.isFetching, !subscription.isPaused, subscription.next >= first, subscription.next <= last,
-                first + UInt64(publications.count) == last + 1
+                first + UInt64(publications.count) == last + 1, subscription.folding != .pending
             {
                 let start = Int(subscription.next - first)
                 let end = min(publications.count, start + subscription.windowLeft)
@@ -109,7 +118,10 @@ final class CatchUpReads {
         guard reply.head.epoch == registry[read.room].epoch else { return }
         let next = registry[slot, row].next
         let start = max(next, reply.head.first)
-        if let first = reply.publications.first?.offset, first > start { return advance(slot, row: row) }
+        let isFolding = registry[slot, row].folding == .pending
+        // The same goes for a pause that is already over. Folded messages have no consecutive offsets to show it.
+        let isMisplaced = isFolding ? read.foldedFrom != next : (reply.publications.first?.offset ?? 0) > start
+        if isMisplaced { return advance(slot, row: row) }
         if start > next {
             context.countGap()
             context.emit(.gap(read.session, read.room, Gap(from: next, to: start - 1, reason: .trimmed)))
@@ -120,6 +132,12 @@ final class CatchUpReads {
         let limit = registry[slot, row].windowLeft
         if unseen.count > limit { unseen.removeLast(unseen.count - limit) }
         deliver(unseen, to: slot, row: row)
+        if isFolding {
+            let reached = registry[slot, row].next
+            registry[slot, row].folding = Folding(next: reached, head: reply.head)
+            if reached > next || reached == reply.head.next { advance(slot, row: row) }
+            return
+        }
         // Without progress, the next tick asks again. An owner on this shard would give the same answer immediately.
         if registry[slot, row].next > next || next >= registry[read.room].next { advance(slot, row: row) }
     }
@@ -144,6 +162,7 @@ final class CatchUpReads {
             registry[session.slot, row].next = nextOffset
         }
         registry[session.slot, row].isPaused = true
+        if registry[session.slot, row].folding == .done { registry[session.slot, row].folding = .pending }
     }
 
     func unpause(_ session: SessionID) {

@@ -1,8 +1,8 @@
 import Primitives
 import Rooms
 
-/// Answers clients' requests for the history of a room. Owners only read forwards, so a query in reverse order first
-/// looks up the head of the room, and then reads the range that ends there.
+/// Answers clients' requests for the history of a room. Owners only read their logs forwards, so a query in reverse
+/// order first looks up the head of the room, and then reads the range that ends there.
 final class HistoryQueries {
     private enum Step {
         case forwards(RoomRequest.Fetch)
@@ -29,6 +29,7 @@ final class HistoryQueries {
         since: Position?,
         limit: Int,
         reverse: Bool,
+        isFolded: Bool = false,
         for consumer: [UInt8] = []
     ) {
         guard context.policy(for: room).deliveryClass.isLogged else {
@@ -42,6 +43,11 @@ final class HistoryQueries {
             request.from = (since?.boundedOffset ?? 0) + 1
             request.epoch = since?.epoch ?? 0
             request.limit = UInt32(limit)
+        }
+        if isFolded, limit > 0 {
+            request.foldOrder = reverse ? .reversed : .offsets
+            if reverse { (request.from, request.limit) = (since?.offset ?? .max, UInt32(limit)) }
+            return send(request, for: token, step: .forwards(request))
         }
         let step = limit > 0 && reverse ? Step.head(limit: limit, before: since?.offset) : .forwards(request)
         send(request, for: token, step: step)

@@ -25,6 +25,8 @@ final class StartPositions {
         var gap: Gap?
         /// The first messages after `offset`. More may be read later.
         var publications: [Publication] = []
+        /// That of the reply with these messages, if they are folded.
+        var foldedHead: RoomHead?
 
         /// The consumer's stored position stays before the gap until it acknowledges a later message, so that the gap
         /// can be announced again.
@@ -104,7 +106,8 @@ final class StartPositions {
             start = known >= max(head, 1) ? Start(offset: known, wasRecovering: true) : .latest(head)
         } else if let wanted = request.options.recover {
             let hasMissedNothing = formerEpochs.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
-            if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing {
+            // A lost change would give its message an earlier version again, which a folded subscription has skipped.
+            if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing && !request.options.isFolded {
                 start = Start(offset: wanted.boundedOffset, wasRecovering: true)
             } else {
                 start = .newEpoch
@@ -120,7 +123,7 @@ final class StartPositions {
         }
         // If the client is ahead of what this node has seen, the owner must check with a quorum first.
         start.needsQuorum = start.offset > head && start.wasRecovering && cursor == nil
-        if start.offset == head, !start.isNewEpoch {
+        if start.offset == head, !start.isNewEpoch, !request.options.isFolded {
             finish(request, row: row, at: start)
         } else {
             send(.readMessages(start), for: request, row: row)
@@ -138,6 +141,7 @@ final class StartPositions {
         }
         start.skip(toFirstRetained: reply.head.first, fromBeginning: request.options.fromBeginning)
         start.publications = reply.publications
+        if request.options.isFolded { start.foldedHead = reply.head }
         if request.options.latestOnly, let last = reply.publications.last {
             (start.offset, start.publications, start.gap) = (last.offset - 1, [last], nil)
         }
@@ -168,6 +172,7 @@ final class StartPositions {
         }
         assert(start.acknowledged <= start.offset, "nothing after the start is acknowledged")
         registry[slot, row].next = next
+        if let head = start.foldedHead { registry[slot, row].folding = Folding(next: next, head: head) }
         registry[slot, row].settled = start.offset
         registry[slot, row].acknowledged = start.acknowledged
         var result = SubscribeResult(
@@ -183,7 +188,8 @@ final class StartPositions {
         result.failedAttempts = failedAttempts
         context.emit(.subscribed(request.token, registry[room].name, .success(result)))
         if start.gap != nil { context.countGap() }
-        if next == registry[room].next, window == nil, !registry.hasPendingBroadcast(in: room) {
+        let isFolding = registry[slot, row].folding == .pending
+        if next == registry[room].next, window == nil, !isFolding, !registry.hasPendingBroadcast(in: room) {
             registry.makeLive(slot, row)
         } else {
             registry.makeBehind(slot, row)
@@ -211,6 +217,7 @@ final class StartPositions {
             read.consumer = NamedConsumer(request.options)?.nameForReads ?? []
             read.from = start.offset + 1
             read.limit = UInt32(context.settings.historyLimit)
+            if request.options.isFolded { read.foldForSubscription() }
         }
         inFlight[read.token] = (request, registry[request.session.slot, row].serial, step)
         router.fetch(read)

@@ -10,6 +10,8 @@ package struct SubscribeOptions: Sendable {
     /// Start with the room's latest message, unless `recover` shows that the client has it. Earlier ones are skipped
     /// without a gap.
     package var latestOnly = false
+    /// Catch up with whole messages instead of their changes (`Folding`). Not with `ackWindow`.
+    package private(set) var isFolded = false
     /// The client's acknowledgement window in messages. Nil if the client does not acknowledge.
     package var ackWindow: UInt32?
     /// A named consumer with a durable cursor, which requires `ackWindow`. If the cursor exists, the subscription
@@ -59,6 +61,9 @@ package struct SubscribeOptions: Sendable {
         self.ackWindow = ackWindow
         self.consumer = consumer
     }
+
+    /// Makes it a folded subscription, which starts with all messages unless it has a position.
+    package mutating func fold() { (isFolded, fromBeginning) = (true, recover == nil) }
 }
 
 package struct SubscribeResult: Sendable {

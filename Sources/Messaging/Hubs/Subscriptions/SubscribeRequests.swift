@@ -126,6 +126,9 @@ final class SubscribeRequests {
         guard let row = registry.row(of: request.session, in: room) else { return }
         if request.options.takesOver { return replace(row: row, with: request) }
         guard registry[room].isLive else { return registry.wait(request) }
+        if request.options.isFolded, let error = router.editRefusal(in: registry[room].name) {
+            return departures.refuse(request, with: error)
+        }
         if stranded.isUnserved(room), request.options.timeout == .brief, request.options.recover != nil {
             // Other subscribers keep the room live here, but an SDK must not be told that it has caught up.
             return departures.refuse(request, with: .noQuorum)

@@ -162,6 +162,7 @@ extension RESPConnection {
         case .messageTooLarge(let limit): ChannelLimits.refusal(limit: limit)
         case .refused(.limitReached):
             "ERR the channel is new and its partition has limits.rooms_per_partition rooms in use, nothing was done"
+        case .refused(.changeRefused): "ERR the type vencejo.change is reserved in editable rooms, nothing was done"
         default: "ERR the request failed"
         }
     }

@@ -113,8 +113,10 @@ extension RESPEdge {
     }
 
     private func payload(of publication: Publication) -> ArraySlice<UInt8>? {
-        guard !publication.isStale(at: wall) else { return nil }
-        return try? MessageBody(decoding: publication.body).payload
+        guard !publication.isStale(at: wall), let message = try? MessageBody(decoding: publication.body) else {
+            return nil
+        }
+        return message.change == nil ? message.payload : message.notice(at: publication.offset)
     }
 
     func broadcast(_ room: HubRoomID, _ publication: Publication) {

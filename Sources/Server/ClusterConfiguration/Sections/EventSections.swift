@@ -149,7 +149,7 @@ extension ClusterConfiguration {
         }
     }
 
-    /// Checks the settings of a namespace that concern tables, members and reports.
+    /// Checks the settings of a namespace that concern tables, edits, members and reports.
     func validateExtras(of namespace: Namespace, as name: String, _ problems: inout ProblemList) {
         let usual = Namespace()
         let needs = [
@@ -169,6 +169,16 @@ extension ClusterConfiguration {
                 "cache recovery needs rooms that are stored and not keyed"
             )
         }
+        let editing = [
+            ("client_edits", namespace.allowsClientEdits),
+            ("max_folded_size", namespace.maxFoldedSize != usual.maxFoldedSize),
+        ]
+        for (key, isSet) in editing where isSet && !namespace.isEditable {
+            problems.add("\(name).\(key)", "needs editable = true")
+        }
+        if namespace.isEditable, caches || namespace.isKeyed || namespace.deliveryClass == .bestEffort {
+            problems.add("\(name).editable", "needs rooms that are stored, not keyed, and without cache recovery")
+        }
         if namespace.isKeyed, namespace.messageTTL > .zero {
             problems.add("\(name).message_ttl", "a table needs all its changes; key_ttl removes old keys")
         }
@@ -187,8 +197,10 @@ extension ClusterConfiguration {
         if namespace.reportsMembers, lifecycle.room.isEmpty {
             problems.add("\(name).lifecycle", "needs lifecycle.room")
         }
-        for (key, isOn) in [("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries)]
-        where isOn && mode == .redis {
+        let ofClusters = [
+            ("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries), ("editable", namespace.isEditable),
+        ]
+        for (key, isOn) in ofClusters where isOn && mode == .redis {
             problems.add(
                 "\(name).\(key)",
                 "not available in Redis mode; leave it out, or use backplane = \"cluster\""

@@ -41,6 +41,9 @@ extension ClusterConfiguration {
         package var maxKeys = 1_000_000
         package var clientKey = ClientKey.any
         package var coalesces = false
+        package var isEditable = false
+        package var allowsClientEdits = false
+        package var maxFoldedSize = 1 << 20
         package var subscribeURL = ""
         package var subRefreshURL = ""
         package var publishURL = ""
@@ -409,6 +412,21 @@ extension ClusterConfiguration.Namespace {
             "coalesce",
             \.coalesces,
             "With `keyed`: let a lagging subscriber skip changes that later ones have superseded."
+        ),
+        .boolean(
+            "editable",
+            \.isEditable,
+            """
+            Let backends edit, append to and remove messages, and readers ask for them folded (docs/web/editing.md). \
+            Not available in Redis mode.
+            """
+        ),
+        .boolean("client_edits", \.allowsClientEdits, "With `editable`: let users change the messages they have sent."),
+        .size(
+            "max_folded_size",
+            \.maxFoldedSize,
+            1...(16 << 20),
+            "With `editable`: maximum payload of a message after an edit or an append."
         ),
     ]
 }

@@ -28,12 +28,16 @@ struct TailArchive: Sendable {
         let room, data: Text
         let key, idempotencyKey: Text?
         let removed: Bool?
+        /// The kind of a change, and the offset of its message.
+        let change: String?
+        let message: UInt64?
 
         init(_ command: PublishCommand) throws {
             let body = try MessageBody(decoding: command.body)
             (room, data, key) = (Text(command.room.bytes), Text(body.payload), body.key.map { Text($0) })
             idempotencyKey = command.idempotencyKey.isEmpty ? nil : Text(command.idempotencyKey)
             removed = body.isRemoval ? true : nil
+            (change, message) = (body.change?.kind.name, body.change?.message)
         }
     }
 

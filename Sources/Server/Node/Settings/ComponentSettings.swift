@@ -61,6 +61,11 @@ extension NamespacePolicy {
             retentionMilliseconds: namespace.retention.time.milliseconds,
             messageTimeToLive: namespace.messageTTL.milliseconds
         )
+        guard namespace.isEditable else { return }
+        edits = EditRules(
+            maxBytes: UInt32(clamping: namespace.maxFoldedSize),
+            allowsSenders: namespace.allowsClientEdits
+        )
     }
 }
 

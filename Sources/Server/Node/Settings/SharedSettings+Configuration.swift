@@ -81,6 +81,10 @@ extension SharedSettings {
             compare("\(name).retention.count", own.retentionCount, other.retentionCount) { "\($0)" }
             compare("\(name).retention.bytes", own.retentionBytes, other.retentionBytes, SharedSettings.size)
             compare("\(name).message_ttl", own.messageTimeToLive, other.messageTimeToLive, SharedSettings.duration)
+            compare("\(name).editable", own.edits != nil, other.edits != nil) { "\($0)" }
+            guard let mine = own.edits, let theirs = other.edits else { return }
+            compare("\(name).client_edits", mine.allowsSenders, theirs.allowsSenders) { "\($0)" }
+            compare("\(name).max_folded_size", UInt64(mine.maxBytes), UInt64(theirs.maxBytes), SharedSettings.size)
         }
         pair(keyCategories.rows, agreed.keyCategories.rows, \.prefix) { prefix, own, other in
             let name = "key_category[\(SharedSettings.quote(prefix))]"

@@ -7,6 +7,8 @@ package enum RestoreCall: Equatable, Sendable {
     case scheduled(RoomName, after: SchedulePosition)
     case publish([PublishCommand])
     case operation([RoomOperation])
+    /// Like `history`, for folded messages. The page is empty unless the room is editable.
+    case folded(RoomName, after: UInt64)
 
     /// The maximum number of commands in one call.
     package static let commandLimit = 256
@@ -28,6 +30,7 @@ package enum RestoreCall: Equatable, Sendable {
         case .scheduled(let room, let position): write(1, room, position.due, position.serial)
         case .publish(let commands): write(2, commands: commands.map { $0.encoded() })
         case .operation(let operations): write(3, commands: operations.map { $0.encoded() })
+        case .folded(let room, let after): write(4, room, after)
         }
         return writer.bytes
     }
@@ -47,6 +50,9 @@ package enum RestoreCall: Equatable, Sendable {
                 )
             case 2: return .publish(try RestoreCall.readCommands(&reader, of: bytes))
             case 3: return .operation(try RestoreCall.readOperations(&reader))
+            case 4:
+                let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+                return .folded(room, after: try reader.readVarint())
             case let tag: throw .unknown(field: "call", value: UInt64(tag))
             }
         }

@@ -69,6 +69,7 @@ extension StateTally {
                 for number in [room.first, room.bytes, room.lastTime] + room.anchors.map(\.index) {
                     writer.writeVarint(number)
                 }
+                if let slot = state.roomIndex[room.name] { state.folds[slot]?.encode(into: &writer) }
             }
         case .deduplication: eachRoom(\.producers.count) { $0.producers.encode(into: &$1, withUsers: true) }
         case .cursors:

@@ -21,6 +21,9 @@ struct StreamWrite {
     }
 
     private func decide(_ state: inout PartitionState, _ changes: inout [PartitionState.Effect]) -> PublishOutcome {
+        for body in command.messages where state.mayHaveChanges {
+            if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
+        }
         let next = state.head(of: room).next
         let status = state.stream(of: room, at: state.now)
         let isUnused = status == nil && next == 1

@@ -30,6 +30,8 @@ package struct PublishCommand: Equatable, Sendable {
     package var author: Author
     /// Nil unless a key partition forwards the message.
     package var forward: ForwardStamp?
+    /// Nil unless the message changes an earlier one.
+    package var changeTerms: ChangeTerms?
 
     package init(
         room: RoomName,
@@ -54,6 +56,7 @@ package struct PublishCommand: Equatable, Sendable {
         if terms != nil { flags |= 4 }
         if author.isKnown { flags |= PublishCommand.authorFlag }
         if forward != nil { flags |= 16 }
+        if changeTerms != nil { flags |= 32 }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -65,6 +68,10 @@ package struct PublishCommand: Equatable, Sendable {
         terms?.encode(into: &writer)
         if author.isKnown { author.encode(into: &writer) }
         forward?.encode(into: &writer)
+        if let changeTerms {
+            writer.writeVarint(changeTerms.epoch)
+            writer.writeVarint(changeTerms.version)
+        }
         writer.writeRaw(body)
     }
 
@@ -81,7 +88,7 @@ package struct PublishCommand: Equatable, Sendable {
     ) throws(DecodeError) {
         var reader = ByteReader(raw)
         let flags = try reader.readByte()
-        guard flags & ~31 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
+        guard flags & ~63 == 0 else { throw .unknown(field: "publish flags", value: UInt64(flags)) }
         func slice(_ limit: Int, _ field: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
             let count = try reader.readCount(limit: limit, field)
             let start = data.startIndex + reader.position
@@ -99,6 +106,8 @@ package struct PublishCommand: Equatable, Sendable {
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
         author = flags & PublishCommand.authorFlag != 0 ? try Author(from: &reader) : .unknown
         forward = flags & 16 != 0 ? try ForwardStamp(from: &reader) : nil
+        changeTerms =
+            flags & 32 != 0 ? ChangeTerms(epoch: try reader.readVarint(), version: try reader.readVarint()) : nil
         body = data[(data.startIndex + reader.position)...]
     }
 

@@ -4,12 +4,19 @@ import Primitives
 ///
 /// A message is present if the room has the original, with the same offset, time and content. Failing that, another
 /// message with the same content counts, because that is what an earlier restore leaves behind. Each message in the
-/// room matches at most one in the backup.
+/// room matches at most one in the backup. An original that the room has changed or removed is present too.
 package struct MissingMessages: Sendable {
+    private struct Place: Hashable {
+        var offset: UInt64
+        var time: Timestamp
+    }
+
     private struct Identity: Hashable {
         var offset: UInt64
         var time: Timestamp
         var content: SHA1
+
+        var place: Place { Place(offset: offset, time: time) }
 
         init(_ publication: Publication) {
             (offset, time) = (publication.offset, publication.timestamp)
@@ -22,13 +29,18 @@ package struct MissingMessages: Sendable {
 
     private var present: Set<Identity> = []
     private var presentBytes: UInt64 = 0
+    private var changed: Set<Place> = []
     private var saved: [(identity: Identity, bytes: UInt64)] = []
 
     package init() {}
 
+    /// Call this for each publication of the room's history and, if it is editable, of its folded history.
     package mutating func notePresent(_ publication: Publication) {
-        present.insert(Identity(publication))
-        presentBytes += UInt64(publication.body.count)
+        if MessageBody.isChange(publication.body) {
+            changed.insert(Place(offset: publication.offset, time: publication.timestamp))
+        } else if present.insert(Identity(publication)).inserted {
+            presentBytes += UInt64(publication.body.count)
+        }
     }
 
     /// Call this for each message of the backup, in order.
@@ -42,9 +54,12 @@ package struct MissingMessages: Sendable {
         offsets: Set<UInt64>, present: Int, excess: Int
     ) {
         var copies: [SHA1: Int] = [:]
-        for other in present.subtracting(saved.map(\.identity)) { copies[other.content, default: 0] += 1 }
+        let originals = changed.intersection(saved.map(\.identity.place))
+        for other in present.subtracting(saved.map(\.identity)) where !originals.contains(other.place) {
+            copies[other.content, default: 0] += 1
+        }
         let missing = saved.filter { identity, _ in
-            guard !present.contains(identity) else { return false }
+            guard !present.contains(identity), !originals.contains(identity.place) else { return false }
             guard let count = copies[identity.content], count > 0 else { return true }
             copies[identity.content] = count - 1
             return false

@@ -36,6 +36,8 @@ package struct NamespacePolicy: Equatable, Sendable {
     package var retentionMilliseconds: UInt64
     /// Time to live in milliseconds of messages that do not specify one, or 0 for none.
     package var messageTimeToLive: UInt64
+    /// Nil unless messages can be changed.
+    package var edits: EditRules?
 
     package init(
         prefix: [UInt8] = [],
@@ -44,7 +46,8 @@ package struct NamespacePolicy: Equatable, Sendable {
         retentionCount: UInt64 = 0,
         retentionBytes: UInt64 = 0,
         retentionMilliseconds: UInt64 = 0,
-        messageTimeToLive: UInt64 = 0
+        messageTimeToLive: UInt64 = 0,
+        edits: EditRules? = nil
     ) {
         self.prefix = prefix
         self.deliveryClass = deliveryClass
@@ -53,6 +56,7 @@ package struct NamespacePolicy: Equatable, Sendable {
         self.retentionBytes = retentionBytes
         self.retentionMilliseconds = retentionMilliseconds
         self.messageTimeToLive = messageTimeToLive
+        self.edits = edits
     }
 }
 
@@ -109,16 +113,32 @@ package struct NamespaceTable: Equatable, Sendable {
 
     private func row(of room: RoomName) -> Int { index.longestMatch(of: room.bytes) ?? policies.count - 1 }
 
+    package var hasEditableRooms: Bool { policies.contains { $0.edits != nil } }
+
+    /// Returns the table without what nodes at this feature level cannot read.
+    package func limited(to level: UInt16) -> NamespaceTable {
+        guard level < FeatureLevel.edits, hasEditableRooms else { return self }
+        var plain = policies
+        for row in plain.indices { plain[row].edits = nil }
+        return NamespaceTable(plain, limits: limits)
+    }
+
+    /// In the byte of the delivery class: `EditRules` follow the other settings.
+    private static let editsFlag: UInt8 = 128
+
     package func encode(into writer: inout ByteWriter) {
         writer.writeVarint(UInt64(policies.count))
         for policy in policies {
             writer.writeBytes(policy.prefix)
-            writer.write(policy.deliveryClass.rawValue)
+            writer.write(policy.deliveryClass.rawValue | (policy.edits == nil ? 0 : NamespaceTable.editsFlag))
             writer.write(policy.priority.rawValue)
             writer.writeVarint(policy.retentionCount)
             writer.writeVarint(policy.retentionBytes)
             writer.writeVarint(policy.retentionMilliseconds)
             writer.writeVarint(policy.messageTimeToLive)
+            guard let edits = policy.edits else { continue }
+            writer.write(edits.maxBytes)
+            writer.write(UInt8(edits.allowsSenders ? 1 : 0))
         }
         writer.writeVarint(UInt64(limits.roomsPerPartition))
         writer.writeVarint(UInt64(limits.producersPerRoom))
@@ -132,7 +152,7 @@ package struct NamespaceTable: Equatable, Sendable {
         for _ in 0..<count {
             let prefix = try reader.readBytes(limit: 255, "prefix")
             let classTag = try reader.readByte()
-            guard let deliveryClass = DeliveryClass(rawValue: classTag) else {
+            guard let deliveryClass = DeliveryClass(rawValue: classTag & ~NamespaceTable.editsFlag) else {
                 throw .unknown(field: "delivery class", value: UInt64(classTag))
             }
             let priorityTag = try reader.readByte()
@@ -150,6 +170,10 @@ package struct NamespaceTable: Equatable, Sendable {
                     messageTimeToLive: try reader.readVarint()
                 )
             )
+            guard classTag & NamespaceTable.editsFlag != 0 else { continue }
+            let maxBytes = try reader.read(UInt32.self)
+            let edits = EditRules(maxBytes: maxBytes, allowsSenders: try reader.readByte() != 0)
+            policies[policies.count - 1].edits = edits
         }
         let limits = RoomLimits(
             roomsPerPartition: try reader.readCount(limit: 1 << 30, "rooms per partition"),

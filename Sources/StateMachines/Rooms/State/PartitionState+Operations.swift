@@ -53,6 +53,7 @@ extension PartitionState {
     }
 
     private mutating func decide(_ request: ScheduledMessage, in name: RoomName, delay: UInt64) -> PublishOutcome {
+        if let imitation = refusal(ofImitation: request.body[...], in: name) { return imitation }
         let author = request.author
         if author.isKnown { adopt(PartitionState.identityFormat) }
         // The request is a retry, and its message has been published in the meantime.

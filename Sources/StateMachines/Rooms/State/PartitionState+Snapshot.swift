@@ -16,6 +16,7 @@ extension PartitionState {
     ///   idempotency keys and scheduled messages.
     /// - 6 adds the state of durable streams.
     /// - 7 adds how far the streams of key partitions have got.
+    /// - 8 adds the folded messages of editable rooms.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -122,7 +123,8 @@ extension PartitionState {
                 schedule.encode(into: &writer, withUsers: hasIdentity)
             }
         case .tableKeys: if !tables.isEmpty || !isLast { encodeTables(into: &writer) }
-        case .rooms, .messages, .cursors, .keys, .functions, .users, .revocations: break
+        case .messages: if mayHaveChanges { encodeFolds(into: &writer) }
+        case .rooms, .cursors, .keys, .functions, .users, .revocations: break
         }
     }
 
@@ -236,6 +238,7 @@ extension PartitionState {
             if room.isEmpty { vacancies.set(slot, to: now) }
             retainedBytes += room.retainedBytes
         }
+        if mayHaveChanges { try restoreFolds(from: &reader) }
         relays = try RelayStreams(from: &reader)
         if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {

@@ -31,7 +31,9 @@ package struct PartitionState: Sendable {
     static let streamFormat: UInt8 = 6
     /// From this format on, the state has `ForwardedMessages`, and relays continue after a loss.
     static let forwardFormat: UInt8 = 7
-    package static let newestFormat = forwardFormat
+    /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
+    static let editFormat: UInt8 = 8
+    package static let newestFormat = editFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -69,6 +71,7 @@ package struct PartitionState: Sendable {
     var schedule = Schedule()
     var receipts = ScheduleReceipts()
     var tables = KeyedRoomTables()
+    var folds = FoldedRooms()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -276,6 +279,7 @@ package struct PartitionState: Sendable {
                     // The next housekeeping removes what the new rules no longer retain.
                     expiries.set(slot, to: 0)
                 }
+                followEditRules(of: table)
             case .housekeeping:
                 while let due = expiries.first, due.key <= now { expire(due.slot) }
                 finishExpiry()
@@ -348,7 +352,8 @@ package struct PartitionState: Sendable {
     /// Returns the room's slot if the message only has to be appended. Otherwise `applyPublish` decides.
     private mutating func slot(accepting publish: PlainPublish, from origin: Origin) -> Int? {
         guard format >= PartitionState.identityFormat, let slot = hintedSlot(of: publish.room),
-            case nil = rooms[slot].stream, case .fresh = relays.verdict(origin.relay, origin.sequence)
+            case nil = rooms[slot].stream, case nil = rooms[slot].policy.edits,
+            case .fresh = relays.verdict(origin.relay, origin.sequence)
         else { return nil }
         relays.resumeLooks(now: now)
         return slot
@@ -383,6 +388,8 @@ package struct PartitionState: Sendable {
         var publication: Publication?
         if let stamp = command.forward, let verdict = forwarded.admit(stamp) {
             outcome = verdict
+        } else if command.changeTerms != nil, !contains(command.room), let refusal = editRefusal(of: command) {
+            outcome = refusal
         } else if let slot = room(command.room, by: command.author) {
             if command.producer != nil || !command.idempotencyKey.isEmpty,
                 let verdict = rooms[slot].producers.verdict(
@@ -394,6 +401,8 @@ package struct PartitionState: Sendable {
                 )
             {
                 outcome = verdict
+            } else if mayHaveChanges || command.changeTerms != nil, let refusal = editRefusal(of: command) {
+                outcome = refusal
             } else if let terms = command.terms, let refusal = refusal(of: command.body, terms: terms, in: slot) {
                 outcome = refusal
             } else {
@@ -495,6 +504,7 @@ package struct PartitionState: Sendable {
         let isTimed = format > PartitionState.firstFormat
         rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
         tails.append(publication, to: slot)
+        if case .some = rooms[slot].policy.edits { fold(publication, in: slot) }
         let added = body.count + rooms[slot].name.count + 48
         noteRetained(slot, before: retained, added: added)
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
@@ -553,7 +563,8 @@ package struct PartitionState: Sendable {
         if !rooms[slot].producers.isEmpty { rooms[slot].producers.expire(now: now, limits: limits) }
         if rooms[slot].anchors.first != before { noteLogStart(slot) }
         if rooms[slot].isEmpty, vacancies.key(of: slot) == nil { vacancies.set(slot, to: now) }
-        let next = rooms[slot].nextExpiry(limits)
+        let foldsDue = expireFolds(in: slot)
+        let next = min(rooms[slot].nextExpiry(limits), foldsDue)
         if next < .max { expiries.set(slot, to: max(next, now + 1)) } else { expiries.remove(slot) }
     }
 
@@ -639,45 +650,6 @@ package struct PartitionState: Sendable {
 
     package func lineage(of room: RoomName) -> EpochLineage {
         roomIndex[room].map { rooms[$0].lineage } ?? EpochLineage()
-    }
-
-    package enum TailRead: Sendable {
-        case publications([Publication])
-        /// The messages are older than those in memory. Read them from the log with this scan.
-        case log(LogScan)
-    }
-
-    /// Reads up to `limit` messages (and about `maxBytes`) from `offset` on, without those that have expired at `time`.
-    package func read(
-        _ room: RoomName,
-        from offset: UInt64,
-        limit: Int,
-        maxBytes: Int,
-        at time: Timestamp = 0
-    ) -> TailRead {
-        guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
-        let from = max(offset, rooms[slot].first)
-        let horizon = rooms[slot].horizon(at: time)
-        if let cached = tails.messages(of: slot, from: from) {
-            assert(cached.last?.offset == rooms[slot].next - 1, "the cache ends with the room's newest message")
-            var result: [Publication] = []
-            var bytes = 0
-            for publication in cached where publication.timestamp >= horizon {
-                if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
-                bytes += publication.body.count
-                result.append(publication)
-            }
-            return .publications(result)
-        }
-        let scan = LogScan(rooms[slot], of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
-        return scan.map { TailRead.log($0) } ?? .publications([])
-    }
-
-    /// Keeps what a scan has found for the next reader, unless the room has been replaced since the scan began.
-    package mutating func cache(_ scan: LogScan) {
-        guard let slot = roomIndex[scan.room], rooms[slot].epoch == scan.epoch, copy.resetAt == scan.copy.resetAt
-        else { return }
-        tails.refill(slot, with: scan.expired + scan.publications, next: rooms[slot].next)
     }
 
     /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).

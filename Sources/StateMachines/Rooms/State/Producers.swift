@@ -32,6 +32,8 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case tooManyRoomsOfUser
     /// The result of a `StreamCommand`. Since feature level 4.
     case stream(StreamReceipt)
+    /// A message was not changed. Since feature level 5.
+    case changeRefused(ChangeRefusal, number: UInt64 = 0)
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -66,6 +68,10 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .stream(let receipt):
             writer.write(UInt8(13))
             receipt.encode(into: &writer)
+        case .changeRefused(let reason, let number):
+            writer.write(UInt8(14))
+            writer.write(reason.rawValue)
+            writer.writeVarint(number)
         }
     }
 
@@ -86,6 +92,9 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 11: self = .tableFull
         case 12: self = .tooManyRoomsOfUser
         case 13: self = .stream(try StreamReceipt(from: &reader))
+        case 14:
+            guard let reason = ChangeRefusal(rawValue: try reader.readByte()) else { throw .malformed("refusal") }
+            self = .changeRefused(reason, number: try reader.readVarint())
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -6,6 +6,7 @@ package struct BuiltInCall: Equatable, Sendable {
         case publish(PublishRequest)
         /// Sets or removes a row of a keyed room.
         case change(PublishRequest, TableCall.KeyMode)
+        case history(HistoryRequest)
         /// Sets the client's presence data.
         case describeMember(ArraySlice<UInt8>)
         case acknowledge(StreamPosition)
@@ -30,6 +31,14 @@ package struct BuiltInCall: Equatable, Sendable {
         case "vencejo.map_publish", "vencejo.map_remove":
             let (request, mode) = try TableCall.readChange(data, limits, isRemoval: name == "vencejo.map_remove")
             (channel, action) = (request.channel, .change(request, mode))
+        case "vencejo.message_edit", "vencejo.message_append", "vencejo.message_remove":
+            let kind = ChangeTarget.Kind(rawValue: String(name.dropFirst("vencejo.message_".count))) ?? .edit
+            let request = try PublishRequest.readChange(kind, data, limits)
+            (channel, action) = (request.channel, .publish(request))
+        case "vencejo.history":
+            var request = try ServerAPI.decodeHistory(data, limits)
+            request.isCall = true
+            (channel, action) = (request.channel, .history(request))
         case "vencejo.presence":
             let member = try ServerAPI.decodeMemberData(data, limits: limits)
             (channel, action) = (member.channel, .describeMember(member.data))

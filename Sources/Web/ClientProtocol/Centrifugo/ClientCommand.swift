@@ -112,6 +112,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var wantsJoinLeave = false
     /// The client offers to decode Fossil deltas.
     package var wantsDeltas = false
+    /// Our extension, from `data`: catch up with whole messages instead of their changes.
+    package var isFolded = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.
@@ -159,6 +161,8 @@ package struct PublishRequest: Equatable, Sendable {
     package var isRemoval = false
     /// Compare-and-set: where the row must have been set last. With offset 0, it must not exist.
     package var expectedPosition: StreamPosition?
+    /// Nil unless the request changes an earlier message.
+    package var target: ChangeTarget?
     /// Unsupported members that would change the meaning: other values of `type`, `delta`, `version`, `version_epoch`,
     /// and `skip_history` if true.
     package var unsupported: [StaticStringName] = []
@@ -187,4 +191,8 @@ package struct HistoryRequest: Equatable, Sendable {
     package var reverse = false
     /// Our extension.
     package var filter: TagFilter.Requested?
+    /// Our extension: each message once, with its changes applied.
+    package var isFolded = false
+    /// It has come as an `rpc` command, and is answered like one.
+    package var isCall = false
 }

@@ -328,6 +328,7 @@ extension HistoryRequest {
             let isPresent = try reader.object { (reader, name) throws(JSONError) in try position.member(name, &reader) }
             if isPresent { since = position }
         case "reverse": reverse = try reader.boolean()
+        case "folded": isFolded = try reader.boolean()
         case "tf": filter = try reader.filter()
         default: try reader.skip()
         }

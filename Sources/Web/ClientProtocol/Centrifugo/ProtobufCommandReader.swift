@@ -283,6 +283,7 @@ struct ProtobufCommandReader {
                 request.since = since
             case 9: request.reverse = boolean(field)
             case 1001: request.filter = filter(field)
+            case 1002: request.isFolded = boolean(field)
             default: break
             }
         }

@@ -160,6 +160,7 @@ extension OutgoingPublication {
         if time > 0 { fields.number("time", 9, time, &out) }
         if !id.isEmpty { fields.text("id", 1001, id, &out) }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
+        if let change { fields.message("change", 1003, &out, change.write) }
         if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
         if let info { fields.message("info", 5, &out, info.write) }
     }

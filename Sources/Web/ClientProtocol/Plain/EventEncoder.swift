@@ -7,7 +7,7 @@ package enum EventEncoder {
         room: ArraySlice<UInt8>,
         to out: inout [UInt8]
     ) {
-        event(nil, room, &out, publication.write)
+        event(publication.change?.isFolded == false ? "change" : nil, room, &out, publication.write)
     }
 
     /// `epoch` is nil if the room has no positions.

@@ -62,6 +62,8 @@ package enum ServerAPI {
 package enum ServerResult: Sendable {
     /// `epoch` is nil for rooms without positions.
     case publish(epoch: UInt64?, offset: UInt64, isDuplicate: Bool)
+    /// The same for a change to a message.
+    case changed(ChangeTarget.Kind, epoch: UInt64?, offset: UInt64, isDuplicate: Bool)
     /// In the order of the request.
     case broadcast([Result<ServerResult, ClientError>])
     case batch([Result<ServerResult, ClientError>])
@@ -90,6 +92,9 @@ package enum ServerResult: Sendable {
     private var name: StaticString {
         switch self {
         case .publish, .schedule: "publish"
+        case .changed(.edit, _, _, _): "message_edit"
+        case .changed(.append, _, _, _): "message_append"
+        case .changed(.remove, _, _, _): "message_remove"
         case .broadcast: "broadcast"
         case .batch, .pipeline: "batch"
         case .changes: "map_read_stream"
@@ -118,7 +123,7 @@ package enum ServerResult: Sendable {
 
     func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         switch self {
-        case .publish(let epoch, let offset, let isDuplicate):
+        case .publish(let epoch, let offset, let isDuplicate), .changed(_, let epoch, let offset, let isDuplicate):
             ReplyEncoder.writeOutcome(epoch: epoch, offset: offset, isDuplicate: isDuplicate, &fields, &out)
         case .broadcast(let outcomes):
             fields.list("responses", 0, outcomes, &out) { ServerAPI.write($0, as: "result", &$1, &$2) }

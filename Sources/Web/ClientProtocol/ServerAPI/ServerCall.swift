@@ -26,12 +26,16 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     case mapStats = "map_stats"
     case mapClear = "map_clear"
     case webhookRetry = "webhook_retry"
+    case messageEdit = "message_edit"
+    case messageAppend = "message_append"
+    case messageRemove = "message_remove"
 
     var needsFields: Bool { self != .info && self != .channels && self != .connections }
 }
 
 /// What a request to the server API asks for. Its byte slices share the storage of the body.
 package enum ServerCall: Equatable, Sendable {
+    /// A new message, or a change to an earlier one.
     case publish(PublishRequest)
     /// The same message for each of several rooms.
     case broadcast([PublishRequest])
@@ -91,7 +95,10 @@ extension ServerAPI {
         case .publish: return .publish(try decodePublish(body, limits: limits))
         case .broadcast: return .broadcast(try decodeBroadcast(body, limits: limits))
         case .batch: return try CallList.batch(body, limits)
-        case .history: return .history(try decodeHistory(body, limits, moreFields: [("tf", "a filter")]))
+        case .messageEdit: return .publish(try PublishRequest.readChange(.edit, body, limits))
+        case .messageAppend: return .publish(try PublishRequest.readChange(.append, body, limits))
+        case .messageRemove: return .publish(try PublishRequest.readChange(.remove, body, limits))
+        case .history: return .history(try decodeHistory(body, limits))
         case .mapReadStream:
             let position = [("since_offset", "a whole number"), ("since_epoch", "a string")]
             return .changes(try decodeHistory(body, limits, moreFields: position))
@@ -145,10 +152,10 @@ extension ServerAPI {
         return (channel, data.elementsEqual("null".utf8) ? [] : data)
     }
 
-    private static func decodeHistory(
+    static func decodeHistory(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
-        moreFields: [(String, String)] = []
+        moreFields: [(String, String)] = [("tf", "a filter"), ("folded", "true or false")]
     ) throws(BodyRefusal) -> HistoryRequest {
         var request = HistoryRequest()
         var since = StreamPosition()

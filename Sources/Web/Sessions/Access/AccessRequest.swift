@@ -41,6 +41,8 @@ struct AccessRequest {
     var heldRooms: Int?
     /// The credentials of a session can be refreshed, so `SessionExpiry` decides when they end.
     var isFromSession = false
+    /// Nil unless a publish changes an earlier message.
+    var change: ChangeTarget.Kind?
     var progress = RoomGate.Progress()
 
     init(_ identity: Identity, _ operation: Operation, in room: RoomName) {
@@ -52,6 +54,7 @@ struct AccessRequest {
     init(_ identity: Identity, publishing request: PublishRequest) {
         let operation = Operation.publish(count: 1, largest: request.data.count, isKeyed: request.key != nil)
         self.init(identity, operation, in: RoomName(request.channel))
+        change = request.target?.kind
     }
 }
 

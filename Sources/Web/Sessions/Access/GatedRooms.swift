@@ -20,6 +20,11 @@ struct GatedRooms {
         broker.history(token, room: pass.room, since: since, limit: limit, reverse: reverse)
     }
 
+    func foldedHistory(_ token: RequestToken, _ pass: RoomPass, since: Position?, limit: Int, reverse: Bool) {
+        precondition(pass.mayRead)
+        broker.foldedHistory(token, room: pass.room, since: since, limit: limit, reverse: reverse)
+    }
+
     func scheduled(_ token: RequestToken, _ pass: RoomPass, after place: SchedulePosition, limit: Int) {
         precondition(pass.mayRead)
         broker.scheduled(token, room: pass.room, after: place, limit: limit)

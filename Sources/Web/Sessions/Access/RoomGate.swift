@@ -137,6 +137,10 @@ final class RoomGate {
             reason = policy.decide(request.operation.action, in: request.room, by: request.identity)
             if reason == .hook, request.grant == .hook { return false }
         case .publish(let count, _, _):
+            // Without a session, no user could own the message.
+            if request.change != nil, !request.isFromSession, !request.identity.isBackend {
+                throw record(.backendOnly, of: request)
+            }
             reason = Access.decide(
                 request.identity,
                 .publish,
@@ -228,7 +232,9 @@ final class RoomGate {
         switch request.operation {
         case .subscribe, .read, .presence: break
         case .publish(0, _, _): name = "change_stream"
-        case .publish(let count, _, _): lines = count
+        case .publish(let count, _, _):
+            lines = count
+            if let change = request.change { name = "message_" + change.rawValue }
         case .describeMember: lines = 0
         case .listScheduled: name = "scheduled"
         case .unschedule: name = "unschedule"
@@ -301,6 +307,7 @@ final class RoomGate {
     ) {
         var question = HookRequest(caller: caller, room: request.room, data: message.data)
         (question.key, question.isRemoval) = (message.key ?? [], message.isRemoval)
+        question.target = message.target
         backends.call(hook, question) { [self] answer in
             done(Result { () throws(RoomRefusal) -> Reviewed in try revise(message, of: request, by: answer) })
         }

@@ -37,6 +37,7 @@ struct ProcedureCalls: CommandHandler {
                     mode: mode,
                     reply: .tableCall(UnmetCondition(of: request, mode))
                 )
+            case .history(let request): return session.queries.history(id, request)
             case .describeMember(let data): try describeMember(of: room, by: data)
             case .acknowledge(let position): try session.consumers.acknowledge(room, position)
             case .refuse(let position, let reason): try session.consumers.refuse(room, position, because: reason)

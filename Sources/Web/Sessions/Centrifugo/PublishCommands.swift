@@ -82,6 +82,10 @@ struct PublishCommands: CommandHandler {
     private func submit(_ request: PublishRequest, _ pass: RoomPass, _ mode: TableCall.KeyMode, _ token: RequestToken)
         throws(ClientError)
     {
+        if let target = request.target {
+            let (sender, author) = (session.gate.sender(of: request), edge.policy.knownAuthor(identity))
+            return edge.rooms.change(token, pass, request.command(changing: target, from: sender, by: author))
+        }
         guard request.key != nil, let rules = tableRules(of: request) else {
             return edge.rooms.publish(
                 token,

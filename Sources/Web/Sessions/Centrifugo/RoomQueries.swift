@@ -109,12 +109,20 @@ final class RoomQueries: CommandHandler {
         }
         answer(query, bytes: bytes) { out in
             let publications = fitting.map { edge.dispatcher.outgoing($0, epoch: page.epoch).tagged }
+            let next = request.next(after: fitting, of: page, isCut: fitting.count < selected.count)
+            if request.isCall {
+                var whole = ServerResult.history(publications, epoch: page.epoch, offset: page.offset)
+                if let next {
+                    whole = .partialHistory(publications, epoch: page.epoch, offset: page.offset, next: next)
+                }
+                return ReplyEncoder.appendRPC(id: query.id, whole, as: format, to: &out)
+            }
             ReplyEncoder.appendHistory(
                 id: query.id,
                 publications,
                 epoch: page.epoch,
                 offset: page.offset,
-                next: request.next(after: fitting, of: page, isCut: fitting.count < selected.count),
+                next: next,
                 as: format,
                 to: &out
             )

@@ -51,6 +51,10 @@ struct SubscribeCommands: CommandHandler {
             return ClientError(code: error.error.code, message: "vencejo.ack: " + error.message)
         }
         if let error = filterRefusal(of: request) { return error }
+        request.readFoldingFromData()
+        if request.isFolded, request.acknowledgement != nil || request.map.kind != .none {
+            return ClientError(code: 108, message: "a folded subscription can be neither a consumer nor a map")
+        }
         guard let wanted = request.acknowledgement else { return nil }
         return session.consumers.refusal(of: wanted, in: RoomName(request.channel))
     }
@@ -68,6 +72,7 @@ struct SubscribeCommands: CommandHandler {
         let name = RoomName(request.channel)
         var options = SubscribeOptions(request)
         options.timeout = .brief
+        if request.isFolded { options.fold() }
         var stay = ClientSession.Membership.Stay.none
         if let row = session.row(of: name) {
             guard session.memberships[row].isServerSide else { return reply(id, .alreadySubscribed) }
@@ -96,6 +101,7 @@ struct SubscribeCommands: CommandHandler {
         if !isServerSide { membership.map = request?.map.kind ?? .none }
         membership.rejectsUnrecovered = request?.rejectsUnrecovered == true || membership.map == .keys
         membership.wantsJoinLeave = request?.wantsJoinLeave == true
+        if options.isFolded { membership.isFolded = true }
         if let wanted = request?.acknowledgement,
             !isServerSide || session.consumers.refusal(of: wanted, in: name) == nil
         {
@@ -110,8 +116,10 @@ struct SubscribeCommands: CommandHandler {
             membership.cursor = Array(wanted.cursor)
             membership.sharesCursor = wanted.isShared
         }
-        // The deltas of a map would be by key, and a consumer gets messages again.
-        if request?.wantsDeltas == true, !isServerSide, membership.map == .none, membership.ackWindow == nil {
+        // The deltas of a map would be by key, a consumer gets messages again, and folded ones are not in the log.
+        if request?.wantsDeltas == true, !isServerSide, membership.map == .none, membership.ackWindow == nil,
+            !options.isFolded
+        {
             membership.wantsDeltas = edge.namespaces[membership.namespace].hasDeltas
         }
         session.join(membership, options)

@@ -101,10 +101,10 @@ struct EncodedPublication {
         self.id = id
     }
 
-    /// Changes to a keyed room are never skipped, because the client's table would stay wrong.
+    /// Changes to a keyed room or to a message are never skipped, because the client's copy would stay wrong.
     private static func isSkippable(_ publication: Publication, above limit: Int) -> Bool {
         let body = decode(publication)
-        return body.payload.count > limit && body.key == nil
+        return body.payload.count > limit && body.key == nil && body.change == nil
     }
 
     /// Converts a publication to the form in pushes and replies of the Centrifugo protocol.
@@ -114,7 +114,7 @@ struct EncodedPublication {
             return OutgoingPublication(data: data, offset: offset, time: publication.timestamp, id: id[...])
         }
         let body = EncodedPublication.decode(publication)
-        return OutgoingPublication(
+        var result = OutgoingPublication(
             data: body.payload,
             form: body.isJSON ? .json : PayloadForm.classifyOpaque(body.payload, tags: body.tags),
             offset: offset,
@@ -129,6 +129,10 @@ struct EncodedPublication {
             key: body.key,
             isRemoval: body.isRemoval
         )
+        result.change = body.change.map {
+            OutgoingChange(kind: $0.kind.name, message: $0.message, version: $0.version(at: publication.offset))
+        }
+        return result
     }
 
     /// The same for a row of a table, which needs no id.
@@ -139,9 +143,11 @@ struct EncodedPublication {
         (try? MessageBody(decoding: publication.body)) ?? MessageBody(payload: publication.body, isJSON: false)
     }
 
-    /// Returns true if this is the same message. Only stored messages can be compared, by their positions.
+    /// Returns true if this is the same message. Only stored messages can be compared, by their positions. A folded
+    /// message has the position of its latest change.
     func isSame(_ other: Publication, room: HubRoomID, epoch: UInt64) -> Bool {
         isStored && publication.offset == other.offset && self.room == room && record.epoch == epoch
+            && (!MessageBody.isChange(other.body) || publication.body == other.body)
     }
 
     mutating func frame(as form: PublicationForm) -> OutboundFrame {

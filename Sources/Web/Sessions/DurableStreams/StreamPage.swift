@@ -67,8 +67,13 @@ final class StreamPage {
         for publication in history.publications {
             guard publication.offset <= tail, body.count < StreamPage.bytesMax else { break }
             last = publication.offset
-            guard !publication.isStale(at: time), let message = try? MessageBody(decoding: publication.body) else {
+            guard !publication.isStale(at: time), var message = try? MessageBody(decoding: publication.body) else {
                 continue
+            }
+            if let notice = message.notice(at: publication.offset) {
+                // Text and bytes have no place for it.
+                guard isJSON else { continue }
+                (message.payload, message.isJSON) = (notice, true)
             }
             if isJSON {
                 if !ends.isEmpty { body.append(UInt8(ascii: ",")) }

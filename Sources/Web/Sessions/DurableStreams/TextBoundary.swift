@@ -16,7 +16,7 @@ struct TextBoundary {
     /// - Parameter messages: those before the offset, newest first.
     init(after messages: [Publication]) {
         for message in messages.reversed() {
-            if let body = try? MessageBody(decoding: message.body) { pass(body.payload) }
+            if let body = try? MessageBody(decoding: message.body), body.change == nil { pass(body.payload) }
         }
     }
 

@@ -39,6 +39,7 @@ struct EventEndpoint {
     private let named: [RoomName]
     private let lastEventID: ArraySlice<UInt8>
     private let filter: TagFilter.Requested?
+    private let isFolded: Bool
 
     /// Returns nil after refusing a request with invalid parameters.
     private init?(_ request: HTTPRequest, _ cache: EventStamp.Cache) {
@@ -51,6 +52,8 @@ struct EventEndpoint {
             lastEventID = try request.lastEventID() ?? original
             let text = try head.queryValue("tf") ?? []
             filter = text.isEmpty ? nil : TagFilter.read(text[...], as: .json)
+            let folded = try head.queryValue("folded") ?? []
+            isFolded = folded.elementsEqual("true".utf8) || folded.elementsEqual("1".utf8)
         } catch {
             request.refuse(error.status, error.reason)
             return nil
@@ -71,6 +74,9 @@ struct EventEndpoint {
             let rooms = named.isEmpty ? edge.policy.serverRooms(of: client.identity) : named
             guard !rooms.isEmpty else { return request.refuse(.badRequest, "room is missing, as in /sse?room=news") }
             if let error = filterRefusal(in: rooms) { return request.refuse(.badRequest, error.message) }
+            if isFolded, let room = rooms.first(where: { edge.broker.policy(for: $0).edits == nil }) {
+                return request.refuse(.badRequest, "\(room): \(ChangeRefusal.notEditable.clientError().message)")
+            }
             guard let positions = EventPositions(rooms, areNamed: !named.isEmpty, after: lastEventID) else {
                 return request.refuse(.badRequest, "Last-Event-ID must be the id of an event of these rooms, or 0")
             }
@@ -87,6 +93,7 @@ struct EventEndpoint {
                 } else {
                     session = EventSession(link, client, id: caller.client, positions, cache)
                 }
+                session.isFolded = isFolded
                 link.start(session)
                 session.begin(rooms, grants: grants, areServerSide: named.isEmpty)
                 link.connection.updateReading()

@@ -15,6 +15,8 @@ class EventSession: ClientSession, SessionProtocol {
     private static let joinTimeout = Interval.seconds(5)
 
     let stamp: EventStamp
+    /// Set before the session begins.
+    var isFolded = false
     private var joinDeadline = Instant.distantFuture
 
     init(
@@ -48,8 +50,15 @@ class EventSession: ClientSession, SessionProtocol {
         for (index, name) in rooms.enumerated() {
             var membership = membership(name, for: UInt64(index), isServerSide: areServerSide)
             admit(&membership, by: grants[name])
-            join(membership, SubscribeOptions(recover: stamp.positions[index], timeout: .endless))
+            if isFolded { membership.isFolded = true }
+            join(membership, options(at: index))
         }
+    }
+
+    private func options(at index: Int) -> SubscribeOptions {
+        var options = SubscribeOptions(recover: stamp.positions[index], timeout: .endless)
+        if isFolded { options.fold() }
+        return options
     }
 
     override var deadline: Instant { joinDeadline }
@@ -105,7 +114,7 @@ class EventSession: ClientSession, SessionProtocol {
         }
         var renewed = membership
         (renewed.pending, renewed.room, renewed.stay) = (UInt64(index), -1, .none)
-        join(renewed, SubscribeOptions(recover: stamp.positions[index], timeout: .endless))
+        join(renewed, options(at: index))
     }
 
     /// Writes this turn's events, and detaches a room that was left from its position. Returns the position's index,

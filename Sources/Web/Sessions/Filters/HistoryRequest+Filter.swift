@@ -10,7 +10,7 @@ extension HistoryRequest {
         guard let filter = try? self.filter?.get() else { return page.publications }
         var selected: [Publication] = []
         for publication in page.publications where selected.count < limit ?? .max {
-            if filter.matches(publication.filterTags) { selected.append(publication) }
+            if filter.passes(publication) { selected.append(publication) }
         }
         return selected
     }

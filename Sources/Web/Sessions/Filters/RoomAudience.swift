@@ -140,9 +140,10 @@ final class RoomAudience {
         follow(subscribers)
         broadcasts += 1
         let (tags, isStale) = (publication.filterTags, publication.isStale(at: time))
+        let passesAll = publication.changesEarlierMessage
         var recipients = unfiltered.live
         for group in groups {
-            let matches = group.filter?.matches(tags) == true
+            let matches = passesAll || group.filter?.matches(tags) == true
             group.skipped.note(publication.offset, passes: matches && !isStale)
             if matches { recipients += group.live }
         }
@@ -152,7 +153,7 @@ final class RoomAudience {
     /// Returns whether a subscriber gets a message that was read for it alone.
     func offer(_ publication: Publication, to slot: UInt32, at time: Timestamp) -> Bool {
         guard var member = members[slot] else { return true }
-        let matches = member.group.filter?.matches(publication.filterTags) == true
+        let matches = member.group.filter?.passes(publication) == true
         member.skipped.note(publication.offset, passes: matches && !publication.isStale(at: time))
         member.broadcasts = broadcasts
         members[slot] = member

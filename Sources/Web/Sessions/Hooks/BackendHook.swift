@@ -54,4 +54,6 @@ package struct HookRequest {
     /// The row that a publish to a keyed room sets or removes.
     package var key: [UInt8] = []
     package var isRemoval = false
+    /// The earlier message that a publish changes.
+    package var target: ChangeTarget?
 }

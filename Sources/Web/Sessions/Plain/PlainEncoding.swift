@@ -12,6 +12,9 @@ struct PlainEncoding: PushEncoding {
         if let sender = body.sender, body.isJSON {
             body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: publication.room)
         }
+        if let notice = body.notice(at: publication.publication.offset, in: publication.room) {
+            return PlainEncoder.appendDelivery(notice, .json, to: &out)
+        }
         let isValue = body.isJSON && !Base64JSON.isScalar(tags: body.tags)
         let form = isValue ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload, tags: body.tags)
         PlainEncoder.appendDelivery(body.payload, form, tags: body.tags, to: &out)

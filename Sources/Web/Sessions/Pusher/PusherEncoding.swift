@@ -1,4 +1,5 @@
 import ClientProtocol
+import JSON
 import Rooms
 
 /// The events that all Pusher subscribers of a room get.
@@ -7,8 +8,13 @@ struct PusherEncoding: PushEncoding {
     var name: String { "pusher" }
 
     func append(_ publication: RoomPublication, to out: inout [UInt8]) {
-        let sender = publication.body.sender.map { (user: $0.user, client: $0.client) }
-        PusherMessage.append(publication.outgoing, from: sender, room: publication.room, to: &out)
+        let body = publication.body
+        let sender = body.sender.map { (user: $0.user, client: $0.client) }
+        var outgoing = publication.outgoing
+        if let notice = body.notice(at: publication.publication.offset) {
+            outgoing = OutgoingPublication(data: notice, tags: ArraySlice(#"{"event":"vencejo.change"}"#.utf8))
+        }
+        PusherMessage.append(outgoing, from: sender, room: publication.room, to: &out)
     }
 
     func append(_ loss: MessageLoss, to out: inout [UInt8]) {

@@ -170,7 +170,11 @@ struct ServerCalls {
             return result.map { .sessions(call.method, $0) }.mapError { Failure($0) }
         case .published(.success(let outcome)):
             guard let (position, isDuplicate) = outcome.accepted else { return .failure(Failure(outcome.clientError)) }
-            return .success(.publish(epoch: position?.epoch, offset: position?.offset ?? 0, isDuplicate: isDuplicate))
+            let (epoch, offset) = (position?.epoch, position?.offset ?? 0)
+            if case .publish(let request) = step, let kind = request.target?.kind {
+                return .success(.changed(kind, epoch: epoch, offset: offset, isDuplicate: isDuplicate))
+            }
+            return .success(.publish(epoch: epoch, offset: offset, isDuplicate: isDuplicate))
         case .history(.success(let page)):
             guard case .history(let request) = step else { return .failure(Failure(.internalError)) }
             let selected = request.select(from: page)
@@ -337,7 +341,13 @@ struct ServerCalls {
             throw Failure(error)
         }
         let operation = AccessRequest.Operation.publish(count: 1, largest: request.data.count, isKeyed: false)
-        let pass = try admit(AccessRequest(identity, operation, in: room))
+        var access = AccessRequest(identity, operation, in: room)
+        access.change = request.target?.kind
+        let pass = try admit(access)
+        if let target = request.target {
+            let command = request.command(changing: target, from: nil, by: edge.policy.knownAuthor(identity))
+            return edge.rooms.change(token, pass, command)
+        }
         if let schedule = request.schedule {
             var message = ScheduledMessage(
                 id: Array(schedule.id),

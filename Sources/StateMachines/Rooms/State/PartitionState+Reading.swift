@@ -1,0 +1,44 @@
+import DequeModule
+import Primitives
+
+/// Reads the messages of a room, from memory or from the log.
+extension PartitionState {
+    package enum TailRead: Sendable {
+        case publications([Publication])
+        /// The messages are older than those in memory. Read them from the log with this scan.
+        case log(LogScan)
+    }
+
+    /// Reads up to `limit` messages (and about `maxBytes`) from `offset` on, without those that have expired at `time`.
+    package func read(
+        _ room: RoomName,
+        from offset: UInt64,
+        limit: Int,
+        maxBytes: Int,
+        at time: Timestamp = 0
+    ) -> TailRead {
+        guard let slot = roomIndex[room], offset < rooms[slot].next, limit > 0 else { return .publications([]) }
+        let from = max(offset, rooms[slot].first)
+        let horizon = rooms[slot].horizon(at: time)
+        if let cached = tails.messages(of: slot, from: from) {
+            assert(cached.last?.offset == rooms[slot].next - 1, "the cache ends with the room's newest message")
+            var result: [Publication] = []
+            var bytes = 0
+            for publication in cached where publication.timestamp >= horizon {
+                if result.count == limit || (bytes > 0 && bytes + publication.body.count > maxBytes) { break }
+                bytes += publication.body.count
+                result.append(publication)
+            }
+            return .publications(result)
+        }
+        let scan = LogScan(rooms[slot], of: self, from: from, horizon: horizon, limit: limit, maxBytes: maxBytes)
+        return scan.map { TailRead.log($0) } ?? .publications([])
+    }
+
+    /// Keeps what a scan has found for the next reader, unless the room has been replaced since the scan began.
+    package mutating func cache(_ scan: LogScan) {
+        guard let slot = roomIndex[scan.room], rooms[slot].epoch == scan.epoch, copy.resetAt == scan.copy.resetAt
+        else { return }
+        tails.refill(slot, with: scan.expired + scan.publications, next: rooms[slot].next)
+    }
+}

@@ -1,0 +1,72 @@
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+extension PublishRequest {
+    /// Converts a change to a message for the broker. It has no tags, and no time to live that could tear a hole into
+    /// the message.
+    func command(changing target: ChangeTarget, from sender: MessageBody.Sender?, by author: Author) -> PublishCommand {
+        var body = MessageBody(payload: data, isJSON: !isBinary, sender: sender)
+        switch target.kind {
+        case .edit: body.change = MessageChange(.edit, of: target.offset)
+        case .append: body.change = MessageChange(.append, of: target.offset)
+        case .remove:
+            body.change = MessageChange(.remove, of: target.offset)
+            (body.payload, body.isJSON) = (ArraySlice("null".utf8), true)
+        }
+        var terms = ChangeTerms(version: target.version)
+        switch target.epoch {
+        case .none: break
+        // No room has the epoch 0, which would accept any.
+        case .epoch(0), .foreign: terms.epoch = .max
+        case .epoch(let epoch): terms.epoch = epoch
+        }
+        var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
+        command.idempotencyKey = idempotencyKey
+        return command
+    }
+}
+
+extension TagFilter {
+    /// Changes have no tags. They all pass, so that nobody misses one to a message that has passed.
+    func passes(_ publication: Publication) -> Bool {
+        publication.changesEarlierMessage || matches(publication.filterTags)
+    }
+}
+
+extension Publication {
+    var changesEarlierMessage: Bool {
+        guard MessageBody.isChange(body), let change = EncodedPublication.decode(self).change else { return false }
+        return change.kind != .folded
+    }
+}
+
+extension ChangeRefusal {
+    /// - Parameter number: that of the outcome.
+    func clientError(_ number: UInt64 = 0) -> ClientError {
+        func error(_ code: UInt32, _ message: String) -> ClientError { ClientError(code: code, message: message) }
+        switch self {
+        case .notEditable:
+            return error(108, "not editable: the room's namespace needs editable = true, which Redis mode lacks")
+        case .backendsOnly: return error(103, "permission denied: the room's namespace needs client_edits = true")
+        case .notOwn: return error(103, "permission denied: only the signed-in user who sent a message may change it")
+        case .wrongEpoch: return error(112, "wrong epoch: the room has started a new history")
+        case .unknown: return error(107, "unknown message: the room has not reached this offset")
+        case .expired:
+            return error(107, "message expired: it is no longer retained, or is older than the setting editable")
+        case .notAMessage: return error(107, "not a message: this is the offset of a change; use that of its message")
+        case .removed: return error(107, "message removed: it cannot be changed any more")
+        case .wrongVersion: return error(107, "version conflict: the message has version \(number)")
+        case .notAppendable:
+            return error(107, "cannot append: add a string in data to a JSON string, or b64data to a binary message")
+        case .tooLarge: return error(107, "folded message too large: max_folded_size is \(number) bytes")
+        case .imitation:
+            return error(
+                107,
+                "reserved for changes: the type vencejo.change, and the tags vencejo.change, vencejo.message and "
+                    + "vencejo.version"
+            )
+        }
+    }
+}
