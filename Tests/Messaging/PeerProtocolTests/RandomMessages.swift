@@ -60,6 +60,7 @@ struct RandomMessages {
                 subscribers: UInt32(truncatingIfNeeded: random.next())
             )
             request.author = cursorDetails().author
+            request.foldOrder = FoldOrder(rawValue: UInt8(truncatingIfNeeded: request.limit % 4))
             return .fetch(request)
         case 6:
             let status: FetchReply.Status = [.ok, .notOwner(node()), .busy, .tooManyCursors][Int(random.below(4))]
@@ -411,7 +412,7 @@ struct RandomMessages {
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
             .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
             .tooManyRoomsOfUser,
-            .removed(number()),
-        ][Int(random.below(10))]
+            .removed(number()), .changeRefused(.wrongVersion, number: at.offset),
+        ][Int(random.below(12))]
     }
 }

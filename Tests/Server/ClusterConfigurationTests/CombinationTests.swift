@@ -114,6 +114,11 @@ import Testing
         let namespace = """
             key_ttl = '1s'; max_keys = 1; client_key = 'user_id' => key_ttl max_keys client_key
             coalesce = true => coalesce
+            client_edits = true; max_folded_size = '2MiB' => client_edits max_folded_size
+            editable = true; client_edits = true; max_folded_size = '2MiB' =>
+            editable = true; keyed = true => editable
+            editable = true; class = 'best_effort' => editable
+            editable = true; auto_cache_recover = true => editable
             keyed = true; class = 'best_effort'; ack_timeout = '1s' => ack_timeout keyed
             keyed = true; auto_cache_recover = true; message_ttl = '1s' => auto_cache_recover message_ttl
             class = 'best_effort'; force_recovery_mode = 'cache' => force_recovery_mode
@@ -141,6 +146,7 @@ import Testing
             [[namespace]]; prefix = 'a'; cluster_connections = 1; cluster_publish_rate = 1 => cluster_connections \
             cluster_publish_rate
             [[namespace]]; prefix = 'a'; keyed = true; report = true => keyed report
+            [[namespace]]; prefix = 'a'; editable = true => editable
             lifecycle.room = 'r'; region.peers = ['w'] => room peers address secret tls_ca tls_certificate tls_key
             [[pusher_app]]; id = 1; key = 'k'; secret = 's'; subscription_count = true; webhook_url = 'http://b' => \
             subscription_count webhook_url

@@ -54,6 +54,9 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     private(set) var failures: [FailedAttempts] = []
     private var tables: [RoomName: KeyedTable] = [:]
     private(set) var terms: [TableTerms] = []
+    /// The changes to messages, which are all accepted. Rooms that begin with "edit:" are editable.
+    private(set) var edits: [PublishCommand] = []
+    private(set) var foldedReads = 0
     private(set) var visits: [VisitChange] = []
     private(set) var rosters: [UInt64: RoomName] = [:]
 
@@ -234,6 +237,12 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         directives.append(.history(token, room, .success(page)))
     }
 
+    /// Nothing is folded.
+    func foldedHistory(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
+        foldedReads += 1
+        history(token, room: room, since: since, limit: limit, reverse: reverse)
+    }
+
     func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64 {
         let index = index(of: room)
         guard rooms[index].live.contains(session.slot) else { throw .notSubscribed }
@@ -278,6 +287,11 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     /// The conditions are recorded, and always count as met.
     func change(_ token: RequestToken, _ command: PublishCommand) {
         if let error = nextError.take() { return directives.append(.published(token, .failure(error))) }
+        if command.changeTerms != nil {
+            edits.append(command)
+            let position = append(command.room, command.body)
+            return directives.append(.published(token, .success(.appended(position))))
+        }
         authors.append(command.author)
         terms.append(command.terms ?? TableTerms())
         let position = append(command.room, command.body)
@@ -342,7 +356,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func policy(for room: RoomName) -> NamespacePolicy {
         NamespacePolicy(
             deliveryClass: room.description.hasPrefix("live:") ? .bestEffort : .guaranteed,
-            priority: priorities[room.description] ?? .normal
+            priority: priorities[room.description] ?? .normal,
+            edits: room.description.hasPrefix("edit:") ? EditRules() : nil
         )
     }
 }

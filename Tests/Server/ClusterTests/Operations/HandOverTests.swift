@@ -48,6 +48,7 @@ import Testing
         // Other settings have no effect without these.
         configuration.namespaces[0].ackTimeout = .seconds(7)
         configuration.namespaces[0].isKeyed = true
+        configuration.namespaces[0].isEditable = true
         return configuration
     }()
 

@@ -1,0 +1,128 @@
+import Access
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+import Testing
+
+@testable import Sessions
+
+@Suite struct EditingTests {
+    private typealias Node = SessionTests.Node
+
+    private let key = ["X-API-Key: key"]
+    private let change = "'change':{'kind':'append','message':1,'version':2}"
+    private let folded = "'subscribe':{'channel':'edit:a','data':{'vencejo.folded':true}"
+
+    /// Has a message at offset 1.
+    private func start() -> Node {
+        let node = Node.quiet()
+        node.edge.namesSenders = true
+        node.publish("edit:a", #""Hel""#)
+        return node
+    }
+
+    @discardableResult
+    private func append(_ node: Node, _ headers: [String]) -> EdgePeer {
+        EdgePeer(node, "POST /api/message_append", headers, body: "{'channel':'edit:a','offset':1,'data':'lo'}")
+    }
+
+    @Test("every protocol can tell a change from a message, and filters let it pass")
+    func delivery() {
+        let node = start()
+        let (sdk, plain, events) = (EdgePeer(node), EdgePeer(node, "GET /ws"), EdgePeer(node, "GET /sse?room=edit:a"))
+        sdk.ask("'subscribe':{'channel':'edit:a','tf':{'key':'s','cmp':'ex'}}", "'subscribe':{")
+        plain.say("{'type':'join','room':'edit:a'}")
+        append(node, key).gets(" 200 …{'result':{'offset':2,'epoch':'abc0'}}")
+        sdk.gets("'data':'lo'…\(change),'tags':{'vencejo.change':'append','vencejo.message':'1','vencejo.version':'2'}")
+        plain.gets("{'type':'vencejo.change','room':'edit:a',\(change),'data':'lo'}")
+        events.gets("event: change\ndata: {'room':'edit:a','data':'lo'…\(change)")
+        EdgePeer(node, "GET /streams/edit:a").gets("['Hel',{'type':'vencejo.change',\(change),'data':'lo'}]")
+        EdgePeer(node, "POST /api/history", key, body: "{'channel':'edit:a','limit':5}").gets("'Hel'…'lo'…\(change)")
+    }
+
+    @Test("a Pusher client gets a change as an event of its own")
+    func pusher() {
+        var body = MessageBody(payload: [0xFF], isJSON: false)
+        body.change = MessageChange(.edit, of: 1)
+        let publication = RoomPublication(
+            room: ArraySlice("a".utf8),
+            epoch: 1,
+            publication: Publication(offset: 2, timestamp: 1, body: body.encoded()[...]),
+            isStored: true,
+            id: [],
+            attempt: 0,
+            tagsAttempt: false
+        )
+        var out: [UInt8] = []
+        PusherEncoding().append(publication, to: &out)
+        EdgePeer.expect(String(decoding: out, as: UTF8.self), "'event':'vencejo.change'…edit…b64data…/w==")
+    }
+
+    @Test("a client's change names its user, and only backends may change messages over HTTP")
+    func authors() throws {
+        let node = start()
+        let body = "{'channel':'edit:a','offset':1,'expected_version':1,'epoch':'abc0','idempotency_key':'k'}"
+        EdgePeer(node, token: "ann").ask("'rpc':{'method':'vencejo.message_remove','data':\(body)}", "'offset':2")
+        append(node, key)
+        let commands = node.broker.edits
+        try #require(commands.count == 2)
+        let removal = try MessageBody(decoding: commands[0].body)
+        #expect(removal.change == MessageChange(.remove, of: 1))
+        #expect(removal.sender?.user == ArraySlice("ann".utf8))
+        #expect(commands[0].changeTerms == ChangeTerms(epoch: 0xabc0, version: 1))
+        #expect(commands[0].idempotencyKey == ArraySlice("k".utf8))
+        #expect(commands[0].author.user != UserKey.backend && commands[1].author.user == UserKey.backend)
+        var keyless = AccessRequest(
+            Identity(key: nil),
+            .publish(count: 1, largest: 1, isKeyed: false),
+            in: RoomName("a")
+        )
+        keyless.change = .edit
+        let gate = node.edge.gate
+        #expect(throws: RoomRefusal.self) { [keyless] in _ = try gate.admit(keyless) }
+    }
+
+    @Test("a refusal of the room reaches the caller with its reason")
+    func refusal() {
+        let node = start()
+        node.broker.nextError = .refused(.changeRefused(.wrongVersion, number: 7))
+        append(node, key).gets("'code':107,'message':'version conflict: the message has version 7'")
+    }
+
+    @Test("SDKs, pages and backends can ask for folded reads")
+    func asking() {
+        let node = start()
+        let client = EdgePeer(node)
+        client.ask("\(folded),'ack':{}}", "'code':108")
+        client.ask("\(folded)}", "'subscribe':{…'Hel'")
+        EdgePeer(node, "GET /sse?room=edit:a&folded=true").gets("'Hel'")
+        EdgePeer(node, "GET /sse?room=a&folded=true").gets(" 400 …not editable")
+        let wanted: [Bool] = node.broker.subscriptions.map { $0.isFolded && $0.fromBeginning }
+        #expect(wanted == [true, true])
+        let read = "{'channel':'edit:a','limit':5,'folded':true}"
+        client.ask("'history':\(read)", "'history':{'publications'")
+        client.ask("'rpc':{'method':'vencejo.history','data':\(read)}", "'rpc':{'data':{'publications':[{'data':'Hel'")
+        EdgePeer(node, "POST /api/history", key, body: read).gets("'Hel'")
+        #expect(node.broker.foldedReads == 3)
+    }
+
+    @Test("a folded message is not mistaken for the change at its offset, and a gap makes its client reconnect")
+    func catchingUp() {
+        let node = start()
+        let (folding, other) = (EdgePeer(node), EdgePeer(node))
+        folding.ask("\(folded)}", "'subscribe':{")
+        other.ask("'subscribe':{'channel':'edit:a'}", "'subscribe':{")
+        var (whole, piece) = (MessageBody(payload: [0x31]), MessageBody(payload: [0x32]))
+        (whole.change, piece.change) = (MessageChange(.folded, of: 1), MessageChange(.edit, of: 1))
+        let (first, second) = (SessionID(slot: 0, generation: 1), SessionID(slot: 1, generation: 1))
+        node.tell(
+            .publications(first, 0, [Publication(offset: 2, timestamp: 1, body: whole.encoded()[...])]),
+            .publications(second, 0, [Publication(offset: 2, timestamp: 1, body: piece.encoded()[...])])
+        )
+        folding.gets("'data':1…'vencejo.change':'folded'")
+        other.gets("'data':2…'vencejo.change':'edit'")
+        node.tell(.gap(first, 0, Gap(from: 3, to: 4, reason: .trimmed)))
+        folding.gets("insufficient state")
+    }
+}
