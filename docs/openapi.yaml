@@ -165,6 +165,7 @@ paths:
                 since: {$ref: '#/components/schemas/Position'}
                 reverse: {type: boolean}
                 tf: {type: object, description: A filter on the messages' tags.}
+                folded: {type: boolean, description: 'Return each message once, with its changes applied.'}
       responses:
         '200':
           description: The result.
@@ -182,6 +183,100 @@ paths:
                       epoch: {type: string}
                       offset: {type: integer, minimum: 0}
                       next: {type: integer, description: The offset at which a filtered history continues.}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/message_edit:
+    post:
+      operationId: message_edit
+      summary: Replaces a message's data.
+      description: Requires an API key and an editable namespace. The result's offset is the message's new version.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, offset]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                offset: {type: integer, description: Where the message was published., minimum: 1}
+                data: {description: 'The new data: any JSON.'}
+                b64data: {type: string, description: 'Bytes in base64, instead of data.'}
+                expected_version: {type: integer, description: Fail unless the message has this version., minimum: 0}
+                epoch: {type: string, description: Fail unless the room has this epoch.}
+                idempotency_key: {type: string, maxLength: 255}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Published'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/message_append:
+    post:
+      operationId: message_append
+      summary: Appends to a message's data.
+      description: Requires an API key and an editable namespace. The result's offset is the message's new version.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, offset]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                offset: {type: integer, description: Where the message was published., minimum: 1}
+                data: {description: 'A string, for a message that is a JSON string.'}
+                b64data: {type: string, description: 'Bytes in base64, instead of data.'}
+                expected_version: {type: integer, description: Fail unless the message has this version., minimum: 0}
+                epoch: {type: string, description: Fail unless the room has this epoch.}
+                idempotency_key: {type: string, maxLength: 255}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Published'}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
+  /api/message_remove:
+    post:
+      operationId: message_remove
+      summary: Replaces a message with a marker.
+      description: Requires an API key and an editable namespace. The result's offset is the message's new version.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, offset]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                offset: {type: integer, description: Where the message was published., minimum: 1}
+                expected_version: {type: integer, description: Fail unless the message has this version., minimum: 0}
+                epoch: {type: string, description: Fail unless the room has this epoch.}
+                idempotency_key: {type: string, maxLength: 255}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {$ref: '#/components/schemas/Published'}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/history_remove:
@@ -917,6 +1012,13 @@ components:
           additionalProperties: {type: string}
         key: {type: string}
         removed: {type: boolean}
+        change:
+          type: object
+          description: The publication changes an earlier message, or is a message with its changes applied.
+          properties:
+            kind: {type: string, enum: [edit, append, remove, folded]}
+            message: {type: integer, description: Where the message was published., minimum: 1}
+            version: {type: integer, minimum: 1}
         info: {$ref: '#/components/schemas/Client'}
     Connection:
       type: object
