@@ -68,7 +68,4 @@ extension Partition {
         return "\(text) \(change.kind.name) \(change.message) v\(change.version(at: publication.offset))"
     }
 
-    mutating func restart() throws {
-        state = try PartitionState(partition: PartitionID(3), snapshot: state.encodeSnapshot(withIndex: true))
-    }
 }
