@@ -2,7 +2,10 @@ import Primitives
 
 /// What clients and operators use in a run.
 package enum Feature: CaseIterable, Sendable {
-    case subscribers, consumers, readers, bestEffort, presence, tables, lifecycle, schedules, webhooks, revocations
+    case subscribers, consumers, readers, bestEffort, presence, tables
+    /// Comes before `lifecycle`, whose final check expects its browsers to have left.
+    case edits
+    case lifecycle, schedules, webhooks, revocations
     case keys, scripts, mirrors, locks
     case backups, standby
     /// The cluster is founded by an earlier release, and upgraded node by node.
@@ -19,6 +22,7 @@ package enum Feature: CaseIterable, Sendable {
         case .bestEffort: .bestEffortDelivered
         case .presence: .presenceExact
         case .tables: .tablesExact
+        case .edits: .foldedExact
         case .lifecycle: .deadLetter
         case .schedules: .scheduleReleased
         case .webhooks: .webhookDelivered
@@ -97,8 +101,9 @@ package struct Scenario: Equatable, Sendable {
         // A single node can suffer few kinds of faults, so it gets more of those.
         let isAlone = Scenario.prefersOneNode(seed)
         let faultShare: UInt64 = random.pick(isAlone ? [4, 8] : [1, 2, 4, 8])
-        let features = Feature.allCases.filter { feature in
-            random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
+        let features = Feature.allCases.filter { (feature: Feature) -> Bool in
+            if feature == .edits { return SplitMix64.mix(seed &+ 5) % 16 < featureShare }
+            return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }
         let faults = Fault.allCases.filter { fault in
             switch fault {

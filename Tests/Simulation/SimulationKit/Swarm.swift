@@ -89,7 +89,10 @@ struct Swarm {
         syncTime = random.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])
         log = Swarm.drawLog(&random)
 
-        let namespaces = Swarm.drawNamespaces(&random)
+        var namespaces = Swarm.drawNamespaces(&random)
+        if scenario.has(.edits) {
+            namespaces = NamespaceTable(namespaces.policies + [EditModel.policy(seed: scenario.seed)])
+        }
         rooms = Swarm.drawRooms(&random)
         (publishers, subscribers) = (random.pick(2...7), random.pick(1...6))
         kinds = [.plain, .keyed, .stamped].filter { _ in random.chance(2, in: 3) }

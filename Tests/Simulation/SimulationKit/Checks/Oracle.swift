@@ -279,7 +279,7 @@ final class Oracle {
         for group in references.indices { examine(node, GroupID(rawValue: UInt32(group))) }
     }
 
-    private func examine(_ node: SimulatedNode, _ id: GroupID) {
+    func examine(_ node: SimulatedNode, _ id: GroupID) {
         let group = Int(id.rawValue)
         // Ignore a damaged replica until it is replaced.
         guard let raft = node.broker(of: id).raftNode(id), !raft.isFaulty else { return }
@@ -325,8 +325,14 @@ final class Oracle {
 
     private func commitReference(_ entry: Entry, _ group: Int) {
         let copy = references[group].copy
+        let edits = cluster.simulation.edits
+        let before = edits.status(of: references[group].state)
         do {
-            for effect in try references[group].append(entry) { cluster.simulation.messages.take(effect) }
+            let effects = try references[group].append(entry)
+            for effect in effects { cluster.simulation.messages.take(effect) }
+            if let before, let after = edits.status(of: references[group].state) {
+                edits.take(effects, from: before, to: after)
+            }
         } catch {
             cluster.fail("group \(group), entry \(entry.index): \(error)")
         }

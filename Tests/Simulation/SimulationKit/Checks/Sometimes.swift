@@ -104,6 +104,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case firstMessageHeard = "a Redis subscriber got the first messages of a room"
     case presenceExact = "presence found exact"
     case tablesExact = "a client's table found exact"
+    case foldedExact = "a browser's folded messages found exact"
     case mirrorExact = "the mirror found to have the keys"
     case scheduleReleased = "scheduled message published"
     case keyAnswered = "command on a key answered"

@@ -36,6 +36,7 @@ enum Workload {
                 + times(2) { Subscriber(simulation, room: Swarm.bestEffortRoom, isConsumer: false) }
         case .presence: return ["be:hall", room()].flatMap { name in times(4) { Visitor(simulation, room: name) } }
         case .tables: return times(3) { TableUser(simulation) }
+        case .edits: return times(3) { Editor(simulation) } + times(2) { FoldingBrowser(simulation) }
         case .lifecycle:
             let browsers = [Browser(simulation, room: room()), Browser(simulation, room: "room-0", isStuck: true)]
             return browsers + [LifecycleCheck(simulation)]

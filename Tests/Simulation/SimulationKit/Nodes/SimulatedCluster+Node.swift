@@ -112,6 +112,8 @@ extension SimulatedCluster {
     private func chooseConfiguration(of node: SimulatedNode) {
         node.hasOldConfiguration = false
         guard swarm.nodes > 2, node.agreed != nil, !nodes.contains(where: \.hasOldConfiguration) else { return }
+        // The agreement on editable namespaces comes last.
+        if scenario.has(.edits), node.agreed?.settings.namespaces.hasEditableRooms != true { return }
         node.hasOldConfiguration = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life)) % 3 == 0
         if node.hasOldConfiguration { sometimes.note(.oldFile) }
     }
