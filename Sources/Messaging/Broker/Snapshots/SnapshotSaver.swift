@@ -46,9 +46,11 @@ final class SnapshotSaver {
     private var savesIndex: Bool { context.featureLevel >= FeatureLevel.roomIndex }
 
     private var keyBytes: Int? { replica.keyOwner?.withState { $0.keyspace.keyBytes } }
-    /// A snapshot of rooms contains their tables and scheduled messages, too.
+    /// A snapshot of rooms contains their tables, and their scheduled and folded messages, too.
     private var roomBytes: Int {
-        replica.roomOwner?.withState { $0.tableBytes + $0.scheduledBytes + $0.roomCount * 64 } ?? 0
+        replica.roomOwner?.withState { state -> Int in
+            state.tableBytes + state.scheduledBytes + state.foldedBytes + state.roomCount * 64
+        } ?? 0
     }
 
     init(_ replica: Replica, lastIndex: LogIndex, _ context: ShardContext) {
