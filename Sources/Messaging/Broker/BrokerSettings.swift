@@ -99,6 +99,8 @@ package struct BrokerSettings: Sendable {
     package var vacancy = Interval.seconds(60)
     /// Expired data leaves the disk within a few times this, even in idle partitions.
     package var cleanup = Interval.seconds(120)
+    /// Erasures gather for at least this long before the log is rewritten for them.
+    package var erasureDelay = Interval.seconds(2)
     /// A shorter log is not swept.
     package var sweepBytes = 8 << 20
     /// The most bytes of messages that one entry moves.

@@ -64,7 +64,7 @@ package enum RequestError: Error, Equatable, Sendable {
     case notStored
     /// Room operations and tables need a cluster at feature level 3 whose rooms are not in Redis. Nothing was done.
     case operationsUnsupported
-    /// Changes and folded reads need a cluster at feature level 5 whose rooms are not in Redis. Nothing was done.
+    /// Changes, folded reads and erasure need feature level 5, and rooms that are not in Redis. Nothing was done.
     case editsUnsupported
     /// The publish names a producer, but its room is in Redis. Nothing was done.
     case producersUnsupported

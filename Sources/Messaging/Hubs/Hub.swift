@@ -140,7 +140,7 @@ package final class Hub {
         set { context.tracksAuthorsAndAttempts = newValue }
     }
 
-    /// Whether the rooms' owners support changes to messages, and folded reads.
+    /// Whether the rooms' owners support changes to messages, folded reads and erasure.
     package var supportsEdits: Bool {
         get { context.supportsEdits }
         set { context.supportsEdits = newValue }
@@ -465,11 +465,19 @@ package final class Hub {
     /// Answered by `.published`.
     package func perform(_ token: RequestToken, _ operation: RoomOperation) {
         func refuse(_ error: RequestError) { context.emit(.published(token, .failure(error))) }
+        if case .erase = operation, !acceptsOperations || !supportsEdits { return refuse(.editsUnsupported) }
         guard acceptsOperations else { return refuse(.operationsUnsupported) }
         var operation = operation
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
+        case .erase(let room, let scope, let epoch):
+            // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
+            guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
+            for offset in offsets {
+                let (body, terms) = (MessageBody(removingMessage: offset), ChangeTerms(epoch: epoch))
+                change(.nobody, PublishCommand(room, changing: body, terms, by: Author(.backend)))
+            }
         case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
         case .schedule(let room, var message, let delay):
             observer?.willPublish(message.body[...], to: room, token, isAnswered: true)

@@ -100,6 +100,8 @@ package struct AdminAccess: Sendable {
     static func requiredPermission(isPost: Bool, path: String) -> Permission {
         // A backup contains all messages and password hashes.
         if path.hasPrefix(AdminDispatcher.backup) { return .own }
+        // Erasure cannot be undone, and its search tells where a user has published.
+        if path.hasPrefix(AdminDispatcher.erasure), path != AdminDispatcher.erasure + "status" { return .own }
         // Nodes send these to each other. They can put anybody into any room.
         if path.hasPrefix(AdminDispatcher.sessions) { return .own }
         // A trace adds load, and its digests could confirm a guessed payload.

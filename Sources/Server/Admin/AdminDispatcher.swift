@@ -16,6 +16,7 @@ package struct AdminDispatcher: Sendable {
     static let explain = "/explain"
     static let backup = "/backup/"
     package static let rooms = backup + "rooms"
+    package static let erasure = "/erasure/"
     package static let sessions = "/sessions/"
     /// The target of a `ConsumerList.Query`. It has no slash, so no admin port accepts or forwards it.
     package static let consumers = "consumers"
@@ -77,6 +78,9 @@ package struct AdminDispatcher: Sendable {
         }
         if path.hasPrefix(AdminDispatcher.backup) {
             return await backup(String(path.dropFirst(AdminDispatcher.backup.count)), parameters, request.isPost)
+        }
+        if path.hasPrefix(AdminDispatcher.erasure) {
+            return await erasure(String(path.dropFirst(AdminDispatcher.erasure.count)), parameters, request.isPost)
         }
         if path.hasPrefix(AdminDispatcher.sessions), request.isPost,
             let part = await routes.sessions?(
@@ -200,6 +204,12 @@ package struct AdminDispatcher: Sendable {
         // Whatever changes something is a command, and is in the audit log.
         guard isPost == (operation != "read") else { return refusal(405, "use \(isPost ? "GET" : "POST")") }
         return binary(await backup(operation, parameters))
+    }
+
+    private func erasure(_ operation: String, _ parameters: [String: String], _ isPost: Bool) async -> AdminReply {
+        guard let answer = routes.erasure else { return refusal(409, "erasure is not available in Redis mode") }
+        guard isPost == (operation == "erase") else { return refusal(405, "use \(isPost ? "GET" : "POST")") }
+        return outcome(await answer(operation, parameters))
     }
 
     private func binary(_ result: Result<[UInt8], BackupRefusal>) -> AdminReply {

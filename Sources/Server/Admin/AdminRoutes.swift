@@ -35,6 +35,8 @@ package struct AdminRoutes: Sendable {
     package var backup: (@Sendable (_ operation: String, [String: String]) async -> Result<[UInt8], BackupRefusal>)?
     /// Answers the calls of `vencejo restore --rooms`. Nil if the node keeps no data.
     package var rooms: (@Sendable (_ body: [UInt8]) async -> Result<[UInt8], BackupRefusal>)?
+    /// Answers `/erasure/<operation>`. Nil if the node keeps no data.
+    package var erasure: (@Sendable (_ operation: String, [String: String]) async -> CommandOutcome)?
     /// Reports the progress of the takeover from Redis. With `begins`, also starts its final phase. Nil in Redis mode.
     package var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
     /// Reports the use of the cluster-wide quotas, with one user or those who have the most connections.

@@ -22,6 +22,7 @@ import SystemOpenSSL
 /// | `POST /revoke?user=anna` | JSON: what was agreed; 400 with the reason |
 /// | `POST /room/…?room=news` | JSON: see `RoomCall` |
 /// | `/backup/…` | for `vencejo backup`: see `NodeBackup` |
+/// | `/erasure/…` | for `vencejo erase`: see `ErasureCalls` |
 ///
 /// A request to `/nodes/n2/…` is for n2. Any node accepts it and forwards it; status 502 or 504 means that this failed.
 /// The header `Vencejo-Node` names the node that answered.

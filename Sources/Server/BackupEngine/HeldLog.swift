@@ -38,6 +38,12 @@ package final class HeldLog: Sendable {
         hold.withLock { if let drop = $0.request(group, below: below, at: WallClock.now()) { execute([drop]) } }
     }
 
+    /// Purges the log whatever backups would need. Calls `done`, on any thread, with whether that is complete.
+    package func purge(_ group: GroupID, below: LogIndex, _ done: @escaping @Sendable (Bool) -> Void) {
+        guard hold.withLock({ $0.release(group, below: below, at: WallClock.now()) }) else { return done(false) }
+        writer.purge(group: group, below: below) { done((try? $0.get()) == true) }
+    }
+
     /// Call this before the group's log is replaced or discarded.
     package func forget(_ group: GroupID) { hold.withLock { $0.forget(group) } }
 

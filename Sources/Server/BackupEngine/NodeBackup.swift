@@ -40,6 +40,7 @@ package final class NodeBackup: Sendable {
     private let held = Lock<[UInt64: Held]>([:])
 
     package var rooms: RestoreCalls { RestoreCalls(node: node) }
+    package var erasure: ErasureCalls { ErasureCalls(node: node, checkpoints: folder) }
 
     /// In the data directory, because files can only be linked within a file system.
     private var folder: String { node.own.dataDirectory + "/backup" }

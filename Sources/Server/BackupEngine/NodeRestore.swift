@@ -109,6 +109,11 @@ package final class NodeRestore {
         let store = try target.openLog()
         let logs = RestoredLogs(store, last.cut)
         ends = try chain.assemble(in: store)
+        for (partition, ledger) in try chain.latestErasures(settings: store.settings) {
+            let group = GroupID(partition: partition)
+            let end = try logs.applyErasures(of: ledger, to: partition, after: ends[group] ?? 0)
+            ends[group] = end
+        }
         var contents = try contents(of: logs)
         let identity = try begin(store, last.cut, counting: &contents)
         try store.close()

@@ -1,6 +1,7 @@
 import BackupFormat
 import Broker
 import Keys
+import LogFormat
 import LogStorage
 import PeerProtocol
 import Primitives
@@ -104,6 +105,61 @@ package struct RestoredLogs<D: Disk>: Sendable {
             }
             return scan.publications
         }
+    }
+
+    /// Replaces a partition's log after `end` with the erasures that it lacks there. Returns the new end.
+    package func applyErasures(of ledger: ErasureLedger, to partition: PartitionID, after end: LogIndex) throws
+        -> LogIndex
+    {
+        let group = GroupID(partition: partition)
+        guard case .rooms(var rooms) = try state(of: partition, upTo: end) else { return end }
+        let refusal = RestoreRefusal(
+            "\(group) has had too many erasures since that time to apply them all: name only the backups up to that "
+                + "time, and erase again afterwards"
+        )
+        guard !ledger.lacksRecords(after: rooms) else { throw refusal }
+        let (term, relay) = (RestoredCluster.firstTerm(after: cut) - 1, RelayID(rawValue: SplitMix64.mix(cut.time)))
+        var entries: [Entry] = []
+        for operation in try operations(for: ledger.records(after: rooms), in: rooms) {
+            let number = UInt64(entries.count) + 1
+            var batch = RoomEntryWriter(timestamp: rooms.now)
+            batch.publish(relay: relay, sequence: number, acknowledgedBelow: number, command: operation.encoded()[...])
+            var effects: [PartitionState.Effect] = []
+            try rooms.apply(index: end + number, data: batch.bytes, into: &effects)
+            guard case .published(_, _, _, let outcome, _)? = effects.last,
+                outcome != .changeRefused(.tooManyErasures)
+            else { throw refusal }
+            entries.append(Entry(term: term, index: end + number, data: batch.bytes))
+        }
+        if !entries.isEmpty { try store.append([LogItem(group: group, entries: entries)]) }
+        return end + LogIndex(entries.count)
+    }
+
+    /// A user's messages that had expired when they were erased may be retained in this state, so it is searched.
+    private func operations(for records: [ErasureRecord], in older: PartitionState) throws -> [RoomOperation] {
+        var (rooms, result) = (older, [RoomOperation]())
+        for record in records {
+            var scope = record.scope
+            if case .messages = scope { scope = .messages(rooms.offsets(erasedBy: record)) }
+            result.append(.erase(record.room, scope, epoch: 0))
+        }
+        let users = ErasureFilter(records.filter(\.isOfUser))
+        guard users.hasUsers else { return result }
+        for room in rooms.roomNames.sorted(by: RoomName.precedes) {
+            let erased = users.messages(of: room, in: rooms)
+            var found = Set(rooms.keptMessages(of: room).filter { erased.covers($0) }.map(\.messageOffset))
+            var page = try messages(of: room, in: rooms, from: 1)
+            while let last = page.last {
+                found.formUnion(page.filter { erased.covers($0) }.map(\.messageOffset))
+                page = try messages(of: room, in: rooms, from: last.offset + 1)
+            }
+            let offsets = found.sorted()
+            for start in stride(from: 0, to: offsets.count, by: ErasureScope.offsetsMax) {
+                let part = Array(offsets[start...].prefix(ErasureScope.offsetsMax))
+                result.append(.erase(room, .messages(part), epoch: 0))
+            }
+        }
+        return result
     }
 
     /// Returns a partition's last entry written at or before `until`, which the backups must cover.

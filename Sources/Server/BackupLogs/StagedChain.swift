@@ -1,6 +1,7 @@
 import BackupFormat
 import LogStorage
 import Primitives
+import Rooms
 
 /// Why a backup cannot be restored.
 package struct RestoreRefusal: Error, CustomStringConvertible {
@@ -30,6 +31,8 @@ package final class StagedChain<D: Disk> {
     private var parts: [GroupID: [Part]] = [:]
     /// Partitions that need no later backup.
     private var settled: Set<GroupID> = []
+    /// For those with rooms: the parts of their newest state, which knows the later erasures.
+    private var newest: [GroupID: [Part]] = [:]
     private var group: GroupContent?
     private var file: (file: DiskFile, offset: Int)?
 
@@ -48,7 +51,7 @@ package final class StagedChain<D: Disk> {
             try endFile()
             group = nil
             if isCovered, content.cut.group != .control { settled.insert(content.cut.group) }
-            guard !settled.contains(content.cut.group) else { return }
+            guard !settled.contains(content.cut.group) else { return try takeForErasures(content) }
             if let after = content.after {
                 guard parts[content.cut.group]?.last?.content.cut == after else {
                     throw RestoreRefusal("\(content.cut.group) continues a backup that is missing")
@@ -75,6 +78,22 @@ package final class StagedChain<D: Disk> {
             self.bytes += bytes.count
         case .manifest: try endFile()
         }
+    }
+
+    private func takeForErasures(_ content: GroupContent) throws {
+        let id = content.cut.group
+        guard let partition = id.partition, Int(partition.rawValue) < partitions.rooms else { return }
+        let restored = parts[id] ?? []
+        var list = newest[id] ?? restored
+        if content.after == nil {
+            let lastRestored = restored.last?.backup ?? -1
+            for part in list where part.backup > lastRestored { try disk.removeAll(in: folder(part)) }
+            list = []
+        }
+        let part = Part(backup: headers.count - 1, content: content)
+        newest[id] = list + [part]
+        group = content
+        try disk.makeDirectory(folder(part))
     }
 
     /// Call this after the last piece of each backup.
@@ -145,24 +164,45 @@ package final class StagedChain<D: Disk> {
         let logs = RestoredLogs(store, last)
         var ends: [GroupID: LogIndex] = [:]
         for cut in last.groups {
-            for (index, part) in (parts[cut.group] ?? []).enumerated() {
-                let (content, folder) = (part.content, staging(part.backup))
-                if index == 0 {
-                    try store.adopt(group: cut.group, incarnation: content.incarnation, from: folder)
-                } else if let after = content.after, after.index < content.cut.index {
-                    try store.append(
-                        group: cut.group,
-                        incarnation: content.incarnation,
-                        from: folder,
-                        entries: (after.index + 1)...content.cut.index
-                    )
-                }
-            }
+            try join(parts[cut.group] ?? [], in: store)
             ends[cut.group] = cut.index
             if let until, let partition = cut.group.partition, let own = parts[cut.group]?.last?.content.cut {
                 ends[cut.group] = try logs.lastEntry(of: partition, upTo: own.index, until: until)
             }
         }
         return ends
+    }
+
+    private func join(_ list: [Part], in store: LogStore<D>) throws {
+        for (index, part) in list.enumerated() {
+            let (content, folder) = (part.content, staging(part.backup))
+            if index == 0 {
+                try store.adopt(group: content.cut.group, incarnation: content.incarnation, from: folder)
+            } else if let after = content.after, after.index < content.cut.index {
+                try store.append(
+                    group: content.cut.group,
+                    incarnation: content.incarnation,
+                    from: folder,
+                    entries: (after.index + 1)...content.cut.index
+                )
+            }
+        }
+    }
+
+    /// Returns the erasures as of the last backup, which `until` must not leave out. Nothing without `until`.
+    package func latestErasures(settings: LogSettings) throws -> [(partition: PartitionID, ledger: ErasureLedger)] {
+        let last = try lastHeader().cut
+        guard until != nil, last.featureLevel >= FeatureLevel.edits else { return [] }
+        let store = try LogStore<D>.open(disk: disk, directory: "\(root)/latest", settings: settings, seed: 1).store
+        defer { try? store.close() }
+        let logs = RestoredLogs(store, last)
+        var found: [(partition: PartitionID, ledger: ErasureLedger)] = []
+        for cut in last.groups {
+            guard let partition = cut.group.partition, logs.hasRooms(partition) else { continue }
+            try join(newest[cut.group] ?? parts[cut.group] ?? [], in: store)
+            guard case .rooms(let state) = try logs.state(of: partition, upTo: cut.index) else { continue }
+            if state.erasures.count > 0 { found.append((partition, state.erasures)) }
+        }
+        return found
     }
 }

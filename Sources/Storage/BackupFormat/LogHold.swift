@@ -60,6 +60,21 @@ package struct LogHold: Sendable {
         return grant(group, at: now)
     }
 
+    /// An erasure needs the log below this entry gone, so the next incremental backup may have to copy the group in
+    /// full. Returns false while a backup is making its checkpoints.
+    package mutating func release(_ group: GroupID, below: LogIndex, at now: Timestamp) -> Bool {
+        if let pending, pending.indices[group] != nil, LogHold.age(of: pending, at: now) < LogHold.pause {
+            return false
+        }
+        func released(_ pin: Pin?) -> Pin? {
+            var result = pin
+            if let index = pin?.indices[group], index + 1 < below { result?.indices[group] = nil }
+            return result
+        }
+        (pending, series, single) = (released(pending), released(series), released(single))
+        return true
+    }
+
     /// The group's log is replaced or discarded, so earlier requests no longer apply.
     package mutating func forget(_ group: GroupID) {
         (wanted[group], granted[group], wantedAtCut[group]) = (nil, nil, nil)

@@ -52,6 +52,8 @@ protocol LogBackend: AnyObject, Sendable {
     func abandon(_ prepared: PreparedLog, _ error: StorageError)
     func commitDiscard(_ group: GroupID) throws(StorageError) -> UInt64
     func commitFloor(_ group: GroupID, _ below: LogIndex) throws(StorageError) -> Bool
+    func beginPurge(_ group: GroupID, below: LogIndex) throws(StorageError) -> Bool
+    func finishPurge(_ group: GroupID, below: LogIndex) throws(StorageError) -> Bool
     func removeDropped(_ group: GroupID) throws(StorageError)
     func removeOtherIncarnations(_ group: GroupID, than incarnation: UInt64) throws(StorageError)
 }

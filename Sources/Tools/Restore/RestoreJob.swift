@@ -235,6 +235,7 @@ package struct RestoreJob {
             return try await AdminRooms(configuration)
         } catch {
             Output.error("vencejo: warning: restoring as a client, which loses tags and senders: \(error)")
+            Output.error("vencejo: warning: a client cannot see what was erased since the backup: erase it again")
             var settings = ClientSettings()
             settings.token = token
             return ClientRooms(configuration.gatewayURLs, settings)
@@ -251,7 +252,11 @@ package struct RestoreJob {
     ) async throws -> Bool {
         let began = MonotonicClock.now()
         let target = await connect(configuration)
-        let job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replaces)
+        var job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replaces)
+        if target is AdminRooms {
+            var client = await ErasureClient(configuration)
+            job.erasures = try await client.ledgers()
+        }
         let outcome = try await RoomRestore.run(job, Glob(Array(pattern.utf8)), from: restore)
         if let room = outcome.leftOut {
             Output.error("vencejo: keyed rooms of nodes and of connections, such as \(room), are left out")

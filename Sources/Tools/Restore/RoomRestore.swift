@@ -1,6 +1,7 @@
 import BackupEngine
 import BackupLogs
 import ClusterConfiguration
+import CommandKit
 import EventLoops
 import LogStorage
 import Primitives
@@ -14,7 +15,7 @@ struct RoomRestore: Sendable {
         /// A keyed room that only nodes or connections write to.
         var leftOut: RoomName?
         var messages = RestoreCounts()
-        /// Messages whose own TTL has expired.
+        /// Messages whose own TTL has expired, or that were erased.
         var expired = 0
         var scheduled = RestoreCounts()
         var tableKeys = RestoreCounts()
@@ -38,6 +39,8 @@ struct RoomRestore: Sendable {
         var backup: UInt64
         /// Whether existing rows of keyed rooms are overwritten.
         var replaces: Bool
+        /// What the running cluster has erased.
+        var erasures: [PartitionID: ErasureLedger] = [:]
     }
 
     private static let concurrency = 16
@@ -47,6 +50,7 @@ struct RoomRestore: Sendable {
     private let room: RoomName
     private let state: PartitionState
     private let table: KeyedTable
+    private let erased: ErasedMessages
     private let logs: RestoredLogs<PosixDisk>
     private let began = WallClock.now()
     private var outcome = Outcome()
@@ -61,10 +65,18 @@ struct RoomRestore: Sendable {
             let names = Set(state.roomNames + state.scheduledRooms).filter {
                 pattern.matches(ChannelNames.unmarked($0))
             }
+            let ledger = job.erasures[state.partition]
+            if !names.isEmpty, ledger?.lacksRecords(after: state) == true {
+                Output.error(
+                    "vencejo: warning: \(state.partition) has had more erasures since the backup than it remembers: "
+                        + "erase again what its rooms get back"
+                )
+            }
+            let filter = ErasureFilter(ledger?.records(after: state) ?? [])
             try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for (number, room) in names.enumerated() {
                     if number >= concurrency, let done = try await group.next() { outcome.add(done) }
-                    let one = RoomRestore(job, room, &state, logs)
+                    let one = RoomRestore(job, room, &state, filter, logs)
                     group.addTask {
                         var one = one
                         return try await one.run()
@@ -76,8 +88,17 @@ struct RoomRestore: Sendable {
         return outcome
     }
 
-    private init(_ job: Job, _ room: RoomName, _ state: inout PartitionState, _ logs: RestoredLogs<PosixDisk>) {
-        table = state.table(of: room)
+    private init(
+        _ job: Job,
+        _ room: RoomName,
+        _ state: inout PartitionState,
+        _ filter: ErasureFilter,
+        _ logs: RestoredLogs<PosixDisk>
+    ) {
+        let gone = filter.messages(of: room, in: state)
+        var rows = state.table(of: room)
+        rows.erase(gone)
+        (table, erased) = (rows, gone)
         (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
     }
 
@@ -114,7 +135,7 @@ struct RoomRestore: Sendable {
         var (offset, count) = (UInt64(1), 0)
         while let page = try savedPage(from: &offset, overdue) {
             for var publication in page {
-                if hasExpired || publication.isStale(at: began) {
+                if hasExpired || publication.isStale(at: began) || erased.covers(publication) {
                     outcome.expired += 1
                 } else if let message = job.target.carried(try MessageBody(decoding: publication.body)) {
                     publication.body = message.encoded()[...]
@@ -241,7 +262,7 @@ struct RoomRestore: Sendable {
         var next: SchedulePosition? = SchedulePosition()
         while let position = next {
             let page = state.scheduled(in: room, after: position, limit: SchedulePage.limitMax)
-            saved += page.messages
+            for message in page.messages where !erased.covers(message, at: state.now) { saved.append(message) }
             next = page.next
         }
         var present: Set<[UInt8]> = []

@@ -51,6 +51,7 @@ struct Vencejo: AsyncParsableCommand {
                 name: "Security",
                 subcommands: [
                     TokenCommand.self, ExplainCommand.self, RevokeCommand.self, AuditCommand.self, KeysCommand.self,
+                    EraseCommand.self,
                 ]
             ),
             CommandGroup(

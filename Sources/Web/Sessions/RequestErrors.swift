@@ -61,8 +61,8 @@ extension RequestError {
         case .editsUnsupported:
             ClientError(
                 code: 108,
-                message: "not available: editing needs a cluster at feature level 5 (see vencejo status), and works "
-                    + "neither in Redis mode nor during a takeover from Redis"
+                message: "not available: editing and erasure need a cluster at feature level 5 (see vencejo status), "
+                    + "and work neither in Redis mode nor during a takeover from Redis"
             )
         case .producersUnsupported:
             ClientError(code: 107, message: "producers are not available in Redis mode: use an idempotency key")

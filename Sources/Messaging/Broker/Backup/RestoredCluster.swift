@@ -36,7 +36,12 @@ package struct RestoredCluster: Sendable {
         self.control = control
         self.node = node.id
         self.time = time
-        term = (cut.groups.map(\.term).max() ?? 0) + RecoveryPlan.termsAhead
+        term = RestoredCluster.firstTerm(after: cut)
+    }
+
+    /// Far above the term of any entry in the backup.
+    package static func firstTerm(after cut: ClusterCut) -> Term {
+        (cut.groups.map(\.term).max() ?? 0) + RecoveryPlan.termsAhead
     }
 
     /// Creates a brand-new cluster whose rooms are still in Redis.

@@ -61,6 +61,15 @@ package struct Readiness {
         if !hasReplayed { judgeReplay(context) }
     }
 
+    /// Whether a replica may still have messages that were erased while its node was down. The snapshot that it is
+    /// receiving would tell.
+    private static func mayHaveErasures(_ replica: Replica, _ context: ShardContext) -> Bool {
+        guard let purge = replica.purge, !replica.isFaulty, context.now - context.begunAt < timeout else {
+            return false
+        }
+        return purge.isDue || replica.receiver.isReceiving
+    }
+
     /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.
     private func isLevelRising(_ context: ShardContext) -> Bool {
         let settings = context.settings
@@ -71,7 +80,7 @@ package struct Readiness {
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {
-        let count = context.replicas.all.count { $0.replay.isReplaying }
+        let count = context.replicas.all.count { $0.replay.isReplaying || Readiness.mayHaveErasures($0, context) }
         let isCurrent = hasStarted && count == 0
         // What a follower has missed arrives just after it has learned who leads, so two consecutive checks must pass.
         hasReplayed = isCurrent && (wasCurrent || context.peers.isEmpty)

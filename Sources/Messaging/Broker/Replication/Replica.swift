@@ -28,6 +28,8 @@ final class Replica {
     private(set) var saver: SnapshotSaver!
     private(set) var sender: SnapshotSender!
     private(set) var receiver: SnapshotReceiver!
+    /// Nil unless the group is a partition of rooms.
+    private(set) var purge: LogPurge?
     /// Nil for the control group, and in a cluster without a second region.
     var region: RegionPartition?
     /// The term in which this leader waits for the cluster's time before it serves.
@@ -86,6 +88,7 @@ final class Replica {
         saver = SnapshotSaver(self, lastIndex: snapshotIndex, context)
         sender = SnapshotSender(self, context)
         receiver = SnapshotReceiver(self, context)
+        purge = roomOwner.map { LogPurge($0) }
     }
 
     /// Reads Raft's computed properties in place. `raft.lastIndex` would retain all of the node's buffers first.

@@ -27,6 +27,7 @@ final class RoomOwner: Owner {
     private var failures = RecentFailures()
     private var deletions = RoomDeletions()
     private var sweep = SweepSchedule()
+    private var rewrites = RewriteSchedule()
     private let releasing = PacedTask(.timers)
     private let tableKeeping = PacedTask(.timers)
     private let expiring = PacedTask(.cleanup)
@@ -121,6 +122,7 @@ final class RoomOwner: Owner {
         tables.take()?.end()
         failures = RecentFailures()
         sweep.finish(isWhole: false)
+        rewrites = RewriteSchedule()
         adopting = 0
         configured = nil
         state.forgetReleases()
@@ -547,6 +549,7 @@ final class RoomOwner: Owner {
         if mayDeleteRooms(isPressing: isCrowded) {
             ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
         }
+        guard sweep.end == nil, !rewriteForErasures() else { return }
         let (cleanup, sweepBytes) = (context.settings.cleanup, context.settings.sweepBytes)
         if sweep.begin(&state, at: now, cleanup: cleanup, sweepBytes: sweepBytes, isDiskFull: context.disk == .full) {
             continueSweep(from: 0)
@@ -607,6 +610,20 @@ final class RoomOwner: Owner {
     private func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, state, audience) }
 
     // MARK: Sweeping the log
+
+    /// Returns false if an ordinary sweep may begin.
+    private func rewriteForErasures() -> Bool {
+        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
+        switch rewrites.next(&state, at: now, delay: delay, cleanup: cleanup, isDiskFull: context.disk == .full) {
+        case .idle: return false
+        case .wait: break
+        case .sweep:
+            sweep.force(&state, at: now)
+            continueSweep(from: 0)
+        case .report(let erasure): gather { $0.rewritten(after: erasure) }
+        }
+        return true
+    }
 
     /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
     private func continueSweep(from upTo: LogIndex) {

@@ -36,10 +36,15 @@ struct SweepSchedule {
         guard isWasteful || isUrgent || hasExpired && now - last >= cleanup * UInt64(1 + retained >> 20) else {
             return false
         }
-        last = now
-        began = forgotten
-        end = state.applied
+        force(&state, at: now)
         return true
+    }
+
+    /// Begins a sweep although none is due.
+    mutating func force(_ state: inout PartitionState, at now: Instant) {
+        last = now
+        began = state.forgottenBytes
+        end = state.applied
     }
 
     mutating func finish(isWhole: Bool) {

@@ -113,6 +113,8 @@ package enum StorageRequest: Sendable {
     case installSnapshot(group: GroupID, descriptor: SnapshotDescriptor, state: [UInt8], entries: [Entry])
     /// Entries below `index` are no longer needed. No reply.
     case dropLog(group: GroupID, below: LogIndex)
+    /// Take a step towards removing every trace of the entries below `index`, then call `onPurged`.
+    case purge(group: GroupID, below: LogIndex)
     /// Remove the replica except for its vote, then call `onDiscarded`.
     case discard(group: GroupID)
 }

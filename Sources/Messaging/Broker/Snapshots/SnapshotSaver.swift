@@ -10,7 +10,7 @@ final class SnapshotSaver {
     /// The replica owns this.
     private unowned(unsafe) let replica: Replica
     private let context: ShardContext
-    private var lastIndex: LogIndex
+    private(set) var lastIndex: LogIndex
     private(set) var isSaving = false
     /// The only purpose of the snapshot being saved is to drop part of the log.
     private var isSavedToDrop = false
@@ -103,6 +103,7 @@ final class SnapshotSaver {
         effortSince = 0
         savedKeyBytes = keyBytes ?? 0
         noteLoaded(bytes: incomingBytes)
+        replica.purge?.logWasReplaced()
     }
 
     /// Saves the state machine if enough has changed since the last snapshot.
@@ -110,6 +111,10 @@ final class SnapshotSaver {
         guard !isSaving, let applied = replica.applied else { return }
         // Each snapshot would contain all chunks that have arrived from the primary so far.
         if !context.acceptsWrites, replica.owner?.copy.loadStart != nil { return }
+        if let purge = replica.purge, purge.isDue {
+            purge.proceed()
+            if isSaving { return }
+        }
         let behind = applied - min(applied, lastIndex)
         if behind > 0, context.now - savedAt >= context.settings.cleanup, mayDrop {
             isSavedToDrop = true
@@ -212,7 +217,8 @@ final class SnapshotSaver {
         guard index > lastIndex else { return }
         lastSizes = (bytes, savedKeyBytes)
         lastIndex = index
-        let below = firstNeeded(behind: index)
+        // The floor may have risen since, but a backup can be restored to any moment from the snapshot on.
+        let below = firstNeeded(behind: index, floor: savedFloor)
         invariant(
             below <= index + 1,
             "only entries that a saved snapshot covers are dropped",
@@ -224,10 +230,9 @@ final class SnapshotSaver {
     }
 
     /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer in flight.
-    private func firstNeeded(behind index: LogIndex) -> LogIndex {
+    func firstNeeded(behind index: LogIndex, floor: LogIndex) -> LogIndex {
         let settings = context.settings
-        // The floor may have risen since, but a backup can be restored to any moment from the snapshot on.
-        var below = min(savedFloor, index + 1)
+        var below = min(floor, index + 1)
         // Followers that are a little behind catch up from the log rather than by a snapshot. Those that are active may
         // be further behind. Otherwise a slow follower that has just been filled would need one snapshot after another.
         if replica.keyOwner != nil, !isSavedToDrop { below -= min(below - 1, settings.snapshotEntries / 2) }

@@ -26,7 +26,8 @@ final class AdminRelay: @unchecked Sendable {
     /// How long to wait for the answer. Shorter than the timeout of the client that asks, so that it sees the reason.
     /// Commands that change something may wait for a disk or a majority, and listing rooms measures their rates.
     private static func timeout(_ request: AdminRequest) -> Interval {
-        request.isPost ? .seconds(10) : request.target.hasPrefix("/rooms") ? .seconds(8) : .milliseconds(2500)
+        let isSlow = request.target.hasPrefix("/rooms") || request.target.hasPrefix(AdminDispatcher.erasure)
+        return request.isPost ? .seconds(10) : isSlow ? .seconds(8) : .milliseconds(2500)
     }
 
     /// This node's name.

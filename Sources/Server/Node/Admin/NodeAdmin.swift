@@ -85,6 +85,7 @@ struct NodeAdmin: Sendable {
         if let backup = backplane.backup {
             routes.backup = { await backup.answer($0, $1) }
             routes.rooms = { await backup.rooms.answer($0) }
+            routes.erasure = { await backup.erasure.answer($0, $1) }
         }
         routes.takeover = backplane.takeover
         routes.quotas = { user in

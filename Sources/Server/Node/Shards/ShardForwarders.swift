@@ -60,6 +60,7 @@ final class ShardForwarders {
                     metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"]
                 )
             }
+            forwarder.erasedMessages = { broker.erased(in: $0) }
             forwarders.append((forwarder, watch, subject, LogThrottle()))
         }
         let hasRooms = broker.settings.hub.map.hasRooms(on: broker.settings.shard)

@@ -346,6 +346,10 @@ final class ShardRuntime: @unchecked Sendable {
             }
         case .dropLog(let group, let below):
             node.storage.heldLog.drop(group, below: below)
+        case .purge(let group, let below):
+            node.storage.heldLog.purge(group, below: below) { [self] isComplete in
+                post(.call { $0.broker.onPurged(group: group, isComplete: isComplete) })
+            }
         case .discard(let group):
             node.storage.heldLog.forget(group)
             writer.discardGroup(group: group) { [self] result in

@@ -18,7 +18,8 @@ struct FoldedRoom: Sendable {
         let offset: UInt64
         let timestamp: Timestamp
         var version: UInt64
-        /// An encoded `MessageBody`, whose payload is at its end and so can grow in place. Empty after a removal.
+        /// An encoded `MessageBody`, whose payload is at its end and so can grow in place. Empty after a removal,
+        /// and a tombstone after an erasure.
         var body: [UInt8]
     }
 
@@ -77,6 +78,7 @@ struct FoldedRoom: Sendable {
         let found = rows[index]
         let published = Publication(offset: offset, timestamp: found.timestamp, body: found.body[...])
         guard found.version > gone, !published.isStale(at: now) else { return .changeRefused(.expired) }
+        if MessageBody.isTombstone(published.body) { return .changeRefused(.erased) }
         guard let message = try? MessageBody(decoding: published.body) else { return .changeRefused(.removed) }
         let user: ArraySlice<UInt8> = piece.sender?.user ?? []
         guard isFromBackend || !user.isEmpty && user == message.sender?.user else { return .changeRefused(.notOwn) }
@@ -92,6 +94,9 @@ struct FoldedRoom: Sendable {
         }
         return size > maxBytes ? .changeRefused(.tooLarge, number: UInt64(maxBytes)) : nil
     }
+
+    /// Whether an offset that the room has had is known to be that of a change.
+    func isChange(at offset: UInt64) -> Bool { offset > floor && row(of: offset) == nil }
 
     /// What an append joins: bytes, or a JSON string without its quotes. Nil for other JSON.
     private static func content(of message: MessageBody) -> ArraySlice<UInt8>? {
@@ -142,6 +147,14 @@ struct FoldedRoom: Sendable {
         }
     }
 
+    mutating func erase(_ offsets: [UInt64]) {
+        for offset in offsets {
+            guard let index = row(of: offset) else { continue }
+            bodyBytes += 1 - rows[index].body.count
+            rows[index].body = [MessageBody.tombstoneFlags]
+        }
+    }
+
     /// Applies retention. The limit on bytes spares the last message.
     mutating func trim(to policy: NamespacePolicy, horizon: Timestamp) {
         let (count, bytes) = (policy.retentionCount, policy.retentionBytes)
@@ -186,8 +199,9 @@ struct FoldedRoom: Sendable {
     }
 
     private static func body(of row: Row) -> [UInt8] {
-        guard row.version != row.offset else { return row.body }
-        let kept = try? MessageBody(decoding: row.body[...])
+        let content: ArraySlice<UInt8> = MessageBody.isTombstone(row.body[...]) ? [] : row.body[...]
+        guard row.version != row.offset || content.isEmpty else { return row.body }
+        let kept = try? MessageBody(decoding: content)
         var change = MessageChange(kept == nil ? .remove : .folded, of: row.offset)
         change.foldedVersion = row.version
         var message = kept ?? MessageBody(payload: ArraySlice("null".utf8))

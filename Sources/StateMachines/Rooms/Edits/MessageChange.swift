@@ -83,6 +83,9 @@ package enum ChangeRefusal: UInt8, Sendable {
     case tooLarge
     /// Readers would take the message for a change.
     case imitation
+    case erased
+    /// The partition's pending erasures fill its `ErasureLedger`.
+    case tooManyErasures
 }
 
 extension PublishCommand {

@@ -130,6 +130,12 @@ struct KeyedRoomTables: Sendable {
         return count
     }
 
+    /// See `KeyedTable.erase`.
+    mutating func erase(_ erased: ErasedMessages, in slot: Int) {
+        guard table(in: slot) != nil else { return }
+        change(slot) { $0.erase(erased) }
+    }
+
     /// See `KeyedTable.expired`. Nil if the room has no table.
     mutating func expired(in slot: Int, at time: Timestamp, limit: Int) -> KeyedTable.Expired? {
         flush()

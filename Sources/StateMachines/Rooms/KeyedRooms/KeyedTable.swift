@@ -209,6 +209,25 @@ package struct KeyedTable: Sendable {
         for block in blocks.indices { blocks[block].due = 0 }
     }
 
+    /// Leaves only the keys of these rows, and expires them. Subscribers then get a removal for each.
+    package mutating func erase(_ erased: ErasedMessages) {
+        for blank in blanks(for: erased) {
+            apply(blank, timeToLive: 1)
+            if blank.offset <= cleared.upTo { cleared.count += 1 }
+        }
+    }
+
+    private func blanks(for erased: ErasedMessages) -> [Publication] {
+        var found: [Publication] = []
+        walk(from: []) { block, row in
+            guard erased.covers(publication(row, in: block)) else { return true }
+            let body = MessageBody(payload: [], key: Array(blocks[block].bytes[row.key]))
+            found.append(Publication(offset: row.offset, timestamp: 0, body: body.encoded()[...]))
+            return true
+        }
+        return found
+    }
+
     typealias Expired = (rows: [(key: [UInt8], offset: UInt64)], due: Timestamp)
 
     /// Returns up to `limit` rows that have expired, and when to check again. They stay until their removals are

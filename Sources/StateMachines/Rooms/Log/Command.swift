@@ -146,6 +146,8 @@ package struct RoomEntryWriter {
         // Since feature level 4.
         case detailedCursors = 11
         case expire = 12
+        // Since feature level 5.
+        case rewritten = 13
     }
 
     package init(timestamp: Timestamp, capacity: Int = 512) {
@@ -241,6 +243,13 @@ package struct RoomEntryWriter {
         writer.writeVarint(clock)
         writer.writeVarint(UInt64(rooms.count))
         for room in rooms { room.encode(into: &writer) }
+    }
+
+    /// Says that every retained message has been moved or written since the erasure with this number.
+    package mutating func rewritten(after erasure: UInt64) {
+        count += 1
+        writer.write(Tag.rewritten.rawValue)
+        writer.writeVarint(erasure)
     }
 
     /// Publishes a scheduled message, unless it has left the schedule by the time this is applied.

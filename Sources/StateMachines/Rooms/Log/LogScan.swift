@@ -44,6 +44,9 @@ package struct LogScan: Sendable {
     private let rejected: Deque<PartitionState.Rejected>
     private let clocks: [LogIndex: Timestamp]
     let copy: CopyState
+    /// The room's erased messages, and the partition's number of erasures, when the scan began.
+    private let erased: ErasedMessages?
+    private let erasureCount: UInt64
     private var bytes = 0
     private var clock: Timestamp
     package private(set) var publications: [Publication] = []
@@ -104,6 +107,8 @@ package struct LogScan: Sendable {
         self.maxBytes = maxBytes
         self.legs = legs
         copy = state.copy
+        erased = state.erased(in: room.name)
+        erasureCount = state.erasures.count
         leg = first
         index = first.index
         nextOffset = first.offset
@@ -186,6 +191,16 @@ package struct LogScan: Sendable {
         publications.count >= limit || nextOffset >= end || (bytes > 0 && bytes >= maxBytes)
     }
 
+    /// Hides what has been erased since the scan began. Returns false if the state no longer knows what that was.
+    package mutating func hideLaterErasures(of state: PartitionState) -> Bool {
+        guard state.erasures.count != erasureCount else { return true }
+        guard state.erasures.rewritten <= erasureCount else { return false }
+        let later = state.erased(in: room)
+        publications = publications.map { $0.shown(hiding: later) }
+        expired = expired.map { $0.shown(hiding: later) }
+        return true
+    }
+
     /// Reads the entry at `index`.
     package mutating func consume(_ entry: Entry) throws(DecodeError) {
         guard entry.index == index else { throw .malformed("entry index in a log scan") }
@@ -249,9 +264,9 @@ package struct LogScan: Sendable {
     private mutating func take(_ found: Publication) {
         nextOffset = found.offset + 1
         guard found.offset >= from else { return }
-        var publication = found
+        var publication = found.shown(hiding: erased)
         // A slice would keep the whole entry in memory.
-        publication.body = Array(found.body)[...]
+        publication.body = Array(publication.body)[...]
         if publication.timestamp >= horizon {
             publications.append(publication)
             bytes += publication.body.count

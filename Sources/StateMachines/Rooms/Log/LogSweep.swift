@@ -6,7 +6,7 @@ import Primitives
 /// other traffic of that month on disk.
 ///
 /// A sweep starts at the beginning of the log. It therefore sees all retained messages of every room in order, and
-/// finds their offsets by counting, as `LogScan` does for one room.
+/// finds their offsets by counting, as `LogScan` does for one room. Erased messages are moved as tombstones.
 package struct LogSweep: Sendable {
     private struct Count {
         var epoch: UInt64
@@ -96,7 +96,7 @@ package struct LogSweep: Sendable {
             count = Count(epoch: room.epoch, offset: anchor.offset, bytesBefore: anchor.bytesBefore)
         }
         let publication = Publication(offset: count.offset, timestamp: clock, body: command.body)
-        keep(publication, bytesBefore: count.bytesBefore, in: room)
+        keep(publication, bytesBefore: count.bytesBefore, in: room, state.erased(in: room.name))
         count.offset += 1
         count.bytesBefore += UInt64(command.body.count)
         counts[room.name] = count
@@ -119,14 +119,22 @@ package struct LogSweep: Sendable {
         // An imported run does not know how many bytes came before it.
         let beforeAnchor = run.publications.prefix { $0.offset < anchor.offset }.reduce(0) { $0 + $1.body.count }
         var bytesBefore = anchor.bytesBefore - UInt64(beforeAnchor)
+        let erased = state.erased(in: name)
         for publication in run.publications {
-            keep(publication, bytesBefore: bytesBefore, in: room)
+            keep(publication, bytesBefore: bytesBefore, in: room, erased)
             bytesBefore += UInt64(publication.body.count)
         }
     }
 
-    private mutating func keep(_ publication: Publication, bytesBefore: UInt64, in room: PartitionState.Room) {
-        guard publication.offset >= room.first else { return }
+    private mutating func keep(
+        _ original: Publication,
+        bytesBefore: UInt64,
+        in room: PartitionState.Room,
+        _ erased: ErasedMessages?
+    ) {
+        guard original.offset >= room.first else { return }
+        var publication = original
+        if erased?.covers(original) == true { publication.body = MessageBody.tombstone(for: original.body) }
         if publication.timestamp < room.horizon(at: time), !room.isHeld {
             // If a cursor's hold ends during the sweep, keep collecting. Otherwise there would be a hole after the
             // messages that were already collected for it.

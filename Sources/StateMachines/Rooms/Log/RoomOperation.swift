@@ -15,6 +15,9 @@ package enum RoomOperation: Equatable, Sendable {
     case clearTable(RoomName)
     /// The outcome is `stream`, unless a limit is reached. Since feature level 4.
     case stream(RoomName, StreamCommand)
+    /// Erases messages, unless the room lacks the epoch, of which 0 accepts any. The outcome is `removed`, or
+    /// `changeRefused`. Since feature level 5.
+    case erase(RoomName, ErasureScope, epoch: UInt64)
 
     /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
     private enum Tag: UInt8 {
@@ -23,12 +26,13 @@ package enum RoomOperation: Equatable, Sendable {
         case clear = 0x83
         case clearTable = 0x84
         case stream = 0x85
+        case erase = 0x86
     }
 
     package var room: RoomName {
         switch self {
         case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room),
-            .stream(let room, _):
+            .stream(let room, _), .erase(let room, _, _):
             room
         }
     }
@@ -45,7 +49,7 @@ package enum RoomOperation: Equatable, Sendable {
                 return change.terms != nil && MessageBody.isRemoval(change.body)
             }
             switch try? RoomOperation(decoding: raw) {
-            case .cancel, .clear, .clearTable: return true
+            case .cancel, .clear, .clearTable, .erase: return true
             case .stream(_, let command): return command.action == .delete
             default: return false
             }
@@ -72,6 +76,10 @@ package enum RoomOperation: Equatable, Sendable {
         case .stream(_, let command):
             begin(.stream)
             command.encode(into: &writer)
+        case .erase(_, let scope, let epoch):
+            begin(.erase)
+            writer.writeVarint(epoch)
+            scope.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -90,6 +98,9 @@ package enum RoomOperation: Equatable, Sendable {
         case .clear: self = .clear(room)
         case .clearTable: self = .clearTable(room)
         case .stream: self = .stream(room, try StreamCommand(from: &reader))
+        case .erase:
+            let epoch = try reader.readVarint()
+            self = .erase(room, try ErasureScope(from: &reader), epoch: epoch)
         case nil: throw .unknown(field: "room operation", value: UInt64(tag))
         }
         try reader.expectEnd()

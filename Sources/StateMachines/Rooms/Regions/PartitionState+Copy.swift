@@ -34,6 +34,8 @@ extension PartitionState {
         }
         copy.inheritSeeds(of: state.copy)
         (state.copy, state.applied, state.roomVisits) = (copy, applied, roomVisits)
+        let localFloor = state.logFloor
+        state.erasures.relocate(to: end, floor: localFloor)
         self = state
     }
 

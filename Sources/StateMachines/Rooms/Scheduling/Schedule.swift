@@ -66,6 +66,13 @@ package struct Schedule: Sendable {
 
     func bytes(of room: RoomName) -> Int { slots[room]?.values.reduce(0) { $0 + (rows[$1]?.weight ?? 0) } ?? 0 }
 
+    /// Looks at all messages.
+    func ids(where isChosen: (Row) -> Bool) -> [(room: RoomName, id: [UInt8])] {
+        var found: [(room: RoomName, id: [UInt8])] = []
+        for case let row? in rows where isChosen(row) { found.append((row.room, row.message.id)) }
+        return found
+    }
+
     func serial(of id: [UInt8], in room: RoomName) -> UInt64? { slots[room]?[id].flatMap { rows[$0]?.serial } }
 
     /// Returns the message if it was there.

@@ -119,7 +119,9 @@ extension PartitionState {
             return false
         }
         assert(rooms[slot].anchors.isEmpty, "a deleted room needs no part of the log")
-        roomIndex[rooms[slot].name] = nil
+        let name = rooms[slot].name
+        roomIndex[name] = nil
+        erasures.roomWasDeleted(name)
         countRooms(of: rooms[slot].creator, by: -1)
         expiries.remove(slot)
         logStarts.remove(slot)

@@ -26,7 +26,7 @@ extension PartitionState {
         ordinal += UInt32(command.messages.count)
     }
 
-    private mutating func decide(_ operation: RoomOperation) -> PublishOutcome {
+    mutating func decide(_ operation: RoomOperation) -> PublishOutcome {
         switch operation {
         case .schedule(let room, let message, let delay): return decide(message, in: room, delay: delay)
         case .cancel(let room, let id):
@@ -36,6 +36,7 @@ extension PartitionState {
             return .removed(1)
         case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
         case .clear(let room): return .removed(roomIndex[room].map { clearMessages(of: $0) } ?? 0)
+        case .erase(let room, let scope, let epoch): return erase(scope, in: room, epoch: epoch)
         case .stream: preconditionFailure("`StreamWrite` decides these")
         }
     }

@@ -17,6 +17,7 @@ extension PartitionState {
     /// - 6 adds the state of durable streams.
     /// - 7 adds how far the streams of key partitions have got.
     /// - 8 adds the folded messages of editable rooms.
+    /// - 9 adds the erasures.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -123,7 +124,9 @@ extension PartitionState {
                 schedule.encode(into: &writer, withUsers: hasIdentity)
             }
         case .tableKeys: if !tables.isEmpty || !isLast { encodeTables(into: &writer) }
-        case .messages: if mayHaveChanges { encodeFolds(into: &writer) }
+        case .messages:
+            if mayHaveChanges { encodeFolds(into: &writer) }
+            if format >= PartitionState.erasureFormat { erasures.encode(into: &writer) }
         case .rooms, .cursors, .keys, .functions, .users, .revocations: break
         }
     }
@@ -239,6 +242,7 @@ extension PartitionState {
             retainedBytes += room.retainedBytes
         }
         if mayHaveChanges { try restoreFolds(from: &reader) }
+        if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
         relays = try RelayStreams(from: &reader)
         if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {

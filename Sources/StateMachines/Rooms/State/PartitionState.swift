@@ -33,7 +33,9 @@ package struct PartitionState: Sendable {
     static let forwardFormat: UInt8 = 7
     /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
     static let editFormat: UInt8 = 8
-    package static let newestFormat = editFormat
+    /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
+    static let erasureFormat: UInt8 = 9
+    package static let newestFormat = erasureFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -72,6 +74,7 @@ package struct PartitionState: Sendable {
     var receipts = ScheduleReceipts()
     var tables = KeyedRoomTables()
     var folds = FoldedRooms()
+    package internal(set) var erasures = ErasureLedger()
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -304,6 +307,9 @@ package struct PartitionState: Sendable {
                 }
                 dropBelowFloor()
                 effects.append(.moved(upTo: upTo))
+            case .rewritten:
+                let (number, floor) = (try reader.readVarint(), logFloor)
+                erasures.noteRewritten(number, at: index, floor: floor)
             case nil:
                 throw .unknown(field: "command", value: UInt64(tag))
             }

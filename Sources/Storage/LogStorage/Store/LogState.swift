@@ -34,6 +34,10 @@ struct LogState: Sendable {
     var holdsDropped = false
     /// Set by `clean`: there may be segments that begin below their group's floor.
     var mayCut = false
+    /// No write-ahead file has bytes that were written to one with a lower sequence number than this.
+    var cleanFrom: UInt64 = 0
+    /// The newest purge of each group.
+    var purges: [GroupID: Purge] = [:]
     /// A segment was written since the last search for segments to merge.
     var mayMerge = false
     var poison: DiskError?

@@ -180,6 +180,7 @@ extension LogStore {
             StoredItem(group: group, incarnation: incarnation, hardState: kept, change: .discarded),
             slot: slot
         )
+        shared.withLock { $0.holdsDropped = true }
         return incarnation
     }
 

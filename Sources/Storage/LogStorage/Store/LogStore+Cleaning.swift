@@ -27,7 +27,7 @@ extension LogStore {
 
 extension LogState {
     /// Finds a first segment that begins below its group's floor and should be rewritten without that part. A large
-    /// segment that is mostly needed is left alone until the floor has risen further.
+    /// segment that is mostly needed is left alone until the floor has risen further, or a purge needs it.
     mutating func cutRun(_ settings: LogSettings) -> MergeRun? {
         for slot in groups.indices {
             let log = groups[slot]
@@ -35,7 +35,8 @@ extension LogState {
                 continue
             }
             let isMostlyDropped = log.floor - head.first > head.end - log.floor
-            guard isMostlyDropped || head.fileBytes <= settings.cutLimit else { continue }
+            let isPurged = head.first < purges[log.group]?.below ?? 0
+            guard isMostlyDropped || isPurged || head.fileBytes <= settings.cutLimit else { continue }
             log.checkSnapshotCovers(below: log.floor)
             return MergeRun(
                 slot: slot,

@@ -139,6 +139,7 @@ extension LogStore {
         }
         shared.withLock { state in
             if state.sealed.first?.sequence == file.sequence { state.sealed.removeFirst() }
+            if file.mustErase, state.sealed.first?.mustErase != true { state.cleanFrom = file.sequence + 1 }
         }
     }
 

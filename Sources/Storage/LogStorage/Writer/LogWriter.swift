@@ -264,6 +264,7 @@ package final class LogWriter: Sendable {
         request(completion) { (store) throws(StorageError) in
             let incarnation = try self.onWriter { (store) throws(StorageError) in try store.commitDiscard(group) }
             try store.removeOtherIncarnations(group, than: incarnation)
+            self.scheduleCleaning()
         }
     }
 
@@ -274,6 +275,16 @@ package final class LogWriter: Sendable {
             if isDue { try store.removeDropped(group) }
             if store.holdsDropped { self.scheduleCleaning() }
             return store.retained(group: group).firstIndex
+        }
+    }
+
+    /// See `LogStore.purge`.
+    package func purge(group: GroupID, below: LogIndex, completion: @escaping Completion<Bool>) {
+        request(completion) { (store) throws(StorageError) in
+            let isDue = try self.onWriter { (store) throws(StorageError) in try store.beginPurge(group, below: below) }
+            if isDue { try store.removeDropped(group) }
+            self.wakeMaintenance()
+            return try store.finishPurge(group, below: below)
         }
     }
 

@@ -87,6 +87,7 @@ package enum ServerResult: Sendable {
     case report(SessionReport, published: UInt64?)
     case table(ServerMethod, TableResult)
     case webhookRetry
+    case erased
 
     /// The name of the result among the replies of a batch.
     private var name: StaticString {
@@ -95,6 +96,7 @@ package enum ServerResult: Sendable {
         case .changed(.edit, _, _, _): "message_edit"
         case .changed(.append, _, _, _): "message_append"
         case .changed(.remove, _, _, _): "message_remove"
+        case .erased: "message_erase"
         case .broadcast: "broadcast"
         case .batch, .pipeline: "batch"
         case .changes: "map_read_stream"
@@ -171,7 +173,7 @@ package enum ServerResult: Sendable {
             if let published { fields.number("published", 0, published, &out) }
             report.write(as: .report, &fields, &out)
         case .table(_, let result): result.write(&fields, &out)
-        case .webhookRetry: break
+        case .webhookRetry, .erased: break
         }
     }
 }

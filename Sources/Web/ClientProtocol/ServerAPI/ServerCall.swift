@@ -29,6 +29,7 @@ package enum ServerMethod: String, CaseIterable, Sendable {
     case messageEdit = "message_edit"
     case messageAppend = "message_append"
     case messageRemove = "message_remove"
+    case messageErase = "message_erase"
 
     var needsFields: Bool { self != .info && self != .channels && self != .connections }
 }
@@ -51,6 +52,7 @@ package enum ServerCall: Equatable, Sendable {
     case presence(channel: ArraySlice<UInt8>, PageRequest)
     case presenceStats(channel: ArraySlice<UInt8>)
     case historyRemove(channel: ArraySlice<UInt8>)
+    case erase(channel: ArraySlice<UInt8>, offset: UInt64, epoch: EpochField)
     /// Lists the room's scheduled messages.
     case scheduled(channel: ArraySlice<UInt8>, after: ScheduleCursor, limit: Int)
     case unschedule(channel: ArraySlice<UInt8>, id: ArraySlice<UInt8>)
@@ -80,6 +82,7 @@ package enum ServerCall: Equatable, Sendable {
         case .table(let call): call.method == .mapReadState ? 1 : 0
         case .batch(let calls, _), .pipeline(let calls): calls.reduce(0) { $0 + $1.listCount }
         case .publish, .broadcast, .invalid, .presenceStats, .historyRemove, .unschedule, .report, .webhookRetry: 0
+        case .erase: 0
         }
     }
 }
@@ -98,6 +101,7 @@ extension ServerAPI {
         case .messageEdit: return .publish(try PublishRequest.readChange(.edit, body, limits))
         case .messageAppend: return .publish(try PublishRequest.readChange(.append, body, limits))
         case .messageRemove: return .publish(try PublishRequest.readChange(.remove, body, limits))
+        case .messageErase: return try decodeErase(body, limits)
         case .history: return .history(try decodeHistory(body, limits))
         case .mapReadStream:
             let position = [("since_offset", "a whole number"), ("since_epoch", "a string")]
@@ -150,6 +154,24 @@ extension ServerAPI {
             (_, reader) throws(JSONError) in data = try reader.raw()
         }
         return (channel, data.elementsEqual("null".utf8) ? [] : data)
+    }
+
+    private static func decodeErase(
+        _ body: ArraySlice<UInt8>,
+        _ limits: ClientProtocolLimits
+    ) throws(BodyRefusal) -> ServerCall {
+        var position = StreamPosition()
+        let fields = [("offset", "a whole number"), ("epoch", "a string")]
+        let channel = try readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
+            switch name {
+            case "offset": position.offset = try reader.number()
+            default: position.epoch = try reader.epoch()
+            }
+        }
+        guard position.offset > 0 else {
+            throw BodyRefusal(isJSON: true, message: "offset is missing: where the message was published")
+        }
+        return .erase(channel: channel, offset: position.offset, epoch: position.epoch)
     }
 
     static func decodeHistory(

@@ -43,6 +43,7 @@ struct AccessRequest {
     var isFromSession = false
     /// Nil unless a publish changes an earlier message.
     var change: ChangeTarget.Kind?
+    var isErasure = false
     var progress = RoomGate.Progress()
 
     init(_ identity: Identity, _ operation: Operation, in room: RoomName) {

@@ -238,7 +238,7 @@ final class RoomGate {
         case .describeMember: lines = 0
         case .listScheduled: name = "scheduled"
         case .unschedule: name = "unschedule"
-        case .manage: name = "remove"
+        case .manage: name = request.isErasure ? "message_erase" : "remove"
         }
         for _ in 0..<lines {
             policy.audit(request.operation.action, request.room, by: request.identity, operation: name)

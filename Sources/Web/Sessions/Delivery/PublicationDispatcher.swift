@@ -206,7 +206,7 @@ final class PublicationDispatcher {
         if let tracer, !encoded.isSkipped { encoded.traceNumber = tracer.number(publication, in: record) }
         if record.hasDeltas, !encoded.isSkipped {
             let key = deltas.key(in: room, offset: encoded.isStored ? publication.offset : nil)
-            encoded.deltaFrames = DeltaFrames(encoded, key: key)
+            encoded.deltaFrames = DeltaFrames(encoded, key: encoded.isStored && publication.mayBeMarker ? .marker : key)
         }
         return encoded
     }

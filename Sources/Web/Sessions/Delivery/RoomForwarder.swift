@@ -76,6 +76,8 @@ package final class RoomForwarder {
         var nextRenewal = Instant.zero
         /// Its turn is over. Further messages are read again in its next turn.
         var isLeaving = false
+        /// What has been replaced among its queued messages.
+        var erased: ErasedMessages?
 
         init(_ name: RoomName, _ result: Hubs.SubscribeResult, at now: Instant) {
             self.name = name
@@ -115,6 +117,8 @@ package final class RoomForwarder {
     package static func deadLetterRoom(of name: String) -> RoomName { RoomName(deadLetterPrefix + name) }
 
     package let settings: Settings
+    /// Returns what has recently been erased in a room that this shard owns.
+    package var erasedMessages: (RoomName) -> ErasedMessages? = { _ in nil }
     private let edge: ClientEdge
     private let receiver: any EventReceiver
     private let progress: Progress
@@ -131,7 +135,7 @@ package final class RoomForwarder {
     /// The rooms that are active or waiting.
     private var awake: Set<RoomName> = []
     /// The messages that are not acknowledged. Those that are not to be sent have no event.
-    private var open: Deque<(source: Source, offset: UInt64, event: ForwardedEvent?)> = []
+    private var open: Deque<(source: Source, publication: Publication, event: ForwardedEvent?)> = []
     private var plan: RetryPlan
     /// The receiver has asked for no requests before this.
     private var pausedUntil = Instant.zero
@@ -178,6 +182,7 @@ package final class RoomForwarder {
         self.isOwner = isOwner
         if session == nil, isOwner || !waiting.isEmpty, nextStart <= edge.now { start() }
         guard let session else { return }
+        hideErased()
         if settings.room == nil { rotateRooms(in: session) }
         for source in sortedSources(where: { $0.nextRenewal <= edge.now }) { storeCursor(of: source, .zero) }
         advance()
@@ -331,23 +336,43 @@ package final class RoomForwarder {
         guard let source = sources[room], !source.isLeaving, let last = publications.last else { return }
         (source.taken, source.lastMessage) = (last.offset, edge.now)
         source.queued += publications.count
+        source.erased = nil
         for publication in publications {
             let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
             let isWanted = isWanted(outgoing) && settings.filter(outgoing.data)
             guard isWanted, !publication.isStale(at: edge.wall) else {
                 if isWanted { miss(1, of: source, "they had expired") }
-                open.append((source, publication.offset, nil))
+                open.append((source, publication, nil))
                 continue
             }
-            let event = ForwardedEvent(
-                room: source.name,
-                id: Array(outgoing.id),
-                offset: publication.offset,
-                timestamp: publication.timestamp,
-                json: outgoing.json(in: source.name.bytes, missed: source.missed)
-            )
-            open.append((source, publication.offset, event))
+            open.append((source, publication, makeEvent(outgoing, in: source.name, missed: source.missed)))
             source.missed = 0
+        }
+    }
+
+    private func makeEvent(_ message: OutgoingPublication, in room: RoomName, missed: UInt64) -> ForwardedEvent {
+        let json = message.json(in: room.bytes, missed: missed)
+        return ForwardedEvent(
+            room: room,
+            id: Array(message.id),
+            offset: message.offset,
+            timestamp: message.time,
+            json: json
+        )
+    }
+
+    /// Replaces the queued messages that have been erased with their markers.
+    private func hideErased() {
+        for source in sources.values where source.queued > 0 {
+            guard let erased = erasedMessages(source.name), erased != source.erased else { continue }
+            source.erased = erased
+            for row in open.indices where open[row].source === source && erased.covers(open[row].publication) {
+                let marker = open[row].publication.marker
+                open[row].publication = marker
+                guard open[row].event != nil else { continue }
+                let outgoing = edge.dispatcher.outgoing(marker, epoch: source.epoch)
+                open[row].event = makeEvent(outgoing, in: source.name, missed: 0)
+            }
         }
     }
 
@@ -403,6 +428,7 @@ package final class RoomForwarder {
     }
 
     private func sendOpen(in session: SessionID) {
+        hideErased()
         var events: [ForwardedEvent] = []
         var bytes = 0
         for case (_, _, let event?) in open {
@@ -414,7 +440,7 @@ package final class RoomForwarder {
             guard let failure else { return settle(events: events.count) }
             let givesUp = plan.fail(failure.kind, count: events.count, at: edge.now)
             storeCursor(of: open[0].source, FailedAttempts(plan.failures, at: events[0].offset))
-            if givesUp { writeDeadLetter(events[0], because: failure.reason, in: session) }
+            if givesUp { writeDeadLetter(open[0].event ?? events[0], because: failure.reason, in: session) }
         }
     }
 
@@ -445,7 +471,7 @@ package final class RoomForwarder {
             first.source.queued -= 1
             if first.event != nil { left -= 1 }
             let continues = open.first.map { $0.source === first.source && (left > 0 || $0.event == nil) } ?? false
-            if !continues { acknowledge(first.source, upTo: first.offset) }
+            if !continues { acknowledge(first.source, upTo: first.publication.offset) }
         }
     }
 

@@ -9,6 +9,9 @@ struct DeltaKey: Hashable {
     /// The offset of a stored message. The others are counted.
     let number: UInt64
 
+    /// For a marker, whose offset may stand for the message that was erased. No delta leads from or to it.
+    static let marker = DeltaKey(series: 0, isStored: true, number: 0)
+
     var previous: DeltaKey { DeltaKey(series: series, isStored: isStored, number: number &- 1) }
 }
 

@@ -15,16 +15,22 @@ extension PublishRequest {
             body.change = MessageChange(.remove, of: target.offset)
             (body.payload, body.isJSON) = (ArraySlice("null".utf8), true)
         }
-        var terms = ChangeTerms(version: target.version)
-        switch target.epoch {
-        case .none: break
-        // No room has the epoch 0, which would accept any.
-        case .epoch(0), .foreign: terms.epoch = .max
-        case .epoch(let epoch): terms.epoch = epoch
-        }
+        let terms = ChangeTerms(epoch: target.epoch.expected, version: target.version)
         var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
         command.idempotencyKey = idempotencyKey
         return command
+    }
+}
+
+extension EpochField {
+    /// The epoch that a command demands of its room.
+    var expected: UInt64 {
+        switch self {
+        case .none: 0
+        // No room has the epoch 0, which would accept any.
+        case .epoch(0), .foreign: UInt64.max
+        case .epoch(let epoch): epoch
+        }
     }
 }
 
@@ -57,6 +63,10 @@ extension ChangeRefusal {
             return error(107, "message expired: it is no longer retained, or is older than the setting editable")
         case .notAMessage: return error(107, "not a message: this is the offset of a change; use that of its message")
         case .removed: return error(107, "message removed: it cannot be changed any more")
+        case .erased: return error(107, "message erased: it cannot be changed any more")
+        case .tooManyErasures:
+            let message = "too many erasures: the room's partition has yet to remove the earlier ones from its log"
+            return ClientError(code: 111, message: message, isTemporary: true)
         case .wrongVersion: return error(107, "version conflict: the message has version \(number)")
         case .notAppendable:
             return error(107, "cannot append: add a string in data to a JSON string, or b64data to a binary message")

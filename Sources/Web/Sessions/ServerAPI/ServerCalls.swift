@@ -160,6 +160,7 @@ struct ServerCalls {
             return .success(.schedule(id: Array(request.schedule?.id ?? []), due: due))
         case .published(.success(.removed(let count))):
             if case .unschedule = step { return .success(.unschedule(wasWaiting: count > 0)) }
+            if case .erase = step { return .success(.erased) }
             return .success(.historyRemove(removed: count))
         case .channels(.success(let reply)):
             guard case .scheduled(let page) = reply else { return .failure(Failure(.internalError)) }
@@ -216,6 +217,9 @@ struct ServerCalls {
         case .historyRemove(let channel):
             let pass = try manage(RoomName(channel), by: identity)
             edge.rooms.perform(token, pass) { .clear($0) }
+        case .erase(let channel, let offset, let epoch):
+            let pass = try manage(RoomName(channel), by: identity, isErasure: true)
+            edge.rooms.perform(token, pass) { .erase($0, .messages([offset]), epoch: epoch.expected) }
         case .scheduled(let channel, let cursor, let limit):
             let pass = try admit(AccessRequest(identity, .listScheduled, in: RoomName(channel)))
             let place = SchedulePosition(due: cursor.due, serial: cursor.serial)
@@ -250,9 +254,13 @@ struct ServerCalls {
         }
     }
 
-    private mutating func manage(_ room: RoomName, by identity: Identity) throws(Failure) -> RoomPass {
+    private mutating func manage(_ room: RoomName, by identity: Identity, isErasure: Bool = false) throws(Failure)
+        -> RoomPass
+    {
         guard identity.isBackend else { throw refuseWithoutKey(identity) }
-        return try admit(AccessRequest(identity, .manage, in: room))
+        var request = AccessRequest(identity, .manage, in: room)
+        request.isErasure = isErasure
+        return try admit(request)
     }
 
     /// Without an API key, any request from loopback is accepted, including those that a local load balancer forwards.
@@ -377,7 +385,7 @@ extension ServerCall {
         case .history(let request): return key.covers(RoomName(request.channel))
         case .table(let call): return key.covers(RoomName(call.channel))
         case .presence(let room, _), .presenceStats(let room), .historyRemove(let room), .scheduled(let room, _, _),
-            .unschedule(let room, _):
+            .unschedule(let room, _), .erase(let room, _, _):
             return key.covers(RoomName(room))
         case .sessions(let call):
             switch call.action {

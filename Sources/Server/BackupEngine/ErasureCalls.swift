@@ -1,0 +1,184 @@
+import Admin
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Hubs
+import LogStorage
+import Primitives
+import Rooms
+
+/// What a node does for `vencejo erase`. All requests but the first go to the owner of `partition`.
+///
+/// | Request | Answer |
+/// |---|---|
+/// | `GET /erasure/status` | `ErasureStatus` |
+/// | `POST /erasure/erase?partition=&SUBJECT[&epoch=]` | `ErasureAnswer` |
+/// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
+/// | `GET /erasure/search?partition=&SUBJECT[&epochs=][&after=]` | A page of dead letters, and of a user's messages |
+/// | `GET /erasure/ledger?partition=` | The partition's erasures |
+///
+/// A subject is `room=&offsets=1,2`, `room=&all` or `user=`. `room_hex` names a room that is not UTF-8.
+package struct ErasureCalls: Sendable {
+    /// What a request is about.
+    private struct Subject: Sendable {
+        let room: RoomName
+        let scope: ErasureScope
+
+        init?(_ parameters: [String: String], in partition: PartitionID, of map: PartitionMap) {
+            if let user = parameters["user"] {
+                guard !user.isEmpty else { return nil }
+                // An operation reaches its partition through the name of a room.
+                var number = 0
+                while map.partition(of: RoomName("\(number)")) != partition { number += 1 }
+                room = RoomName("\(number)")
+                scope = .user(UserKey(user: Array(user.utf8)))
+                return
+            }
+            let text: [UInt8] = Array((parameters["room"] ?? "").utf8)
+            let digits: [UInt8] = Array((parameters["room_hex"] ?? "").utf8)
+            let name: [UInt8] = text.isEmpty ? Hex.decode(digits) ?? [] : text
+            let words: [Substring] = (parameters["offsets"] ?? "").split(separator: ",")
+            let offsets: [UInt64] = words.compactMap { UInt64($0) }
+            let isWhole = parameters["all"] != nil
+            guard !name.isEmpty, name.count <= 1024, offsets.count == words.count,
+                offsets.count <= ErasureScope.offsetsMax, isWhole == offsets.isEmpty
+            else { return nil }
+            room = RoomName(name)
+            scope = isWhole ? .room : .messages(offsets)
+        }
+    }
+
+    let node: any BackupHost
+    /// The folder with the checkpoints of backups.
+    let checkpoints: String
+
+    private var map: PartitionMap { PartitionMap(partitions: node.configuration.cluster.partitions) }
+
+    package func answer(_ operation: String, _ parameters: [String: String]) async -> CommandOutcome {
+        if operation == "status" { return .done(await status().json()) }
+        guard let number = UInt32(parameters["partition"] ?? ""), Int(number) < map.partitions else {
+            return .invalid("partition must be the number of a partition of rooms")
+        }
+        let partition = PartitionID(number)
+        let subject = Subject(parameters, in: partition, of: map)
+        guard subject != nil || operation == "ledger" else {
+            return .invalid("name a user, a room with offsets, or a room with all")
+        }
+        let digits = Array((parameters["epoch"] ?? "").utf8)
+        // No room has the epoch 0, which accepts any.
+        let parsed: UInt64 = EpochText.parse(digits[...]) ?? 0
+        let epoch: UInt64 = digits.isEmpty ? 0 : parsed == 0 ? UInt64.max : parsed
+        if operation == "erase", let subject { return await erase(subject, epoch: epoch) }
+        guard var state = await ownedState(of: partition) else {
+            return .unavailable("this node does not own partition \(number)")
+        }
+        var answer = ErasureAnswer()
+        if operation == "preview", let subject {
+            answer.epochs = state.epochs(of: subject.room).map { EpochText.of($0) }.joined(separator: ",")
+            return result(state.outcome(ofErasing: subject.scope, in: subject.room, epoch: epoch), answer)
+        }
+        if operation == "search", let subject {
+            let words: [Substring] = (parameters["epochs"] ?? "").split(separator: ",")
+            let epochs: [UInt64] = words.compactMap { UInt64($0, radix: 16) }
+            let record = ErasureRecord(room: subject.room, scope: subject.scope, epochs: epochs)
+            let search = ErasureSearch(record, node: node)
+            guard let page = await search.page(of: &state, after: parameters["after"] ?? "") else {
+                return .unavailable("the log of partition \(number) has changed, or cannot be read")
+            }
+            return .done(page.json())
+        }
+        guard operation == "ledger" else { return .invalid("no such path") }
+        answer.ledger = String(decoding: Base64.standard.encode(state.erasures.encoded()), as: UTF8.self)
+        return .done(answer.json())
+    }
+
+    private func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
+        await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
+            node.run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
+        }
+    }
+
+    private func ownedState(of partition: PartitionID) async -> PartitionState? {
+        let shard = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.hub.map.shard(of: partition) }
+        return await on(shard: shard) { (broker: Broker) -> PartitionState? in
+            broker.isServing(partition) ? broker.partitionState(partition) : nil
+        }
+    }
+
+    // MARK: Erasing
+
+    private func erase(_ subject: Subject, epoch: UInt64) async -> CommandOutcome {
+        typealias Reply = Result<PublishOutcome, RequestError>
+        let operation = RoomOperation.erase(subject.room, subject.scope, epoch: epoch)
+        let reply = await withCheckedContinuation { (continuation: CheckedContinuation<Reply, Never>) in
+            node.run(onShard: 0) { broker, requests in
+                let hub = broker.hub
+                requests.ask(
+                    hub,
+                    count: 1,
+                    { hub.perform($0, operation) },
+                    done: { answers in
+                        var found = Reply.failure(.busy)
+                        if case .published(_, let answer)? = answers?.first { found = answer }
+                        continuation.resume(returning: found)
+                    }
+                )
+            }
+        }
+        switch reply {
+        case .success(let outcome), .failure(.refused(let outcome)): return result(outcome, ErasureAnswer())
+        case .failure(.editsUnsupported):
+            return .refused("erasure needs feature level 5 (see vencejo status), and rooms that are not in Redis")
+        case .failure(.standby(let primary)): return .refused(RequestError.standbyText(primary: primary))
+        case .failure(let error): return .unavailable("the partition takes no writes at the moment (\(error))")
+        }
+    }
+
+    private func result(_ outcome: PublishOutcome, _ fields: ErasureAnswer) -> CommandOutcome {
+        switch outcome {
+        case .removed(let count):
+            var answer = fields
+            answer.messages = count
+            return .done(answer.json())
+        case .changeRefused(.unknown, _): return .refused("unknown message: the room has not reached this offset")
+        case .changeRefused(.wrongEpoch, _): return .refused("wrong epoch: the room has started a new history")
+        case .changeRefused(.notAMessage, _):
+            return .refused("not a message: this is the offset of a change; use that of its message")
+        default: return .unavailable("the partition has yet to remove earlier erasures from its log")
+        }
+    }
+
+    // MARK: Status
+
+    private func status() async -> ErasureStatus {
+        var status = ErasureStatus()
+        (status.time, status.partitions) = (WallClock.now(), map.partitions)
+        for shard in node.shards {
+            let rows = await on(shard: shard) { (broker: Broker) -> [ErasureProgress] in broker.erasureProgress }
+            status.replicas += rows
+        }
+        let ids = await on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
+        (status.cluster, status.peer) = (ids.own, ids.peer)
+        let present = Set(status.replicas.map(\.partition))
+        for number in 0..<status.partitions where !present.contains(number) {
+            let group = GroupID(partition: PartitionID(UInt32(number)))
+            let isGone = await withCheckedContinuation { (continuation: CheckedContinuation<Bool, Never>) in
+                node.writer.purge(group: group, below: 0) { continuation.resume(returning: (try? $0.get()) == true) }
+            }
+            if !isGone { status.leftovers.append(number) }
+        }
+        // Last, because a checkpoint that is made after this has none of the purged files.
+        let disk = PosixDisk()
+        let backups: [String] = (try? disk.list(checkpoints)) ?? []
+        status.hasCheckpoints = !backups.isEmpty
+        // These files are named `g<generation>-p<partition>-<index>.jsonl`.
+        let tails: [String] = (try? disk.list(node.own.dataDirectory + "/diverged")) ?? []
+        var diverged: Set<Int> = []
+        for name in tails {
+            let parts: [Substring] = name.split(separator: "-")
+            if parts.count > 1, let number = Int(parts[1].dropFirst()) { diverged.insert(number) }
+        }
+        status.diverged = diverged.sorted()
+        return status
+    }
+}

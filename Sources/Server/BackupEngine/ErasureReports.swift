@@ -1,0 +1,43 @@
+import Admin
+import Broker
+import Primitives
+
+/// The answer to `/erasure/status`: what one node still has of erased messages.
+package struct ErasureStatus: Codable, Sendable {
+    package var time: Timestamp = 0
+    /// The cluster's number of room partitions.
+    package var partitions = 0
+    package var replicas: [ErasureProgress] = []
+    /// Partitions of which the node has had a replica, whose files are not known to be gone.
+    package var leftovers: [Int] = []
+    /// A backup in progress has links to the log's files.
+    package var hasCheckpoints = false
+    /// Partitions with files in `diverged`.
+    package var diverged: [Int] = []
+    /// The ids of this cluster and of the one in the other region.
+    package var cluster: String?
+    package var peer: String?
+}
+
+/// The answer to the other requests of `ErasureCalls`. Each sets only the fields that belong to it.
+package struct ErasureAnswer: Codable, Sendable {
+    /// Offsets of messages in a room, whose name is in hexadecimal.
+    package struct Finding: Codable, Sendable {
+        package let room: String
+        package let offsets: [UInt64]
+        package let areDeadLetters: Bool
+    }
+
+    /// For `erase` and `preview`: the number of messages.
+    package var messages: UInt64 = 0
+    /// For `preview`: the room's epoch and its former ones, as `search` takes them.
+    package var epochs = ""
+    /// For `search`: what it has found, and `after` for the next request. Nil at the end.
+    package var findings: [Finding] = []
+    package var next: String?
+    /// For `ledger`: the encoded `ErasureLedger` in Base64.
+    package var ledger = ""
+}
+
+extension ErasureStatus: AdminReport {}
+extension ErasureAnswer: AdminReport {}

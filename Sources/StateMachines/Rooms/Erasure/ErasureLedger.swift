@@ -1,0 +1,129 @@
+import DequeModule
+import Primitives
+
+/// A partition's erasures, numbered from 1.
+///
+/// An erasure is *pending* until the owner has rewritten the log without its messages. Until then, reads hide them.
+/// Afterwards, its record only serves restores, and makes way for newer ones.
+package struct ErasureLedger: Sendable {
+    /// The limit for the weight of all records. It decides outcomes, so it may only change with a feature level.
+    static let bytesMax = 2 << 20
+
+    /// The number of the newest erasure.
+    package private(set) var count: UInt64 = 0
+    /// Erasures up to this one are not pending.
+    package private(set) var rewritten: UInt64 = 0
+    /// The entry that has said so, or 0. Their messages are only in entries below `floor`, and in older snapshots.
+    package private(set) var rewrittenAt: LogIndex = 0
+    package private(set) var floor: LogIndex = 0
+    /// Records of erasures before this time have made way.
+    package private(set) var forgottenBefore: Timestamp = 0
+    /// The newest ones, oldest first.
+    private var records: Deque<ErasureRecord> = []
+
+    // The following is derived from the records.
+    private(set) var hidden: [RoomName: ErasedMessages] = [:]
+    private var bytes = 0
+    private var pendingBytes = 0
+
+    init() {}
+
+    private var firstPending: Int { records.count - Int(count - rewritten) }
+
+    func hasSpace(for record: ErasureRecord) -> Bool { pendingBytes + record.weight <= ErasureLedger.bytesMax }
+
+    mutating func add(_ record: ErasureRecord) {
+        records.append(record)
+        count += 1
+        bytes += record.weight
+        notePending(record)
+        while bytes > ErasureLedger.bytesMax, firstPending > 0, let oldest = records.popFirst() {
+            bytes -= oldest.weight
+            forgottenBefore = oldest.before
+        }
+    }
+
+    private mutating func notePending(_ record: ErasureRecord) {
+        pendingBytes += record.weight
+        guard record.hidesBelow > 0 else { return }
+        var erased = hidden.removeValue(forKey: record.room) ?? ErasedMessages()
+        if record.scope == .room { erased.below = record.hidesBelow }
+        erased.offsets.formUnion(record.offsets)
+        hidden[record.room] = erased
+    }
+
+    private mutating func derivePending() {
+        (hidden, pendingBytes) = ([:], 0)
+        for row in firstPending..<records.count {
+            let record = records[row]
+            notePending(record)
+        }
+    }
+
+    /// The log from `floor` on has nothing of the erasures up to `number`.
+    mutating func noteRewritten(_ number: UInt64, at index: LogIndex, floor: LogIndex) {
+        guard number > rewritten, number <= count else { return }
+        let first = firstPending
+        for row in first..<(first + Int(number - rewritten)) { records[row].hidesBelow = 0 }
+        rewritten = number
+        relocate(to: index, floor: floor)
+        derivePending()
+    }
+
+    /// The state has come into another log, at `index`.
+    mutating func relocate(to index: LogIndex, floor: LogIndex) {
+        guard rewritten > 0 else { return }
+        rewrittenAt = index
+        self.floor = min(floor, index)
+    }
+
+    /// A room that is created again will use the same offsets for other messages.
+    mutating func roomWasDeleted(_ room: RoomName) {
+        guard !hidden.isEmpty, hidden.removeValue(forKey: room) != nil else { return }
+        for row in firstPending..<records.count where records[row].room == room { records[row].hidesBelow = 0 }
+    }
+
+    /// The erasures that an older state of the partition may lack.
+    package func records(after state: PartitionState) -> [ErasureRecord] {
+        let (first, known, time) = (count - UInt64(records.count) + 1, state.erasures.count, state.now)
+        // After a loss of writes, numbers are used again.
+        let rows = records.indices.filter { first + UInt64($0) > known || records[$0].before > time + 1 }
+        return rows.map { records[$0] }
+    }
+
+    /// Whether some of those have made way.
+    package func lacksRecords(after state: PartitionState) -> Bool {
+        count - UInt64(records.count) > state.erasures.count || forgottenBefore > state.now + 1
+    }
+
+    // MARK: Encoding
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarints(count, rewritten, rewrittenAt, floor, forgottenBefore, UInt64(records.count))
+        for record in records { record.encode(into: &writer) }
+    }
+
+    package func encoded() -> [UInt8] {
+        var writer = ByteWriter()
+        encode(into: &writer)
+        return writer.bytes
+    }
+
+    package init(from reader: inout ByteReader) throws(DecodeError) {
+        count = try reader.readVarint()
+        rewritten = try reader.readVarint()
+        rewrittenAt = try reader.readVarint()
+        floor = try reader.readVarint()
+        forgottenBefore = try reader.readVarint()
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "erasures")) {
+            let record = try ErasureRecord(from: &reader)
+            records.append(record)
+            bytes += record.weight
+        }
+        let kept = UInt64(records.count)
+        guard count < 1 << 62, rewritten <= count, count - rewritten <= kept, kept <= count else {
+            throw .malformed("erasures")
+        }
+        derivePending()
+    }
+}

@@ -1,0 +1,143 @@
+import JSON
+import Primitives
+
+/// What one erasure removes. Since feature level 5.
+package enum ErasureScope: Equatable, Sendable {
+    /// These messages of a room. A single offset must be that of a message. Of several, the others are ignored.
+    case messages([UInt64])
+    /// A room's history, rows and scheduled messages.
+    case room
+    /// The user's scheduled messages in the whole partition, and whatever of theirs has expired but is still in the
+    /// log. Retained messages have to be found, and erased by their offsets.
+    case user(UserKey)
+
+    package static let offsetsMax = 1024
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .messages(let offsets):
+            writer.write(UInt8(0))
+            writer.writeVarint(UInt64(offsets.count))
+            for offset in offsets { writer.writeVarint(offset) }
+        case .room: writer.write(UInt8(1))
+        case .user(let user):
+            writer.write(UInt8(2))
+            writer.writeVarint(user.rawValue)
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        let tag = try reader.readByte()
+        switch tag {
+        case 0:
+            var offsets: [UInt64] = []
+            for _ in 0..<(try reader.readCount(limit: ErasureScope.offsetsMax, "erased offsets")) {
+                offsets.append(try reader.readVarint())
+            }
+            self = .messages(offsets)
+        case 1: self = .room
+        case 2: self = .user(UserKey(rawValue: try reader.readVarint()))
+        default: throw .unknown(field: "scope of an erasure", value: UInt64(tag))
+        }
+    }
+}
+
+/// An erasure that has taken place, with enough to recognize copies of its messages.
+package struct ErasureRecord: Equatable, Sendable {
+    package let room: RoomName
+    package let scope: ErasureScope
+    /// The room's epoch and its former ones. They tell it from a deleted room of the same name.
+    package let epochs: [UInt64]
+    /// Everything that it has erased has an earlier timestamp.
+    let before: Timestamp
+    /// The room's next offset at that time. 0 once reads need not hide the messages any more.
+    var hidesBelow: UInt64 = 0
+
+    package init(room: RoomName, scope: ErasureScope, epochs: [UInt64], before: Timestamp = .max) {
+        (self.room, self.scope, self.epochs, self.before) = (room, scope, epochs, before)
+    }
+
+    package var isOfUser: Bool { if case .user = scope { true } else { false } }
+    var offsets: [UInt64] { if case .messages(let offsets) = scope { offsets } else { [] } }
+
+    /// About its size in memory and in a snapshot.
+    var weight: Int { 64 + room.count + 8 * (epochs.count + offsets.count) }
+
+    /// Whether the payload is a dead letter, of a consumer or a webhook, with a copy of one of its messages. The copy
+    /// may itself be a dead letter.
+    package func covers(letter payload: ArraySlice<UInt8>) -> Bool {
+        var next = try? JSONMembers(Array(payload))
+        for _ in 0..<4 {
+            guard let letter = next, let channel = letter.text("channel") else { return false }
+            let copy = letter.object("pub") ?? letter
+            if covers(copy, from: RoomName(channel)) { return true }
+            next = copy.object("data")
+        }
+        return false
+    }
+
+    private func covers(_ copy: JSONMembers, from origin: RoomName) -> Bool {
+        switch scope {
+        case .room: return origin == room
+        case .user(let user):
+            guard let name = copy.object("info")?.text("user") else { return false }
+            return UserKey(user: name) == user
+        case .messages(let offsets):
+            guard origin == room, let id = copy.text("id"), let dash = id.firstIndex(of: UInt8(ascii: "-")),
+                let epoch = EpochText.parse(id[..<dash]), epochs.contains(epoch),
+                let digits = copy.object("change")?.valueText("message") ?? copy.valueText("offset"),
+                let offset = UInt64(String(decoding: digits, as: UTF8.self))
+            else { return false }
+            return offsets.contains(offset)
+        }
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeBytes(room.bytes)
+        scope.encode(into: &writer)
+        writer.writeVarint(UInt64(epochs.count))
+        for epoch in epochs { writer.write(epoch) }
+        writer.writeVarints(before, hidesBelow)
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        let room = RoomName(try reader.readBytes(limit: 1024, "room"))
+        let scope = try ErasureScope(from: &reader)
+        var epochs: [UInt64] = []
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "epochs")) {
+            epochs.append(try reader.read(UInt64.self))
+        }
+        let before = try reader.readVarint()
+        self.init(room: room, scope: scope, epochs: epochs, before: before)
+        hidesBelow = try reader.readVarint()
+    }
+}
+
+/// Recognizes erased messages in an older copy of their partition, such as a backup.
+package struct ErasureFilter: Sendable {
+    private var records: [RoomName: [ErasureRecord]] = [:]
+    private var senders: [UserKey: Timestamp] = [:]
+
+    package init(_ all: [ErasureRecord]) {
+        for record in all {
+            if case .user(let user) = record.scope {
+                let known = senders[user] ?? 0
+                senders[user] = max(known, record.before)
+            } else {
+                records[record.room, default: []].append(record)
+            }
+        }
+    }
+
+    package var hasUsers: Bool { !senders.isEmpty }
+
+    package func messages(of room: RoomName, in state: PartitionState) -> ErasedMessages {
+        var erased = ErasedMessages()
+        erased.senders = senders
+        for record in records[room] ?? [] {
+            if record.scope == .room { erased.before = max(erased.before, record.before) }
+            erased.offsets.formUnion(state.offsets(erasedBy: record))
+        }
+        return erased
+    }
+}

@@ -1,0 +1,89 @@
+import Primitives
+
+/// Decides erasures. Their content leaves the state at once, and the log when the owner has rewritten it.
+extension PartitionState {
+    /// The messages of a room that are erased, but may still be in the log.
+    package func erased(in room: RoomName) -> ErasedMessages? { erasures.hidden[room] }
+
+    /// The room's epoch, and the former ones of its messages.
+    package func epochs(of room: RoomName) -> [UInt64] { [head(of: room).epoch] + lineage(of: room).ends.map(\.epoch) }
+
+    /// Returns a refusal, or `removed` with the number of messages that an erasure would remove.
+    ///
+    /// - Parameter epoch: one of the room's `epochs`, or 0 for any.
+    package func outcome(ofErasing scope: ErasureScope, in room: RoomName, epoch: UInt64) -> PublishOutcome {
+        let (end, record) = (head(of: room), makeRecord(scope, in: room))
+        var last = end.next - 1
+        if epoch != 0, epoch != end.epoch {
+            guard record.epochs.contains(epoch) else { return .changeRefused(.wrongEpoch) }
+            last = lineage(of: room).end(of: epoch)
+        }
+        if case .messages(let offsets) = scope, offsets.count == 1 {
+            guard offsets[0] > 0, offsets[0] <= last else { return .changeRefused(.unknown) }
+            if let slot = roomIndex[room], folds[slot]?.isChange(at: offsets[0]) == true {
+                return .changeRefused(.notAMessage)
+            }
+        }
+        guard erasures.hasSpace(for: record) else { return .changeRefused(.tooManyErasures) }
+        let retained: UInt64 = scope == .room ? end.next - end.first : UInt64(record.offsets.count)
+        return .removed(retained + UInt64(scheduledIDs(erasedBy: record).count))
+    }
+
+    mutating func erase(_ scope: ErasureScope, in room: RoomName, epoch: UInt64) -> PublishOutcome {
+        adopt(PartitionState.erasureFormat)
+        let result = outcome(ofErasing: scope, in: room, epoch: epoch)
+        guard case .removed = result else { return result }
+        let record = makeRecord(scope, in: room)
+        erasures.add(record)
+        for (name, id) in scheduledIDs(erasedBy: record) { _ = decide(.cancel(name, id: id)) }
+        guard let slot = roomIndex[record.room], let hidden = erased(in: record.room) else { return result }
+        tails.removeAll(of: slot)
+        if scope == .room { clearMessages(of: slot) }
+        if folds[slot] != nil { folds.change(slot) { $0.erase(record.offsets) } }
+        if rooms[slot].hasTable {
+            roomVisits += (tables.table(in: slot)?.count ?? 0) / 16
+            tables.erase(hidden, in: slot)
+            keyExpiries.set(slot, to: 0)
+        }
+        return result
+    }
+
+    private func makeRecord(_ scope: ErasureScope, in room: RoomName) -> ErasureRecord {
+        let (before, next) = (now.later(by: 0), head(of: room).next)
+        var reached = scope
+        switch scope {
+        case .user: return ErasureRecord(room: RoomName([UInt8]()), scope: scope, epochs: [], before: before)
+        case .messages(let offsets): reached = .messages(offsets.filter { $0 > 0 && $0 < next })
+        case .room: break
+        }
+        var record = ErasureRecord(room: room.compacted(), scope: reached, epochs: epochs(of: room), before: before)
+        if contains(room) { record.hidesBelow = next }
+        return record
+    }
+
+    private func scheduledIDs(erasedBy record: ErasureRecord) -> [(room: RoomName, id: [UInt8])] {
+        switch record.scope {
+        case .messages: return []
+        case .room: return schedule.ids { $0.room == record.room }
+        case .user(let user):
+            var erased = ErasedMessages()
+            erased.senders = [user: Timestamp.max]
+            return schedule.ids { [erased] in erased.covers($0.message, at: 0) }
+        }
+    }
+
+    // MARK: Finding messages
+
+    /// The offsets at which this state has, or had, the messages that a later record names.
+    package func offsets(erasedBy record: ErasureRecord) -> [UInt64] {
+        let (own, next) = (epochs(of: record.room), head(of: record.room).next)
+        guard record.epochs.contains(where: { own.contains($0) }) else { return [] }
+        return record.offsets.filter { $0 < next }
+    }
+
+    /// A room's folded messages and rows, which can outlive their publications.
+    package mutating func keptMessages(of room: RoomName) -> [Publication] {
+        let rows = table(of: room).page(after: [], limit: .max, bytes: .max, at: 0).publications
+        return readFolded(room, .offsets, from: 0, limit: .max, maxBytes: .max, at: 0).publications + rows
+    }
+}

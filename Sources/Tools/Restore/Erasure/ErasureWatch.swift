@@ -1,0 +1,64 @@
+import BackupEngine
+import Broker
+import Primitives
+
+/// Decides from the nodes' reports whether everything that was erased before some moment has left a cluster's disks.
+struct ErasureWatch {
+    struct Obstacle: Codable, Equatable {
+        /// Nil if it concerns no single node.
+        var node: String?
+        var reason: String
+
+        var text: String { node.map { "\($0) \(reason)" } ?? reason }
+    }
+
+    /// A standby must have copied its primary up to this time.
+    private let since: Timestamp
+    /// By partition: the erasure that all replicas have to reach. Its owner says that once.
+    private var goals: [Int: UInt64] = [:]
+
+    init(since: Timestamp) { self.since = since }
+
+    /// Returns what stands in the way. Nothing only if every member has confirmed that it has no trace.
+    mutating func obstacles(in reports: [ErasureClient.Report], partitions: Int) -> [Obstacle] {
+        var behind: Set<Int> = []
+        let rows: [ErasureProgress] = reports.compactMap(\.status).flatMap(\.replicas)
+        // An owner may have been replaced without knowing it.
+        var newest: [Int: UInt64] = [:]
+        for row in rows where row.applied > newest[row.partition] ?? 0 { newest[row.partition] = row.applied }
+        for row in rows where row.isOwner && goals[row.partition] == nil {
+            if let copied = row.completeUntil, copied < since {
+                behind.insert(row.partition)
+            } else {
+                goals[row.partition] = newest[row.partition] ?? 0
+            }
+        }
+        var found: [Obstacle] = []
+        let ownerless = (0..<partitions).count { goals[$0] == nil && !behind.contains($0) }
+        if ownerless > 0 { found.append(Obstacle(reason: "\(ownerless) partitions have no owner that answers")) }
+        if !behind.isEmpty { found.append(Obstacle(reason: "\(behind.count) partitions have yet to copy the primary")) }
+        for report in reports {
+            let reasons = report.status.map { self.reasons(in: $0) } ?? ["does not answer: \(report.reason)"]
+            found += reasons.map { Obstacle(node: report.node, reason: $0) }
+        }
+        return found
+    }
+
+    private func goal(of partition: Int) -> UInt64 { goals[partition] ?? 0 }
+
+    private func reasons(in status: ErasureStatus) -> [String] {
+        var reasons: [String] = []
+        let replicas = status.replicas.count { $0.purged < goal(of: $0.partition) }
+        let unfinished = replicas + status.leftovers.count { goal(of: $0) > 0 }
+        if unfinished > 0 { reasons.append("has yet to purge the files of \(unfinished) partitions") }
+        if status.hasCheckpoints, goals.values.contains(where: { $0 > 0 }) {
+            reasons.append("keeps files for a backup in progress")
+        }
+        let diverged: [String] = status.diverged.filter { goal(of: $0) > 0 }.map { "diverged/*-p\($0)-*" }
+        if !diverged.isEmpty {
+            let files = diverged.joined(separator: ", ")
+            reasons.append("has writes that a forced promotion left behind: review and delete \(files)")
+        }
+        return reasons
+    }
+}
