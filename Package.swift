@@ -228,7 +228,7 @@ targets["Tests/Redis"] = [
 targets["Tests/Server"] = [
     suite("AdminTests", ["Admin", "TestKit"]),
     suite("ClusterConfigurationTests", ["ClusterConfiguration", "TestKit"]),
-    suite("ClusterTests", ["TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
+    suite("ClusterTests", ["DiskSimulation", "TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
 ]
 targets["Tests/Tools"] = [suite("RedisImportTests", ["RedisImport"])]
 targets["Tests/Fuzzing"] = [

@@ -255,6 +255,9 @@ final class MiniCluster {
             broker.onSnapshotInstalled(group: group, index: descriptor.index, succeeded: true)
         case .dropLog(let group, let below):
             logs[id]?[group]?.removeAll { $0.index < below }
+        case .purge(let group, let below):
+            logs[id]?[group]?.removeAll { $0.index < below }
+            broker.onPurged(group: group, isComplete: true)
         case .discard(let group):
             logs[id]?[group] = nil
             broker.onDiscarded(group: group, succeeded: true)

@@ -12,6 +12,7 @@ package enum Feature: CaseIterable, Sendable {
     case upgrade
     /// Clients rest until nodes fall asleep, and a fault wakes them.
     case idle
+    case erasure
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -35,6 +36,7 @@ package enum Feature: CaseIterable, Sendable {
         case .standby: .switchedOver
         case .upgrade: .upgraded
         case .idle: .faultWhileAsleep
+        case .erasure: .erasedFromDisks
         }
     }
 }

@@ -284,6 +284,7 @@ struct Swarm {
         settings.vacancy = .milliseconds(random.pick([50, 200, 2000]))
         settings.registrationTime = .milliseconds(random.pick([200, 1000]))
         settings.cleanup = .milliseconds(random.pick([100, 500, 3000]))
+        settings.erasureDelay = .milliseconds(400)
         settings.sweepBytes = random.pick([300, 5000, 8 << 20])
         settings.moveBytes = random.pick([1, 300, 128 << 10])
         settings.controlInterval = random.pick([.milliseconds(40), .milliseconds(200)])

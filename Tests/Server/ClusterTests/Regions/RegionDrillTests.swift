@@ -41,6 +41,9 @@ extension RealProcesses {
         @Test("a restore to a point in time gives that moment or refuses, before and after a switch-over")
         func pointInTime() async throws { try await run("point_in_time") }
 
+        @Test("an erasure is complete only when the standby has no trace either", .thorough)
+        func erasure() async throws { try await run("erasure") }
+
         @Test("subscribers, streams and history continue across deletions and a forced promotion", .thorough)
         func readers() async throws { try await run("readers") }
 

@@ -12,6 +12,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case snapshotSaved = "snapshot saved"
     case snapshotInstalled = "snapshot installed"
     case restartedFromSnapshot = "restarted from a snapshot"
+    case erasedFromDisks = "erased messages found on no disk"
     case logDropped = "log dropped by retention"
     case roomEnded = "room ended"
     case moved = "messages moved to the log's end"

@@ -56,6 +56,7 @@ enum Workload {
             return [.slow, .holder, .holder, .watcher].map { LockClient(simulation, $0) } + [ReadinessProbe(simulation)]
         case .backups: return [BackupOperator(simulation)]
         case .standby, .upgrade, .idle: return []
+        case .erasure: return [Eraser(simulation)]
         }
     }
 }

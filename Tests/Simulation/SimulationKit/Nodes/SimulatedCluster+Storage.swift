@@ -23,7 +23,7 @@ extension SimulatedCluster {
             let job = SimulatedNode.Job(shard: shard, request: request)
             schedule(node, .edge(shard: shard) { [unowned self] _ in execute(job, node) }, after: LockClient.slowTime)
         case .read, .readEach, .saveSnapshot, .encodeState, .digestState, .decodeState, .runSlowCommand,
-            .installSnapshot, .dropLog, .discard:
+            .installSnapshot, .dropLog, .purge, .discard:
             node.jobs.append(SimulatedNode.Job(shard: shard, request: request))
             if !node.isWorking {
                 node.isWorking = true
@@ -243,6 +243,9 @@ extension SimulatedCluster {
                 if case .full = error { return }
                 storageFailed(error, node, "drop")
             }
+        case .purge(let group, let below):
+            let isReleased = node.logHold.release(group, below: below, at: node.trueWall)
+            broker.onPurged(group: group, isComplete: isReleased && purge(group, below: below, at: node))
         case .discard(let group):
             node.logHold.forget(group)
             do throws(StorageError) {
@@ -257,6 +260,18 @@ extension SimulatedCluster {
                 default: storageFailed(error, node, "discard")
                 }
             }
+        }
+    }
+
+    /// Returns true once the purge is complete.
+    func purge(_ group: GroupID, below: LogIndex, at node: SimulatedNode) -> Bool {
+        guard let store = node.store else { return false }
+        do throws(StorageError) {
+            return try store.purge(group: group, below: below)
+        } catch {
+            if case .full = error { return false }
+            storageFailed(error, node, "purge")
+            return false
         }
     }
 

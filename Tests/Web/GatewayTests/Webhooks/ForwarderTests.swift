@@ -75,6 +75,20 @@ import Testing
         WebhookResponse.failure(status: status, permanent: [410], at: 784_111_777_000) { headers[$0] }
     }
 
+    @Test("a message that is erased while it waits for a retry is sent as its marker")
+    func erasure() throws {
+        let node = Node(events: 2)
+        node.run(seconds: 1) { _ in response(500) }
+        node.forwarder.erasedMessages = { _ in ErasedMessages(offsets: [1]) }
+        let before = node.receiver.requests.count
+        node.run(seconds: 60)
+        let events: [ForwardedEvent] = node.receiver.requests[before...].flatMap { $0 }
+        let texts: [String] = events.map { String(decoding: $0.json, as: UTF8.self) }
+        try #require(events.map(\.offset) == [1, 2])
+        EdgePeer.expect(texts[0], "'data':null…'change':{'kind':'remove','message':1")
+        EdgePeer.expect(texts[1], "inner")
+    }
+
     @Test("Retry-After is read as seconds or as a date on the receiver's clock, up to an hour")
     func retryAfter() {
         let milliseconds: [String: UInt64] = [

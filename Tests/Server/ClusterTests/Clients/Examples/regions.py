@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import secrets
 import signal
 import subprocess
 import sys
@@ -520,11 +521,45 @@ def readers(east):
     assert west.api("history", "inbox", limit=10, since=position | {"offset": 2})["error"]["code"] == 112
 
 
+def erasure(east):
+    """The standby is down at first. Random text does not compress, so files can be searched as they are."""
+    west = east.add_standby()
+    east.start()
+    west.start()
+    until(lambda: east.level() >= 5 and west.level() >= 5)
+    secret = secrets.token_urlsafe(48)
+    pieces = [secret[start : start + 16].encode() for start in range(0, 64, 16)]
+
+    def traces(region):
+        found = []
+        for path in (region.folder / "data").rglob("*"):
+            with suppress(FileNotFoundError):
+                if path.is_file() and any(map(path.read_bytes().__contains__, pieces)):
+                    found.append(path)
+        return found
+
+    until(lambda: east.api("publish", "chat", data=secret, idempotency_key="first").get("result"))
+    east.publish("chat", "kept")
+    west.catch_up()
+    until(lambda: traces(east) and traces(west), "the message on both disks")
+    assert "error" in west.api("message_erase", "chat", offset=1)
+    west.kill()
+    erase = ["vencejo", "erase", "--room", "chat", "--offset", "1"]
+    standby = ["--standby", f"{west.folder}/cluster.toml"]
+    assert "the other region was not checked" in east.run(*erase, "--timeout", "0", check=False)
+    assert "(in the other region)" in east.run(*erase, *standby, "--timeout", "0", check=False)
+    west.start()
+    assert "Complete" in east.run(*erase, *standby, "--timeout", "80")
+    for region in (east, west):
+        assert not traces(region), traces(region)
+        assert region.history("chat")[1] == [(1, None), (2, "kept")]
+
+
 def larger_standby(east):
     switch_over(east, standby_size=3)
 
 
 if __name__ == "__main__":
     DRILLS = [switch_over, lone_primary, larger_standby, region_loss, refusals, outage, sdk, readers, point_in_time]
-    DRILLS += [primary_first, standby_first, earlier_backups]
+    DRILLS += [primary_first, standby_first, earlier_backups, erasure]
     main({drill.__name__: (drill, Region) for drill in DRILLS})

@@ -101,10 +101,12 @@ def protected_streams_are_left_to_backends(cell):
 @rule("own_log", only=ServerAPI, namespace=AUDITED)
 def audit_records_true_action_of_api_calls(cell):
     client = cell.connect()
+    client.publish(cell.room, {})
     for method, event, parameters in (
         ("publish", ("publish", None), {"data": 1, "delay_ms": 3_600_000, "schedule_id": "later"}),
         ("scheduled", ("read", "scheduled"), {}),
         ("unschedule", ("publish", "unschedule"), {"schedule_id": "later"}),
+        ("message_erase", ("publish", "message_erase"), {"offset": 1}),
         ("history_remove", ("publish", "remove"), {}),
     ):
         known = len(cell.audited("rooms"))

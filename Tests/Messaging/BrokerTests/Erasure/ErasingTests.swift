@@ -1,0 +1,123 @@
+import Broker
+import Hubs
+import Primitives
+import Rooms
+import TestKit
+import Testing
+
+@Suite("Erasing", .ownThread(nice: 5))
+struct ErasingTests {
+    private static let group = GroupID(partition: PartitionID(0))
+
+    private func start(level: UInt16 = FeatureLevel.newest) throws -> MiniCluster {
+        let cluster = try MiniCluster(nodes: 3, partitions: 1) {
+            $0.hub.namespaces = NamespaceTable([NamespacePolicy(prefix: Array("doc:".utf8), edits: EditRules())])
+            $0.tailBytesPerPartition = 0
+        }
+        cluster.run(milliseconds: 1000)
+        cluster.announceLevels([1: level, 2: level, 3: level])
+        cluster.run(milliseconds: 3000)
+        return cluster
+    }
+
+    private func erasure(_ offset: UInt64, in room: String = "a") -> RoomOperation {
+        .erase(RoomName(room), .messages([offset]), epoch: 0)
+    }
+
+    private func has(_ text: String, _ cluster: MiniCluster, on number: Int) -> Bool {
+        let wanted = Array(text.utf8)
+        return cluster.log(number, ErasingTests.group).contains { entry in
+            entry.data.indices.contains { entry.data[$0...].starts(with: wanted) }
+        }
+    }
+
+    private func payloads(_ client: MiniClient, _ command: UInt64) throws -> [String] {
+        MiniClient.deliver(client.cluster, [client])
+        let page = try #require(client.histories[command]).get()
+        return try page.publications.map { String(decoding: try MessageBody(decoding: $0.body).payload, as: UTF8.self) }
+    }
+
+    @Test("several erasures share one rewrite, after which no replica's log has their messages")
+    func sharedRewrite() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 2)
+        for text in ["card-1", "kept", "card-2"] { client.publish("a", text) }
+        for offset: UInt64 in [1, 3] {
+            cluster.run(milliseconds: 200)
+            client.perform(erasure(offset))
+        }
+        cluster.run(milliseconds: 200)
+        #expect(cluster.broker(1).erasureProgress.map(\.purged) == [0] && has("card", cluster, on: 1))
+        let saves = cluster.saves.count
+        cluster.run(milliseconds: 8000)
+        for number in 1...3 {
+            #expect(cluster.broker(number).erasureProgress.map(\.purged) == [2])
+            #expect(!has("card", cluster, on: number) && has("kept", cluster, on: number))
+        }
+        #expect(cluster.saves.dropFirst(saves).filter { $0.group == ErasingTests.group }.count == 3)
+        let read = client.history("a", limit: 10)
+        cluster.run(milliseconds: 100)
+        #expect(try payloads(client, read) == ["null", "kept", "null"])
+    }
+
+    @Test("a read that waits for the disk during an erasure returns the marker")
+    func readInFlight() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 2)
+        client.publish("a", "card")
+        cluster.run(milliseconds: 100)
+        cluster.holdsReads = true
+        let read = client.history("a", limit: 10)
+        cluster.run(milliseconds: 100)
+        client.perform(erasure(1))
+        cluster.run(milliseconds: 100)
+        cluster.holdsReads = false
+        cluster.releaseReads()
+        cluster.run(milliseconds: 100)
+        #expect(try payloads(client, read) == ["null"])
+    }
+
+    @Test("the next owner completes an erasure, and the former one catches up when it returns")
+    func failover() throws {
+        let cluster = try start()
+        let owner = try #require(cluster.owner(of: "a"))
+        let client = MiniClient(cluster, on: owner % 3 + 1)
+        client.publish("a", "card")
+        client.perform(erasure(1))
+        cluster.run(milliseconds: 100)
+        cluster.pause(owner)
+        cluster.run(milliseconds: 12_000)
+        #expect(!has("card", cluster, on: client.number) && has("card", cluster, on: owner))
+        cluster.resume(owner)
+        cluster.run(milliseconds: 12_000)
+        #expect(!has("card", cluster, on: owner))
+        #expect(cluster.broker(owner).erasureProgress.map(\.purged) == [1])
+    }
+
+    @Test("live subscribers are told in editable rooms only")
+    func live() throws {
+        let cluster = try start()
+        let client = MiniClient(cluster, on: 2)
+        for room in ["a", "doc:a"] { client.subscribe(room) }
+        cluster.run(milliseconds: 100)
+        for room in ["a", "doc:a"] {
+            client.publish(room, "card")
+            client.perform(erasure(1, in: room))
+        }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["a"]?.map(\.text) == ["card"])
+        #expect(client.received["doc:a"]?.map(\.text) == ["card", "null"])
+    }
+
+    @Test("erasure is refused below feature level 5")
+    func level() throws {
+        let cluster = try start(level: 4)
+        let client = MiniClient(cluster, on: 1)
+        let command = client.perform(erasure(1))
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        let expected: Result<PublishOutcome, RequestError> = .failure(.editsUnsupported)
+        #expect(client.published[command] == expected)
+    }
+}

@@ -1,0 +1,217 @@
+import Primitives
+import Rooms
+import Testing
+
+extension Partition {
+    @discardableResult
+    fileprivate mutating func erase(_ scope: ErasureScope, epoch: UInt64 = 0) throws -> PublishOutcome? {
+        try send(RoomOperation.erase(Partition.editable, scope, epoch: epoch).encoded())
+    }
+
+    /// What an owner does for the erasures so far.
+    fileprivate mutating func rewrite(bytes: Int = .max) throws {
+        let (number, end) = (state.erasures.count, state.applied)
+        while state.logFloor <= end { try sweep(bytes: bytes) }
+        try entry { $0.rewritten(after: number) }
+    }
+
+    /// Whether the snapshot has the text, or the log that a purge would leave.
+    fileprivate func has(_ text: String) -> Bool {
+        let floor = state.erasures.floor
+        let parts: [[UInt8]] = log.filter { $0.index >= floor }.map(\.data) + [state.encodeSnapshot()]
+        let wanted = Array(text.utf8)
+        return parts.contains { part in
+            part.indices.contains { part[$0] == wanted[0] && part[$0...].starts(with: wanted) }
+        }
+    }
+
+    fileprivate func complete(_ scan: inout LogScan) throws {
+        while !scan.isComplete { try scan.consume(log[Int(scan.index) - 1]) }
+    }
+
+    fileprivate func history() throws -> [String] {
+        switch state.read(Partition.editable, from: 1, limit: .max, maxBytes: .max) {
+        case .publications(let publications): return try publications.map(Partition.describe)
+        case .log(var scan):
+            try complete(&scan)
+            return try scan.publications.map(Partition.describe)
+        }
+    }
+}
+
+@Suite struct ErasureTests {
+    private let room = Partition.editable
+
+    private func refused(_ reason: ChangeRefusal) -> PublishOutcome? { PublishOutcome.changeRefused(reason) }
+
+    @Test("an erased message reads as a marker at once, and leaves the log with the next rewrite")
+    func message() throws {
+        var partition = try Partition()
+        for text in ["'one'", "'card'", "'three'"] { try partition.post(Partition.message(text, from: "ann")) }
+        let size = partition.state.retainedBytes
+        #expect(try partition.erase(.messages([2])) == .removed(1))
+        let expected = ["1 'one'", "2 null remove 2 v2", "3 'three'"]
+        #expect(try partition.history() == expected)
+        try partition.restart()
+        #expect(try partition.history() == expected && partition.has("card"))
+        try partition.rewrite()
+        #expect(try partition.history() == expected && !partition.has("card"))
+        #expect(partition.state.erased(in: room) == nil && partition.state.retainedBytes == size)
+        #expect(try partition.erase(.messages([2])) == .removed(1))
+    }
+
+    @Test("an unknown offset, another epoch and the offset of a change are refused")
+    func refusals() throws {
+        var partition = try Partition.editing()
+        #expect(try partition.erase(.messages([1])) == refused(.unknown))
+        try partition.post(Partition.message("'a'"))
+        try partition.change(.append, 1, "'b'")
+        for offset: UInt64 in [0, 3, .max] { #expect(try partition.erase(.messages([offset])) == refused(.unknown)) }
+        #expect(try partition.erase(.messages([1]), epoch: 2) == refused(.wrongEpoch))
+        #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
+        #expect(partition.state.erasures.count == 0)
+    }
+
+    @Test("a message is erased with its changes, and cannot be changed any more")
+    func changes() throws {
+        var partition = try Partition.editing()
+        try partition.post(Partition.message("'card'"))
+        try partition.change(.append, 1, "'digits'")
+        try partition.erase(.messages([1]))
+        #expect(try partition.change(.edit, 1, "1") == refused(.erased))
+        #expect(try partition.folded() == ["1 null remove 1 v2"])
+        try partition.rewrite()
+        #expect(try partition.history() == ["1 null remove 1 v1", "2 null remove 1 v2"])
+        #expect(!partition.has("card") && !partition.has("digits"))
+    }
+
+    @Test("an erased row leaves its table, and reads as the removal of its key")
+    func row() throws {
+        var partition = try Partition()
+        let body = MessageBody(payload: ArraySlice("card".utf8), key: [7])
+        _ = try partition.send(PublishCommand(room: room, body: body.encoded()[...], terms: TableTerms([])).encoded())
+        try partition.erase(.messages([1]))
+        let now = partition.now
+        let table = partition.state.table(of: room)
+        #expect(table.publication(of: [7], at: now) == nil)
+        let removals = partition.state.expiredKeys(at: now, limit: 10)
+        #expect(removals.count == 1)
+        try partition.rewrite()
+        #expect(try partition.history() == ["1 null"] && !partition.has("card"))
+    }
+
+    @Test("a room loses its history and schedule, and a user their scheduled messages")
+    func roomAndUser() throws {
+        var partition = try Partition()
+        try partition.post(Partition.message("'card'"))
+        for user in ["ann", "bob"] {
+            let body = Partition.message("'later'", from: user).encoded()
+            let message = ScheduledMessage(id: Array(user.utf8), due: 0, body: body)
+            _ = try partition.send(RoomOperation.schedule(room, message, delay: 1000).encoded())
+        }
+        #expect(try partition.erase(.user(UserKey(user: Array("ann".utf8)))) == .removed(1))
+        #expect(try partition.erase(.room) == .removed(2))
+        try partition.rewrite()
+        #expect(!partition.has("card") && !partition.has("later"))
+    }
+
+    @Test("a room that is created again does not inherit a pending erasure")
+    func recreated() throws {
+        var partition = try Partition(tail: 0)
+        try partition.post(Partition.message("1"))
+        let older = partition.state
+        try partition.erase(.room)
+        #expect(try partition.end(["a"]) == 1)
+        partition.now += 1
+        try partition.post(Partition.message("2"))
+        try partition.restart()
+        #expect(try partition.history() == ["1 2"])
+        let erased = ErasureFilter(partition.state.erasures.records(after: older)).messages(of: room, in: older)
+        #expect(erased.covers(Publication(offset: 1, timestamp: partition.now - 1, body: [1])))
+        #expect(!erased.covers(Publication(offset: 1, timestamp: partition.now, body: [1])))
+    }
+
+    @Test("a scan that an erasure overtakes hides the message, or has to begin again")
+    func inFlight() throws {
+        var partition = try Partition(tail: 0)
+        try partition.post(Partition.message("'card'"))
+        guard case .log(var scan) = partition.state.read(room, from: 1, limit: 9, maxBytes: .max) else {
+            Issue.record("the message is in memory")
+            return
+        }
+        try partition.complete(&scan)
+        var late = scan
+        try partition.erase(.messages([1]))
+        let isCurrent = scan.hideLaterErasures(of: partition.state)
+        #expect(try isCurrent && scan.publications.map(Partition.describe) == ["1 null remove 1 v1"])
+        try partition.rewrite()
+        let isLateCurrent = late.hideLaterErasures(of: partition.state)
+        #expect(!isLateCurrent)
+    }
+
+    @Test("pending erasures are bounded, and finished ones make way")
+    func bounds() throws {
+        var partition = try Partition()
+        try partition.publish("a", [String](repeating: "1", count: ErasureScope.offsetsMax))
+        let (older, all) = (partition.state, ErasureScope.messages(Array(1...UInt64(ErasureScope.offsetsMax))))
+        var count = 0
+        while count < 1000, try partition.erase(all) != refused(.tooManyErasures) { count += 1 }
+        #expect(count < 1000 && !partition.state.erasures.lacksRecords(after: older))
+        try partition.rewrite()
+        #expect(try partition.erase(all) == .removed(UInt64(ErasureScope.offsetsMax)))
+        #expect(partition.state.erasures.lacksRecords(after: older))
+    }
+
+    @Test("dead letters are recognized by their message, its room or its sender, also inside other letters")
+    func letters() {
+        let copy = "'id':'ab-9','offset':9,'change':{'message':4},'info':{'user':'ann'}"
+        let hook = "{'channel':'a','data':1,\(copy)}"
+        let nested = "{'channel':'dead','pub':{'data':\(hook),'id':'1-1','offset':1}}"
+        func covers(_ scope: ErasureScope, epoch: UInt64 = 0xab) -> [Bool] {
+            let record = ErasureRecord(room: room, scope: scope, epochs: [epoch])
+            return [hook, nested, "[]"].map { record.covers(letter: Partition.quoted($0)) }
+        }
+        let scopes: [ErasureScope] = [.messages([4]), .room, .user(UserKey(user: Array("ann".utf8)))]
+        for scope in scopes { #expect(covers(scope) == [true, true, false]) }
+        #expect(covers(.messages([5])) == [false, false, false])
+        #expect(covers(.messages([4]), epoch: 1) == [false, false, false])
+    }
+
+    @Test("erasure changes nothing but its messages, whatever is moved, dropped or restarted", arguments: 0..<20)
+    func model(seed: Int) throws {
+        var random = Xoshiro256(seed: UInt64(seed))
+        let policy = NamespacePolicy(retentionBytes: seed % 2 == 0 ? 0 : 1500)
+        var partition = try Partition(namespaces: [policy], tail: seed % 3 == 0 ? 0 : 1 << 20)
+        var untouched = try Partition(namespaces: [policy])
+        var texts: [String] = []
+        var erased: Set<UInt64> = []
+        for _ in 0..<250 {
+            switch random.below(12) {
+            case 0 where !texts.isEmpty:
+                let offset = 1 + random.below(UInt64(texts.count))
+                erased.insert(offset)
+                #expect(try partition.erase(.messages([offset])) == .removed(1))
+            case 1: try partition.sweep(bytes: 1 + Int(random.below(400)))
+            case 2: try partition.restart()
+            case 3 where random.below(4) == 0: try partition.rewrite(bytes: 300)
+            default:
+                let text = "<\(texts.count + 1)" + String(repeating: "x", count: Int(random.below(30))) + ">"
+                texts.append(text)
+                try partition.publish("a", [text])
+                try untouched.publish("a", [text])
+            }
+        }
+        try partition.rewrite()
+        let head = partition.head("a")
+        // Moves cut runs elsewhere, so retention by size may drop somewhat more or less.
+        #expect(head.first <= untouched.head("a").first + PartitionState.anchorInterval)
+        var next = head.first
+        while next < head.next {
+            let page = try partition.read("a", from: next)
+            try #require(page.first?.0 == next)
+            for (offset, text) in page { #expect(text == (erased.contains(offset) ? "null" : texts[Int(offset) - 1])) }
+            next += UInt64(page.count)
+        }
+        for offset in erased { #expect(!partition.has(texts[Int(offset) - 1])) }
+    }
+}
