@@ -279,6 +279,34 @@ paths:
                   result: {$ref: '#/components/schemas/Published'}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
+  /api/message_erase:
+    post:
+      operationId: message_erase
+      summary: Erases a message and its changes for good.
+      description: Requires an API key. The message is no longer served, and then leaves every node's disk.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [channel, offset]
+              additionalProperties: false
+              properties:
+                channel: {$ref: '#/components/schemas/Room'}
+                offset: {type: integer, description: Where the message was published., minimum: 1}
+                epoch: {type: string, description: Fail unless the room has this epoch.}
+      responses:
+        '200':
+          description: The result.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  result: {type: object}
+                  error: {$ref: '#/components/schemas/Error'}
+        default: {$ref: '#/components/responses/Refusal'}
   /api/history_remove:
     post:
       operationId: history_remove
