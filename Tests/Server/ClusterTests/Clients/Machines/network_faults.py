@@ -254,7 +254,7 @@ for number in NODES:
     boot(f"10.0.0.{number}")
     start(on(number, f"{VENCEJO} serve --config ../cluster.toml --node n{number} >log 2>&1"))
 try:
-    until(lambda: all(report(node)["ready"] for node in NODES), "the cluster")
+    until(lambda: all(report(node).get("ready") for node in NODES), "the cluster")
     await_health()
     check_delivery()
     DRILLS[DRILL]()
