@@ -4,8 +4,8 @@ import Testing
 
 extension RealProcesses {
     @Suite struct StreamAndChatTests {
-        private func run(_ script: String) async throws {
-            let result = try await Python.run("Examples/" + script, [try Executable.vencejo()], within: 400)
+        private func run(_ script: String, _ names: String...) async throws {
+            let result = try await Python.run("Examples/" + script, [try Executable.vencejo()] + names, within: 400)
             let isPassed = result.lines.contains { $0.hasPrefix("passed") } && result.exit == .code(0)
             #expect(isPassed, "\(result.lines.suffix(60).joined(separator: "\n"))")
         }
@@ -17,9 +17,16 @@ extension RealProcesses {
         func durableStreams() async throws { try await run("stream_clients.py") }
 
         @Test(
-            "the chat of vencejo cluster goes on in Chromium while its node is killed",
+            "the chat of vencejo cluster sends, edits and deletes in Chromium while its node is killed",
             .enabled(if: installed("chromium") != nil && Python.has("websockets"), "needs Chromium and websockets")
         )
-        func chat() async throws { try await run("chat_page.py") }
+        func chat() async throws { try await run("chat_page.py", "chat") }
+
+        @Test(
+            "the chat works in rooms that are not editable, and offers no edits there",
+            .thorough,
+            .enabled(if: installed("chromium") != nil && Python.has("websockets"), "needs Chromium and websockets")
+        )
+        func chatWithoutEditing() async throws { try await run("chat_page.py", "without_editing") }
     }
 }

@@ -1,6 +1,7 @@
 """Uses the chat of `vencejo cluster` in headless Chromium, with each transport, while its node is killed.
 
-Usage: chat_page.py VENCEJO. With SCREENSHOTS set to a folder, it saves the page there in two sizes and both themes.
+Usage: chat_page.py VENCEJO [chat|without_editing]
+With SCREENSHOTS set to a folder, it saves the page there in two sizes and both themes.
 """
 
 import json
@@ -27,23 +28,41 @@ class Page(Tab):
 
     def say(self, text):
         self.fill("text", text)
-        self.run("document.querySelector('button').click()")
+        self.run("document.getElementById('send').click()")
+
+    def press(self, label, text):
+        """Presses a button of the message with this text."""
+        self.run(f"""[...document.querySelectorAll("#messages button")].find((button) =>
+            button.textContent === {label!r} && button.closest(".message").querySelector("p").textContent === {text!r}
+        ).click()""")
+
+    def reload(self):
+        self.run("document.getElementById('messages').remove(); location.reload()")
+
+    def typed(self):
+        return self.run("document.getElementById('text').value")
 
 
 MESSAGES = "#messages .message p"
-WITHOUT_WEBSOCKETS = "WebSocket = class extends WebSocket { constructor(url) { super(url + '/blocked') } }"
+OWN = ".message:has(button) p"
+DELETED = "This message was deleted."
+WITHOUT_WEBSOCKETS = "WebSocket = class extends WebSocket { constructor(url) { super(url.replace('?', '/no?')) } }"
 
 
-def chat(starter):
+def start(starter):
     starter.configure("[cluster]\nthreads = 1", "[log]\nmin_free_disk = 0", '[admin]\nhost = "localhost"')
     starter.environment["VENCEJO_CLUSTER_PARTITIONS"] = "2"
     cluster = starter.spawn(PROGRAM, "cluster", "--no-table")
     starter.callback(cluster.wait)
     starter.callback(cluster.terminate)
     browser = Browser(starter)
-    first, third = (f"http://{starter.host}:{port}/" for port in (8000, 8020))
     for port in 8000, 8010, 8020:
         starter.await_url(f"http://localhost:{port}/streams/demo:lobby", cluster)
+    return cluster, browser, *(f"http://{starter.host}:{port}/" for port in (8000, 8020))
+
+
+def chat(starter):
+    cluster, browser, first, third = start(starter)
     ann, bob, eva = (
         Page(browser, first, "Ann"),
         Page(browser, third, "Bob"),
@@ -73,19 +92,42 @@ def chat(starter):
     victim = ann.texts("#status")[0].split()[0]
     pid = int(ann.texts("#kill")[0].split()[-1])
     assert f"PPid:\t{cluster.pid}\n" in Path(f"/proc/{pid}/status").read_text()
-    # The frozen node neither takes Ann's message nor delivers Bob's.
+    # The frozen node neither takes Ann's message and edit nor delivers Bob's.
     os.kill(pid, signal.SIGSTOP)
     try:
         say(bob, "Ann?")
+        bob.press("Edit", said[1])
+        said[1] = "What happens if your node is killed?"
+        bob.say(said[1])
+        ann.press("Edit", said[2])
+        said[2] = "<i>Let's</i> find out."
+        ann.say(said[2])
         ann.say("Still here, on another node.")
     finally:
         os.kill(pid, signal.SIGKILL)
     said.append("Still here, on another node.")
     for page in ann, bob, eva:
         page.shows(MESSAGES, *said)
-        page.shows("#unsent .message")
+        page.shows("#unsent > *")
         page.shows("#online bdi", "Ann", "Bob", "Eva")
     assert any(note.startswith(f"Lost {victim}") and note.endswith("Nothing missed.") for note in ann.texts(".note"))
+
+    eva.shows(OWN, said[0])
+    eva.press("Delete", said[0])
+    said[0] = DELETED
+    for page in ann, bob, eva:
+        page.shows(MESSAGES, *said)
+    eva.shows(OWN)
+    # After a reload, messages appear once, as they are now, and still belong to their senders.
+    bob.reload()
+    bob.shows(MESSAGES, *said)
+    bob.shows(OWN, said[1], said[3])
+    assert ["edited" in detail for detail in bob.texts("#messages small")] == [False, True, True, False, False]
+    ann.fill("text", "A draft")
+    ann.press("Edit", said[2])
+    assert ann.typed() == said[2]
+    ann.run("document.getElementById('cancel').click()")
+    assert ann.typed() == "A draft"
 
     markup = "<img src=x onerror=alert(1)> ñ🐦 " + "w" * 300
     eva.run("location.hash = '#ideas'")
@@ -93,6 +135,7 @@ def chat(starter):
     eva.say(markup)
     ann.shows('#rooms [data-unread="1"]', "# ideas")
     if "SCREENSHOTS" in os.environ:
+        ann.press("Edit", said[2])
         ann.save(os.environ["SCREENSHOTS"], bob_types)
     starter.run("sh", "-c", eva.texts("#write")[0])
     late = Page(browser, third + "#ideas", "<b>Zoe</b>")
@@ -102,4 +145,16 @@ def chat(starter):
     assert late.run("[document.body, scroller].every((box) => box.scrollWidth <= 360)")
 
 
-main({"chat": (chat, Starter)})
+def without_editing(starter):
+    starter.remove_demo_rooms()
+    _, browser, first, third = start(starter)
+    ann = Page(browser, first, "Ann")
+    ann.say("Hello")
+    ann.shows(MESSAGES, "Hello")
+    for page in ann, Page(browser, third, "Bob"):
+        page.shows(MESSAGES, "Hello")
+        page.shows("#online bdi", "Ann", "Bob")
+        page.shows(OWN)
+
+
+main({"chat": (chat, Starter), "without_editing": (without_editing, Starter)})

@@ -45,6 +45,12 @@ class Starter(ExitStack):
         self.environment.update(line.split("=", 1) for line in (files / "secrets.env").read_text().split())
         self.environment.update(VENCEJO_TLS_REQUIRED="false", VENCEJO_ADMIN_TLS="false")
 
+    def remove_demo_rooms(self):
+        """Does what the shipped file asks of those who use Redis mode."""
+        text = re.sub(r'\[\[namespace]]\nprefix = "demo:"\n(.+\n)+', "", self.base.read_text())
+        self.base = self.folder / "base.toml"
+        self.base.write_text(text)
+
     def configure(self, *additions):
         """Adds TOML to the file as a reader would: a table that the file has already gets the new keys."""
         text = self.base.read_text()
@@ -56,6 +62,8 @@ class Starter(ExitStack):
 
     def serve(self, *additions, nodes=1, **settings):
         """Starts a standalone node or all three. Settings are named as in `auth_api_key="…"`."""
+        if settings.get("cluster_backplane") == "redis":
+            self.remove_demo_rooms()
         self.configure(*additions)
         small = {"cluster_threads": 1, "cluster_partitions": 2, "log_min_free_disk": 0, "admin_host": self.host}
         settings = {"cluster_mode": "standalone" if nodes == 1 else "cluster", **small, **settings}
