@@ -24,7 +24,7 @@ extension RealProcesses {
         func manual() async throws {
             let quick = [
                 "recipes", "recipes_after_init", "retry_without_quorum", "syntax", "command_lines", "quick_start",
-                "http_api", "scheduling",
+                "http_api", "scheduling", "editing",
             ]
             try await run("doc_examples.py", Effort.of(quick, thorough: []))
         }

@@ -148,6 +148,26 @@ def keyed_rooms(page):
     assert '"offset":2' in page.shell(conditional) and "position_mismatch" in page.shell(conditional)
 
 
+@example("web/editing.md")
+def editing(page):
+    page.serve(page.block("toml"), auth_api_key=API_KEY, auth_token_secret=SECRET)
+    page.environment["KEY"] = API_KEY
+    replies = page.shell(page.block("sh").replace("; }", "; echo; }")).split()
+    published, appended, history = (json.loads(reply)["result"] for reply in replies)
+    assert (published["offset"], appended["offset"]) == (1, 2), replies
+    assert [(one["data"], one["tags"]["role"]) for one in history["publications"]] == [("Hello", "assistant")], history
+    changes = """const has = (...all) => until(() => JSON.stringify([...messages]) === JSON.stringify(all))
+    const change = (kind, fields) => client.rpc(`vencejo.message_${kind}`, { channel: "chat:7", offset: 3, ...fields })
+    await has([1, "Hello"])
+    await room.publish("Hi"); await change("append", { data: "!" }); await has([1, "Hello"], [3, "Hi!"])
+    await change("edit", { data: "Bye" }); await has([1, "Hello"], [3, "Bye"])
+    await assert.rejects(change("remove", { offset: 1 }), { code: 103 })
+    client.disconnect(); client.connect()
+    await change("remove"); await has([1, "Hello"])"""
+    ann = jwt.encode({"sub": "ann"}, SECRET)
+    page.javascript(page.block("js"), before=f"const client = connect({{ token: '{ann}' }})", after=changes)
+
+
 @example("web/presence.md")
 def presence(page):
     page.serve(page.block("toml"), re.search(r"presence_data = \d+", page.path.read_text())[0])
@@ -238,7 +258,13 @@ def recipes(page):
         assert '"num_users":1' in page.shell(page.block("sh", "presence_stats"))
     page.python(stream, after="def pieces(): yield 'To '; yield 'be'; exit()\nstream_answer('answer:42#ann', pieces())")
 
-    load("answer:42", "await shows('To be')")
+    # The text so far arrives in one piece, and the next piece live.
+    goes_on = f"""await shows("To be"); assert.equal(shown.length, 1)
+    const body = JSON.stringify({{ channel: answer.channel, offset: 1, data: " or not", idempotency_key: "2" }})
+    const headers = {{ "X-API-Key": "{API_KEY}" }}
+    await fetch("http://localhost:8000/api/message_append", {{ method: "POST", headers, body }})
+    await shows("To be or not")"""
+    load("answer:42", goes_on)
     page.python(stream, after="stream_answer('answer:42#ann', ['To ', 'be', ' or not'])")
     load("answer:42", "await until(() => answer.state === 'unsubscribed'); assert.equal(text, 'To be or not')")
 
