@@ -124,6 +124,9 @@ package struct GatewayConfiguration: Sendable {
     }
     /// True if clients are authenticated in some way. Otherwise the names that they claim are taken on trust.
     package var knowsUsers: Bool { tokens != nil || !userHeader.isEmpty || hasAuthorizer }
+    /// Without `knowsUsers`, a claimed name that starts with this counts as proven, so that it can own messages. Only
+    /// the chat of `vencejo cluster` sets it.
+    package var trustedUserPrefix: [UInt8]?
     /// WebSockets are only accepted if their request has a valid token.
     package var needsTokenAtUpgrade = false
     /// The name of the cookie that may carry the token. Empty disables it.

@@ -146,7 +146,6 @@ import Testing
             [[namespace]]; prefix = 'a'; cluster_connections = 1; cluster_publish_rate = 1 => cluster_connections \
             cluster_publish_rate
             [[namespace]]; prefix = 'a'; keyed = true; report = true => keyed report
-            [[namespace]]; prefix = 'a'; editable = true => editable
             lifecycle.room = 'r'; region.peers = ['w'] => room peers address secret tls_ca tls_certificate tls_key
             [[pusher_app]]; id = 1; key = 'k'; secret = 's'; subscription_count = true; webhook_url = 'http://b' => \
             subscription_count webhook_url

@@ -109,13 +109,14 @@ enum SampleFile {
         }
     }
 
-    @Test("the starter file only lacks the example's extra namespaces, role and key category")
+    @Test("the starter file only differs from the example in its namespaces, role and key category")
     func starter() throws {
         let text = try Checkout.text("cluster.toml")
         let starter = try ClusterConfiguration.load(text: text, path: "cluster.toml", environment: [:])
         let example = try SampleFile.load()
         #expect(starter.differences(from: example) == ["namespace", "key_category", "role"])
-        #expect(starter.namespaces == example.namespaces.filter { ["", "ws_broadcast"].contains($0.prefix) })
+        let common = starter.namespaces.filter { $0.prefix != "demo:" }
+        #expect(common == example.namespaces.filter { ["", "ws_broadcast"].contains($0.prefix) })
     }
 
     @Test("values that the example states outside nodes, namespaces and heartbeats are defaults, but for one")

@@ -197,10 +197,8 @@ extension ClusterConfiguration {
         if namespace.reportsMembers, lifecycle.room.isEmpty {
             problems.add("\(name).lifecycle", "needs lifecycle.room")
         }
-        let ofClusters = [
-            ("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries), ("editable", namespace.isEditable),
-        ]
-        for (key, isOn) in ofClusters where isOn && mode == .redis {
+        for (key, isOn) in [("keyed", namespace.isKeyed), ("report", namespace.countsDeliveries)]
+        where isOn && mode == .redis {
             problems.add(
                 "\(name).\(key)",
                 "not available in Redis mode; leave it out, or use backplane = \"cluster\""

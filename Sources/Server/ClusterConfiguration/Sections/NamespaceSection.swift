@@ -418,7 +418,7 @@ extension ClusterConfiguration.Namespace {
             \.isEditable,
             """
             Let backends edit, append to and remove messages, and readers ask for them folded (docs/web/editing.md). \
-            Not available in Redis mode.
+            Redis mode refuses these requests.
             """
         ),
         .boolean("client_edits", \.allowsClientEdits, "With `editable`: let users change the messages they have sent."),

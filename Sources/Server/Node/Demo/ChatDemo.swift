@@ -23,19 +23,25 @@ package struct ChatDemo: Sendable {
         self.configuration = configuration
     }
 
-    /// Adds the page, and turns on presence in its rooms unless they have a namespace of their own.
+    /// Adds the page, lets its users own their messages, and turns on presence in its rooms unless they have a
+    /// namespace of their own other than an editable one like that of the starter file.
     func install(in gateway: inout GatewayConfiguration) {
         let headers: HTTPHeaders = [("Content-Security-Policy", ChatDemo.contentPolicy)]
         gateway.files += [
             StaticFile(path: "/", type: "text/html; charset=utf-8", body: AssetFiles.chat, headers: headers),
             StaticFile(path: "/demo.json", type: "application/json", body: description(of: gateway.nodeName)),
         ]
-        var rooms = GatewayNamespace(configuration.namespace(for: ChatDemo.prefix), of: configuration)
+        gateway.trustedUserPrefix = Array("demo-guest-".utf8)
+        let namespace = configuration.namespace(for: ChatDemo.prefix)
+        var rooms = GatewayNamespace(namespace, of: configuration)
         // Quotas are counted by prefix, so a copy of the namespace would escape them.
-        guard rooms.prefix != ChatDemo.prefix, configuration.mode != .redis, gateway.clusterQuota == nil else { return }
+        guard rooms.prefix != ChatDemo.prefix || namespace.allowsClientEdits, configuration.mode != .redis,
+            gateway.clusterQuota == nil
+        else { return }
         rooms.prefix = ChatDemo.prefix
         rooms.presence.answers = true
         rooms.presence.dataBytes = max(rooms.presence.dataBytes, 512)
+        gateway.namespaces.removeAll { $0.prefix == ChatDemo.prefix }
         gateway.namespaces.append(rooms)
     }
 

@@ -154,7 +154,11 @@ struct ClientAdmission {
         guard !(leavesGuestsToRooms ? edge.configuration.needsTokenAtUpgrade : needsToken) else {
             return refuse(.unauthorized, "a token is needed: clients without one are not allowed")
         }
-        done(.success(client(Identity(user: user))))
+        var guest = Identity(user: user)
+        if let prefix = edge.configuration.trustedUserPrefix, user.starts(with: prefix) {
+            guest.vouch(for: user, since: edge.wall)
+        }
+        done(.success(client(guest)))
     }
 
     private var needsToken: Bool {

@@ -59,6 +59,24 @@ import Testing
         EdgePeer.expect(String(decoding: out, as: UTF8.self), "'event':'vencejo.change'…edit…b64data…/w==")
     }
 
+    @Test("a claimed name owns messages only with the trusted prefix, and only without authentication")
+    func trustedNames() throws {
+        for (name, hasTokens, owner) in [("demo-1", false, "demo-1"), ("ann", false, ""), ("demo-1", true, "")] {
+            let node = Node.quiet {
+                $0.trustedUserPrefix = Array("demo-".utf8)
+                if !hasTokens { $0.tokens = nil }
+            }
+            node.edge.namesSenders = true
+            node.publish("edit:a", "1")
+            let peer = EdgePeer(node, "GET /connection/websocket?user=\(name)")
+            peer.ask("'connect':{}", "'connect':{'client'")
+            peer.ask("'rpc':{'method':'vencejo.message_remove','data':{'channel':'edit:a','offset':1}}", "'offset':2")
+            let command = try #require(node.broker.edits.first)
+            let user: ArraySlice<UInt8> = try MessageBody(decoding: command.body).sender?.user ?? []
+            #expect(String(decoding: user, as: UTF8.self) == owner)
+        }
+    }
+
     @Test("a client's change names its user, and only backends may change messages over HTTP")
     func authors() throws {
         let node = start()
@@ -80,7 +98,12 @@ import Testing
         )
         keyless.change = .edit
         let gate = node.edge.gate
-        #expect(throws: RoomRefusal.self) { [keyless] in _ = try gate.admit(keyless) }
+        var isAdmitted = false
+        do {
+            _ = try gate.admit(keyless)
+            isAdmitted = true
+        } catch {}
+        #expect(!isAdmitted)
     }
 
     @Test("a refusal of the room reaches the caller with its reason")

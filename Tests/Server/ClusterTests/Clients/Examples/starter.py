@@ -46,7 +46,7 @@ class Starter(ExitStack):
         self.environment.update(VENCEJO_TLS_REQUIRED="false", VENCEJO_ADMIN_TLS="false")
 
     def remove_demo_rooms(self):
-        """Does what the shipped file asks of those who use Redis mode."""
+        """Does what the shipped file asks for in production."""
         text = re.sub(r'\[\[namespace]]\nprefix = "demo:"\n(.+\n)+', "", self.base.read_text())
         self.base = self.folder / "base.toml"
         self.base.write_text(text)
@@ -62,8 +62,6 @@ class Starter(ExitStack):
 
     def serve(self, *additions, nodes=1, **settings):
         """Starts a standalone node or all three. Settings are named as in `auth_api_key="…"`."""
-        if settings.get("cluster_backplane") == "redis":
-            self.remove_demo_rooms()
         self.configure(*additions)
         small = {"cluster_threads": 1, "cluster_partitions": 2, "log_min_free_disk": 0, "admin_host": self.host}
         settings = {"cluster_mode": "standalone" if nodes == 1 else "cluster", **small, **settings}
