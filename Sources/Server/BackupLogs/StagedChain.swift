@@ -1,4 +1,5 @@
 import BackupFormat
+import Broker
 import LogStorage
 import Primitives
 import Rooms
