@@ -43,7 +43,9 @@ struct MajorityRestore {
         // Uncommitted entries that a later leader has replaced would come back under the ids of their replacements.
         simulation.examineLogs()
         for (group, index, term) in ends {
-            if cluster.oracle.references[group].log.dropFirst(index - 1).first?.term ?? term != term { return }
+            let committed = cluster.oracle.references[group].log.prefix(index)
+            guard let term, let last = committed.last else { continue }
+            if committed.count == index ? last.term != term : last.term > term { return }
         }
         let rooms = cluster.swarm.rooms.filter { !cluster.swarm.mayEnd($0) }.map { RoomName($0) }
         let heads = rooms.map { cluster.head(of: $0) }
