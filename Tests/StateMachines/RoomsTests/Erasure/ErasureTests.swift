@@ -183,6 +183,8 @@ extension Partition {
         let policy = NamespacePolicy(retentionBytes: seed % 2 == 0 ? 0 : 1500)
         var partition = try Partition(namespaces: [policy], tail: seed % 3 == 0 ? 0 : 1 << 20)
         var untouched = try Partition(namespaces: [policy])
+        // The first format has no moved messages.
+        try partition.entry { $0.adopt(format: PartitionState.format(at: FeatureLevel.edits)) }
         var texts: [String] = []
         var erased: Set<UInt64> = []
         for _ in 0..<250 {

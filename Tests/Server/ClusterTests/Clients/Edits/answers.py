@@ -195,7 +195,7 @@ async def main(cluster: Starter) -> None:
 logging.getLogger("centrifuge").setLevel(logging.CRITICAL)
 began = time.monotonic()
 with Starter() as starter:
-    starter.serve(NAMESPACE, nodes=3, auth_api_key=API_KEY, cluster_partitions=3)
+    starter.serve(NAMESPACE, nodes=3, auth_api_key=API_KEY, cluster_partitions=4)
     try:
         asyncio.run(main(starter))
     finally:
