@@ -37,7 +37,8 @@ class Page(Tab):
         ).click()""")
 
     def reload(self):
-        self.run("document.getElementById('messages').remove(); location.reload()")
+        self.run("window.isOld = true; location.reload()")
+        until(lambda: self.run("!window.isOld"), True)
 
     def typed(self):
         return self.run("document.getElementById('text').value")
