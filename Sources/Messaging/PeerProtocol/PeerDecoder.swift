@@ -230,7 +230,8 @@ struct PeerDecoder {
         let next = try reader.readVarint()
         let publications = try publications()
         let flags = try reader.readByte()
-        let presence = flags & ~(FetchReply.detailsFlag | FetchReply.streamFlag | FetchReply.epochsFlag)
+        let parts: UInt8 = FetchReply.detailsFlag | FetchReply.streamFlag | FetchReply.epochsFlag
+        let presence: UInt8 = flags & ~(parts | FetchReply.erasuresFlag)
         guard presence <= 2 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
         let cursor = presence == 0 ? nil : try reader.readVarint()
         var reply = FetchReply(
@@ -249,6 +250,7 @@ struct PeerDecoder {
                 reply.continuedEpochs.append(try Position(epoch: reader.readVarint(), offset: reader.readVarint()))
             }
         }
+        if flags & FetchReply.erasuresFlag != 0 { reply.erasures = try reader.readVarint() }
         if flags & FetchReply.detailsFlag != 0 {
             reply.failures = try FailedAttempts(from: &reader)
             reply.lineage = try EpochLineage(from: &reader)

@@ -298,6 +298,8 @@ extension FetchReply {
     static let streamFlag: UInt8 = 8
     /// In the same byte: the continued epochs follow.
     static let epochsFlag: UInt8 = 16
+    /// In the same byte: the number of erasures follows.
+    static let erasuresFlag: UInt8 = 32
 
     func encode(into writer: inout ByteWriter) {
         writer.write(partition)
@@ -317,12 +319,14 @@ extension FetchReply {
         writer.write(publications)
         let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
         let hasDetails = failures != .zero || !lineage.isEmpty
-        let flags = (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag)
+        var flags: UInt8 = (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag)
+        if erasures > 0 { flags |= FetchReply.erasuresFlag }
         writer.write(presence | flags | (continuedEpochs.isEmpty ? 0 : FetchReply.epochsFlag))
         if let cursor { writer.writeVarint(cursor) }
         stream?.encode(into: &writer)
         if !continuedEpochs.isEmpty { writer.writeVarint(UInt64(continuedEpochs.count)) }
         for end in continuedEpochs { writer.writeVarints(end.epoch, end.offset) }
+        if erasures > 0 { writer.writeVarint(erasures) }
         guard hasDetails else { return }
         failures.encode(into: &writer)
         lineage.encode(into: &writer)

@@ -30,6 +30,8 @@ package struct FetchReply: Equatable, Sendable {
     package var stream: StreamStatus?
     /// Only for registrations, and for reads of another epoch. See `PartitionState.continuedEpochs`.
     package var continuedEpochs: [Position] = []
+    /// The partition's number of erasures before the messages were read. Always 0 below feature level 5.
+    package var erasures: UInt64 = 0
 
     package init(
         partition: PartitionID,

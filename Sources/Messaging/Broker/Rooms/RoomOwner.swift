@@ -483,6 +483,7 @@ final class RoomOwner: Owner {
         var reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
         reply.mayBeOvertaken = !request.register
         reply.stream = state.stream(of: room, at: time)
+        reply.erasures = withState { $0.erasures.count }
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
         let isOtherEpoch = request.epoch != 0 && request.epoch != head.epoch
         if request.register { audience.register(node, in: room, subscribers: request.subscribers) }

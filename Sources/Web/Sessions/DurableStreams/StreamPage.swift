@@ -14,12 +14,18 @@ struct StreamRange {
     /// The offset of the stream's last message.
     let tail: UInt64
     let isClosed: Bool
+    /// See `HistoryResult.erasures`. It also holds for the pages that are read later.
+    let erasures: UInt64
 
     var isUpToDate: Bool { next.offset == tail }
     /// Nothing will ever follow.
     var isFinal: Bool { isUpToDate && isClosed }
-    /// Also changes with the flags, because a cache keeps the headers that a 304 omits.
-    var entityTag: String { "\"\(StreamOffset.text(next)):\(start)\(isFinal ? ":c" : isUpToDate ? ":u" : "")\"" }
+    /// Changes with an erasure. Also changes with the flags, because a cache keeps the headers that a 304 omits.
+    var entityTag: String {
+        let flag: String = isFinal ? ":c" : isUpToDate ? ":u" : ""
+        let erased: String = erasures > 0 ? ":e\(erasures)" : ""
+        return "\"\(StreamOffset.text(next)):\(start)\(flag)\(erased)\""
+    }
 }
 
 /// The result of one read of a stream. It is encoded once for all readers that have asked for it.
@@ -96,7 +102,13 @@ final class StreamPage {
         (self.status, self.body, self.ends, self.isPerishable) = (status, body, ends, isPerishable)
         publications = history.publications.prefix { [last] in $0.offset <= last }
         let next = Position(epoch: history.epoch, offset: last)
-        range = StreamRange(start: start, next: next, tail: tail, isClosed: status.end != nil)
+        range = StreamRange(
+            start: start,
+            next: next,
+            tail: tail,
+            isClosed: status.end != nil,
+            erasures: history.erasures
+        )
     }
 
     private static func start(of history: HistoryResult, from offset: StreamOffset, tail: UInt64) throws(StreamFailure)

@@ -1,5 +1,6 @@
 import Broker
 import Hubs
+import PeerProtocol
 import Primitives
 import Rooms
 import TestKit
@@ -119,5 +120,29 @@ struct ErasingTests {
         MiniClient.deliver(cluster, [client])
         let expected: Result<PublishOutcome, RequestError> = .failure(.editsUnsupported)
         #expect(client.published[command] == expected)
+    }
+
+    @Test("a history has its partition's number of erasures, also from another node")
+    func countInHistory() throws {
+        let cluster = try start()
+        let owner = try #require(cluster.owner(of: "a"))
+        let client = MiniClient(cluster, on: owner % 3 + 1)
+        client.publish("a", "card")
+        client.perform(erasure(1))
+        cluster.run(milliseconds: 200)
+        let read = client.history("a", limit: 10)
+        cluster.run(milliseconds: 100)
+        MiniClient.deliver(cluster, [client])
+        let page = try #require(client.histories[read]).get()
+        #expect(page.erasures == 1)
+
+        var reply = FetchReply(partition: PartitionID(0), token: 1, room: RoomName("a"), status: .ok)
+        reply.erasures = 300
+        reply.lineage.close(at: Position(epoch: 7, offset: 5))
+        let message = PeerMessage.fetched(reply)
+        var frame = ByteWriter()
+        message.encode(into: &frame)
+        let decoded = try PeerMessage(decoding: frame.bytes[4...])
+        #expect(decoded == message)
     }
 }

@@ -45,4 +45,19 @@ import Testing
         node.tell(.publications(SessionID(slot: 1, generation: 1), 0, publications))
         late.gets("'data':'null'…'vencejo.change':'remove'")
     }
+
+    @Test("erasures change the entity tag of a stream's response, also of one with several pages")
+    func entityTag() throws {
+        let body = MessageBody(payload: ArraySlice("1".utf8)).encoded()
+        let first = Publication(offset: 1, timestamp: 1, body: body[...])
+        var history = HistoryResult(epoch: 1, offset: 9, publications: [first])
+        var tags: [String] = []
+        for count: UInt64 in [0, 1, 2] {
+            history.erasures = count
+            let page = try StreamPage(history, from: .beginning, isStrict: false, at: 0)
+            tags += [page.range.entityTag, page.catchUpRange.entityTag]
+        }
+        #expect(Set(tags).count == 6)
+        #expect(tags[0].hasSuffix(":0\"") && tags[1].hasSuffix(":0:u\""))
+    }
 }
