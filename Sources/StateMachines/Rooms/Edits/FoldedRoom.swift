@@ -32,6 +32,7 @@ struct FoldedRoom: Sendable {
 
     /// About the memory that a message takes besides its body.
     static let overheadPerMessage = 128
+    private static let departedMax = 256
     private static let quote = UInt8(ascii: "\"")
 
     /// Sorted by offset.
@@ -40,9 +41,16 @@ struct FoldedRoom: Sendable {
     private var marks: Deque<Mark> = []
     /// All messages with a later version are here.
     private var floor: UInt64
+    /// All messages with a later offset are here, or in `departed`.
+    private var knownAbove: UInt64
+    /// The offsets of messages that have left before an older one. Sorted.
+    private var departed: Deque<UInt64> = []
     private var bodyBytes = 0
 
-    init(after floor: UInt64) { self.floor = floor }
+    init(after floor: UInt64) {
+        self.floor = floor
+        knownAbove = floor
+    }
 
     var size: Int { bodyBytes + rows.count * FoldedRoom.overheadPerMessage }
     /// The time of the latest change to the message that leaves next. Nil if there is none.
@@ -96,7 +104,9 @@ struct FoldedRoom: Sendable {
     }
 
     /// Whether an offset that the room has had is known to be that of a change.
-    func isChange(at offset: UInt64) -> Bool { offset > floor && row(of: offset) == nil }
+    func isChange(at offset: UInt64) -> Bool {
+        offset > knownAbove && row(of: offset) == nil && !departed.contains(offset)
+    }
 
     /// What an append joins: bytes, or a JSON string without its quotes. Nil for other JSON.
     private static func content(of message: MessageBody) -> ArraySlice<UInt8>? {
@@ -171,6 +181,18 @@ struct FoldedRoom: Sendable {
         let dropped = rows.remove(at: index)
         bodyBytes -= dropped.body.count
         floor = mark.version
+        noteDeparture(of: mark.offset)
+    }
+
+    private mutating func noteDeparture(of offset: UInt64) {
+        // The changes of the remaining messages all come after the first of them.
+        let first: UInt64 = rows.first?.offset ?? UInt64.max
+        knownAbove = max(knownAbove, min(floor, first))
+        while let oldest = departed.first, oldest <= knownAbove { departed.removeFirst() }
+        guard offset > knownAbove else { return }
+        let place = departed.firstSorted { $0 >= offset }
+        departed.insert(offset, at: place)
+        if departed.count > FoldedRoom.departedMax { knownAbove = departed.removeFirst() }
     }
 
     // MARK: Reading
@@ -222,6 +244,9 @@ struct FoldedRoom: Sendable {
             writer.writeVarint(rows[index].timestamp)
             writer.writeBytes(rows[index].body)
         }
+        writer.writeVarint(knownAbove)
+        writer.writeVarint(UInt64(departed.count))
+        for offset in departed { writer.writeVarint(offset) }
     }
 
     /// - Parameter next: the offset of the room's next publication.
@@ -240,6 +265,10 @@ struct FoldedRoom: Sendable {
             marks.append(Mark(version: version, offset: offset, time: time))
             unsorted.append(Row(offset: offset, timestamp: timestamp, version: version, body: body))
             bodyBytes += body.count
+        }
+        knownAbove = try reader.readVarint()
+        for _ in 0..<(try reader.readCount(limit: FoldedRoom.departedMax, "departed messages")) {
+            departed.append(try reader.readVarint())
         }
         guard !marks.isEmpty else { throw .malformed("folded room") }
         rows = Deque(unsorted.sorted { $0.offset < $1.offset })

@@ -216,4 +216,19 @@ extension Partition {
         }
         for offset in erased { #expect(!partition.has(texts[Int(offset) - 1])) }
     }
+
+    @Test("the offset of a change is refused also after a later message has left the folds")
+    func changeBelowFloor() throws {
+        var partition = try Partition.editing(count: 2)
+        try partition.post(Partition.message("'a'"))
+        try partition.change(.append, 1, "'b'")
+        try partition.post(Partition.message("'other'"))
+        try partition.change(.append, 1, "'c'")
+        try partition.post(Partition.message("'last'"))
+        #expect(try partition.folded() == ["1 'abc' folded 1 v4", "5 'last'"])
+        #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
+        try partition.restart()
+        #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
+        #expect(try partition.erase(.messages([3])) == .removed(1))
+    }
 }
