@@ -48,6 +48,8 @@ package struct ErasureRecord: Equatable, Sendable {
     package let scope: ErasureScope
     /// The room's epoch and its former ones. They tell it from a deleted room of the same name.
     package let epochs: [UInt64]
+    /// Where the former ones ended. Other copies of the room may have gone on in them, with other messages.
+    var lineage = EpochLineage()
     /// Everything that it has erased has an earlier timestamp.
     let before: Timestamp
     /// The room's next offset at that time. 0 once reads need not hide the messages any more.
@@ -61,7 +63,10 @@ package struct ErasureRecord: Equatable, Sendable {
     var offsets: [UInt64] { if case .messages(let offsets) = scope { offsets } else { [] } }
 
     /// About its size in memory and in a snapshot.
-    var weight: Int { 64 + room.count + 8 * (epochs.count + offsets.count) }
+    var weight: Int {
+        let words: Int = epochs.count + offsets.count + 2 * lineage.ends.count
+        return 64 + room.count + 8 * words
+    }
 
     /// Whether the payload is a dead letter, of a consumer or a webhook, with a copy of one of its messages. The copy
     /// may itself be a dead letter.
@@ -98,6 +103,7 @@ package struct ErasureRecord: Equatable, Sendable {
         writer.writeVarint(UInt64(epochs.count))
         for epoch in epochs { writer.write(epoch) }
         writer.writeVarints(before, hidesBelow)
+        lineage.encode(into: &writer)
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -110,6 +116,7 @@ package struct ErasureRecord: Equatable, Sendable {
         let before = try reader.readVarint()
         self.init(room: room, scope: scope, epochs: epochs, before: before)
         hidesBelow = try reader.readVarint()
+        lineage = try EpochLineage(from: &reader)
     }
 }
 

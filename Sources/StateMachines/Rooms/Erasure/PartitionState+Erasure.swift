@@ -57,6 +57,7 @@ extension PartitionState {
         case .room: break
         }
         var record = ErasureRecord(room: room.compacted(), scope: reached, epochs: epochs(of: room), before: before)
+        record.lineage = lineage(of: room)
         if contains(room) { record.hidesBelow = next }
         return record
     }
@@ -76,9 +77,16 @@ extension PartitionState {
 
     /// The offsets at which this state has, or had, the messages that a later record names.
     package func offsets(erasedBy record: ErasureRecord) -> [UInt64] {
-        let (own, next) = (epochs(of: record.room), head(of: record.room).next)
-        guard record.epochs.contains(where: { own.contains($0) }) else { return [] }
-        return record.offsets.filter { $0 < next }
+        let current = head(of: record.room)
+        let ends: [Position] =
+            lineage(of: record.room).ends + [Position(epoch: current.epoch, offset: current.next - 1)]
+        // Both have the same messages up to where the first of them has left their last common epoch.
+        var shared: UInt64 = 0
+        for own in ends where record.epochs.contains(own.epoch) {
+            let other: Position? = record.lineage.ends.first(where: { $0.epoch == own.epoch })
+            shared = max(shared, min(own.offset, other?.offset ?? UInt64.max))
+        }
+        return record.offsets.filter { $0 <= shared }
     }
 
     /// A room's folded messages and rows, which can outlive their publications.

@@ -231,4 +231,20 @@ extension Partition {
         #expect(try partition.erase(.messages([2])) == refused(.notAMessage))
         #expect(try partition.erase(.messages([3])) == .removed(1))
     }
+
+    @Test("a copy that went on in a former epoch keeps its own message at an erased offset")
+    func divergedCopy() throws {
+        var partition = try Partition(level: FeatureLevel.edits)
+        try partition.publish("a", ["1", "2", "3", "4", "5"])
+        var copy = partition
+        try copy.publish("a", ["lost", "lost"])
+        try partition.entry { $0.recover(epochSeed: 77) }
+        try partition.publish("a", ["6", "7"])
+        let later = partition.state
+        try partition.erase(.messages([5, 7]))
+        try partition.restart()
+        let record = try #require(partition.state.erasures.records(after: copy.state).first)
+        #expect(copy.state.offsets(erasedBy: record) == [5])
+        #expect(later.offsets(erasedBy: record) == [5, 7])
+    }
 }
