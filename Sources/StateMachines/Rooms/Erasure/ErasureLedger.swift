@@ -6,6 +6,21 @@ import Primitives
 /// An erasure is *pending* until the owner has rewritten the log without its messages. Until then, reads hide them.
 /// Afterwards, its record only serves restores, and makes way for newer ones.
 package struct ErasureLedger: Sendable {
+    /// What makes an erasure of messages the same as another. Those of a room or a user are never the same, because
+    /// they also reach what was written in between.
+    private struct Subject: Hashable, Sendable {
+        let room: RoomName
+        let epoch: UInt64
+        let offsets: [UInt64]
+
+        init?(_ record: ErasureRecord) {
+            guard let current = record.epochs.first, !record.offsets.isEmpty else { return nil }
+            room = record.room
+            epoch = current
+            offsets = record.offsets
+        }
+    }
+
     /// The limit for the weight of all records. It decides outcomes, so it may only change with a feature level.
     static let bytesMax = 2 << 20
 
@@ -23,6 +38,7 @@ package struct ErasureLedger: Sendable {
 
     // The following is derived from the records.
     private(set) var hidden: [RoomName: ErasedMessages] = [:]
+    private var subjects: Set<Subject> = []
     private var bytes = 0
     private var pendingBytes = 0
 
@@ -32,13 +48,25 @@ package struct ErasureLedger: Sendable {
 
     func hasSpace(for record: ErasureRecord) -> Bool { pendingBytes + record.weight <= ErasureLedger.bytesMax }
 
-    mutating func add(_ record: ErasureRecord) {
+    /// Whether it repeats one of the records.
+    func has(_ record: ErasureRecord) -> Bool {
+        guard let subject = Subject(record) else { return false }
+        return subjects.contains(subject)
+    }
+
+    private mutating func keep(_ record: ErasureRecord) {
         records.append(record)
-        count += 1
         bytes += record.weight
+        if let subject = Subject(record) { subjects.insert(subject) }
+    }
+
+    mutating func add(_ record: ErasureRecord) {
+        keep(record)
+        count += 1
         notePending(record)
         while bytes > ErasureLedger.bytesMax, firstPending > 0, let oldest = records.popFirst() {
             bytes -= oldest.weight
+            if let subject = Subject(oldest) { subjects.remove(subject) }
             forgottenBefore = oldest.before
         }
     }
@@ -117,8 +145,7 @@ package struct ErasureLedger: Sendable {
         forgottenBefore = try reader.readVarint()
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "erasures")) {
             let record = try ErasureRecord(from: &reader)
-            records.append(record)
-            bytes += record.weight
+            keep(record)
         }
         let kept = UInt64(records.count)
         guard count < 1 << 62, rewritten <= count, count - rewritten <= kept, kept <= count else {

@@ -24,7 +24,7 @@ extension PartitionState {
                 return .changeRefused(.notAMessage)
             }
         }
-        guard erasures.hasSpace(for: record) else { return .changeRefused(.tooManyErasures) }
+        guard erasures.hasSpace(for: record) || erasures.has(record) else { return .changeRefused(.tooManyErasures) }
         let retained: UInt64 = scope == .room ? end.next - end.first : UInt64(record.offsets.count)
         return .removed(retained + UInt64(scheduledIDs(erasedBy: record).count))
     }
@@ -34,6 +34,7 @@ extension PartitionState {
         let result = outcome(ofErasing: scope, in: room, epoch: epoch)
         guard case .removed = result else { return result }
         let record = makeRecord(scope, in: room)
+        guard !erasures.has(record) else { return result }
         erasures.add(record)
         for (name, id) in scheduledIDs(erasedBy: record) { _ = decide(.cancel(name, id: id)) }
         guard let slot = roomIndex[record.room], let hidden = erased(in: record.room) else { return result }

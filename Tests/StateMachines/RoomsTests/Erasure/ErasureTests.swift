@@ -152,13 +152,18 @@ extension Partition {
     @Test("pending erasures are bounded, and finished ones make way")
     func bounds() throws {
         var partition = try Partition()
-        try partition.publish("a", [String](repeating: "1", count: ErasureScope.offsetsMax))
-        let (older, all) = (partition.state, ErasureScope.messages(Array(1...UInt64(ErasureScope.offsetsMax))))
+        try partition.publish("a", [String](repeating: "1", count: ErasureScope.offsetsMax + 300))
+        let (older, size) = (partition.state, UInt64(ErasureScope.offsetsMax))
+        let scopes: [ErasureScope] = (UInt64(1)...300).map { (first: UInt64) -> ErasureScope in
+            let offsets: Range<UInt64> = first..<(first + size)
+            return ErasureScope.messages(Array(offsets))
+        }
         var count = 0
-        while count < 1000, try partition.erase(all) != refused(.tooManyErasures) { count += 1 }
-        #expect(count < 1000 && !partition.state.erasures.lacksRecords(after: older))
+        while count < 299, try partition.erase(scopes[count]) != refused(.tooManyErasures) { count += 1 }
+        #expect(count < 299 && !partition.state.erasures.lacksRecords(after: older))
+        #expect(try partition.erase(scopes[0]) == .removed(size))
         try partition.rewrite()
-        #expect(try partition.erase(all) == .removed(UInt64(ErasureScope.offsetsMax)))
+        #expect(try partition.erase(scopes[count]) == .removed(size))
         #expect(partition.state.erasures.lacksRecords(after: older))
     }
 
@@ -246,5 +251,22 @@ extension Partition {
         let record = try #require(partition.state.erasures.records(after: copy.state).first)
         #expect(copy.state.offsets(erasedBy: record) == [5])
         #expect(later.offsets(erasedBy: record) == [5, 7])
+    }
+
+    @Test("a repeated erasure adds no record, unless its offset has another message by now")
+    func repeated() throws {
+        var partition = try Partition(level: FeatureLevel.edits)
+        try partition.post(Partition.message("'card'"))
+        for _ in 0..<2 { #expect(try partition.erase(.messages([1])) == .removed(1)) }
+        try partition.rewrite()
+        try partition.restart()
+        #expect(try partition.erase(.messages([1])) == .removed(1))
+        #expect(partition.state.erasures.count == 1)
+
+        try partition.erase(.room)
+        #expect(try partition.end(["a"]) == 1)
+        try partition.post(Partition.message("'again'"))
+        try partition.erase(.messages([1]))
+        #expect(try partition.history() == ["1 null remove 1 v1"])
     }
 }
