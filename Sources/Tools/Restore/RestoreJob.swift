@@ -254,8 +254,8 @@ package struct RestoreJob {
         let target = await connect(configuration)
         var job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replaces)
         if target is AdminRooms {
-            var client = await ErasureClient(configuration)
-            job.erasures = try await client.ledgers()
+            let client = await ErasureClient(configuration)
+            job.erasures = { (partition: PartitionID) in try await client.ledger(of: partition) }
         }
         let outcome = try await RoomRestore.run(job, Glob(Array(pattern.utf8)), from: restore)
         if let room = outcome.leftOut {

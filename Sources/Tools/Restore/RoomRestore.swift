@@ -39,8 +39,8 @@ struct RoomRestore: Sendable {
         var backup: UInt64
         /// Whether existing rows of keyed rooms are overwritten.
         var replaces: Bool
-        /// What the running cluster has erased.
-        var erasures: [PartitionID: ErasureLedger] = [:]
+        /// Asks the running cluster what it has erased in a partition.
+        var erasures: @Sendable (PartitionID) async throws -> ErasureLedger? = { _ in nil }
     }
 
     private static let concurrency = 16
@@ -65,8 +65,9 @@ struct RoomRestore: Sendable {
             let names = Set(state.roomNames + state.scheduledRooms).filter {
                 pattern.matches(ChannelNames.unmarked($0))
             }
-            let ledger = job.erasures[state.partition]
-            if !names.isEmpty, ledger?.lacksRecords(after: state) == true {
+            guard !names.isEmpty else { return }
+            let ledger = try await job.erasures(state.partition)
+            if ledger?.lacksRecords(after: state) == true {
                 Output.error(
                     "vencejo: warning: \(state.partition) has had more erasures since the backup than it remembers: "
                         + "erase again what its rooms get back"

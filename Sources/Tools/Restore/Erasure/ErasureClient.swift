@@ -103,21 +103,18 @@ struct ErasureClient: Sendable {
         }
     }
 
-    /// Returns the erasures of all partitions that have any.
-    mutating func ledgers() async throws -> [PartitionID: ErasureLedger] {
-        guard !reports.contains(where: { $0.isTooOld }) else { return [:] }
-        guard let partitions else { throw BackupFailure("no node says what was erased: \(failures)") }
-        var unused: Set<Int> = []
+    /// Returns a partition's erasures, or nil if it is known to have none.
+    func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
+        guard !reports.contains(where: { $0.isTooOld }) else { return nil }
+        guard partitions != nil else { throw BackupFailure("no node says what was erased: \(failures)") }
+        let number = Int(partition.rawValue)
         for status in reports.compactMap(\.status) {
-            for row in status.replicas where row.isOwner && row.applied == 0 { unused.insert(row.partition) }
+            for row in status.replicas where row.partition == number && row.isOwner && row.applied == 0 { return nil }
         }
-        var found: [PartitionID: ErasureLedger] = [:]
-        for partition in 0..<partitions where !unused.contains(partition) {
-            let answer = try await ask("ledger", of: partition)
-            let bytes: [UInt8] = Base64.standard.decode(answer.ledger.utf8) ?? []
-            let ledger = try bytes.decoded { (reader) throws(DecodeError) in try ErasureLedger(from: &reader) }
-            found[PartitionID(UInt32(partition))] = ledger
-        }
-        return found
+        var client = self
+        let answer = try await client.ask("ledger", of: number)
+        let bytes: [UInt8] = Base64.standard.decode(answer.ledger.utf8) ?? []
+        let ledger = try bytes.decoded { (reader) throws(DecodeError) in try ErasureLedger(from: &reader) }
+        return ledger
     }
 }
