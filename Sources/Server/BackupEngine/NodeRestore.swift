@@ -84,6 +84,7 @@ package final class NodeRestore {
     /// See `StagedChain`.
     package func take(_ piece: BackupPiece) throws { try chain.take(piece) }
     package func end(_ backup: VerifiedBackup) { chain.end(backup) }
+    package func expectNoErasures() { chain.mayHaveErasures = false }
 
     private func checkCoverage(of until: Timestamp) throws {
         let advice = "`vencejo backup check DIR` lists the points in time that your backups cover"

@@ -24,6 +24,9 @@ package final class StagedChain<D: Disk> {
     /// The points in time that the backups cover, up to the first one that reaches `until`.
     package private(set) var coverage = BackupCoverage()
     package private(set) var bytes = 0
+    /// False if the last backup is known to be below feature level 5. Nothing after `until` is then needed of rooms.
+    /// An earlier backup's level does not tell, because a later one may continue its logs.
+    package var mayHaveErasures = true
 
     private let root: String
     private let disk: D
@@ -83,7 +86,7 @@ package final class StagedChain<D: Disk> {
 
     private func takeForErasures(_ content: GroupContent) throws {
         let id = content.cut.group
-        guard let partition = id.partition, Int(partition.rawValue) < partitions.rooms else { return }
+        guard mayHaveErasures, let partition = id.partition, Int(partition.rawValue) < partitions.rooms else { return }
         let restored = parts[id] ?? []
         var list = newest[id] ?? restored
         if content.after == nil {

@@ -4,6 +4,7 @@ import BackupLogs
 import Broker
 import ClusterConfiguration
 import CommandKit
+import Glibc
 import Primitives
 
 /// Reads backups according to the operator's encryption settings.
@@ -59,6 +60,15 @@ package struct BackupKeys: Sendable {
         let increments = chain.count == 1 ? "" : ", and its increments up to \(chain[chain.count - 1])"
         Output.error("Restoring \(chain[0])\(increments).")
         return chain
+    }
+
+    /// Whether a backup is known to be below the feature level of erasure. A pipe cannot be read ahead to find out.
+    package func predatesErasure(_ path: String) -> Bool {
+        var information = stat()
+        guard path != "-", stat(path, &information) == 0, information.st_mode & S_IFMT == S_IFREG,
+            let found = try? header(of: path)
+        else { return false }
+        return found.cut.featureLevel < FeatureLevel.edits
     }
 
     /// Reads only the beginning of a backup.

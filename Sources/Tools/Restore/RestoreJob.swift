@@ -66,7 +66,9 @@ package struct RestoreJob {
 
     private func read(into restore: NodeRestore, _ configuration: ClusterConfiguration) throws -> NodeRestore.Report {
         let keys = try keySource.load()
-        for file in try keys.chain(in: files, for: configuration, until: until) {
+        let chain = try keys.chain(in: files, for: configuration, until: until)
+        if until != nil, let last = chain.last, keys.predatesErasure(last) { restore.expectNoErasures() }
+        for file in chain {
             restore.end(try keys.read(file, "restore") { try restore.take($0) })
         }
         return try restore.finish()

@@ -1,10 +1,14 @@
 import AdminClient
 import BackupEngine
+import BackupFormat
+import BackupLogs
 import ClusterConfiguration
+import LogStorage
 import Primitives
 import TestKit
 import Testing
 
+@testable import Backup
 @testable import Restore
 @testable import Rooms
 
@@ -30,5 +34,24 @@ import Testing
             hasAsked = error is NoOwner
         }
         #expect(hasAsked)
+    }
+
+    @Test("rooms after the restored time are unpacked only from feature level 5 on", arguments: [4, 5] as [UInt16])
+    func laterBackups(level: UInt16) throws {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        var first = BackupSample(1, at: 1500, commands: commands)
+        var last = BackupSample(2, since: 1, at: 2500, commands: commands)
+        first.header.cut.featureLevel = 4
+        last.header.cut.featureLevel = level
+        let paths: [String] = [try first.write(in: folder), try last.write(in: folder)]
+        let chain = StagedChain(in: folder.path, on: PosixDisk(), partitions: (rooms: 1, keys: 0), until: 1500)
+        let keys = BackupKeys()
+        chain.mayHaveErasures = !keys.predatesErasure(paths[1])
+        for path in paths { chain.end(try keys.read(path, "", chain.take)) }
+        var expected: Int = first.groups[0].segment.count + first.groups[1].segment.count
+        expected += last.groups[0].segment.count
+        if level == 5 { expected += last.groups[1].segment.count }
+        #expect(chain.bytes == expected)
     }
 }
