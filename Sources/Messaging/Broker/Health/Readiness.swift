@@ -67,7 +67,7 @@ package struct Readiness {
         guard let purge = replica.purge, !replica.isFaulty, context.now - context.begunAt < timeout else {
             return false
         }
-        return purge.isDue || replica.receiver.isReceiving
+        return purge.isDue || replica.receiver.isReceiving && context.featureLevel >= FeatureLevel.edits
     }
 
     /// A new cluster raises its feature level step by step, and its first clients should not get an older behaviour.

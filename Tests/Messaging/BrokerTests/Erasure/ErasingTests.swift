@@ -2,6 +2,7 @@ import Broker
 import Hubs
 import PeerProtocol
 import Primitives
+import Raft
 import Rooms
 import TestKit
 import Testing
@@ -144,5 +145,34 @@ struct ErasingTests {
         message.encode(into: &frame)
         let decoded = try PeerMessage(decoding: frame.bytes[4...])
         #expect(decoded == message)
+    }
+
+    @Test("a starting node waits for a snapshot of rooms only from feature level 5 on", arguments: [4, 5] as [UInt16])
+    func readiness(level: UInt16) throws {
+        let cluster = try start(level: level)
+        let owner = try #require(cluster.owner(of: "a"))
+        let node = owner % 3 + 1
+        let disk = cluster.disk(node)
+        cluster.kill(node)
+        try cluster.revive(node, disk) { settings in
+            settings.featureLevel = level
+            settings.agreedFeatureLevel = level
+        }
+        let raft = try #require(cluster.broker(owner).raftNode(ErasingTests.group))
+        // The rest of it never arrives.
+        let chunk = SnapshotChunk(
+            group: ErasingTests.group,
+            term: raft.term,
+            descriptor: SnapshotDescriptor(index: 99, term: raft.term, membership: raft.membership),
+            stateBytes: 2,
+            firstEntry: 100,
+            offset: 0,
+            state: [0],
+            entries: []
+        )
+        cluster.broker(node).onPeerMessage(from: NodeID(UInt64(owner)), .snapshotChunk(chunk))
+        cluster.run(milliseconds: 4000)
+        let expected: Readiness.Verdict = level == 5 ? .replaying(partitions: 1) : .ready
+        #expect(cluster.broker(node).status().readiness == expected)
     }
 }
