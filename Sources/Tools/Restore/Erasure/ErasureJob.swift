@@ -21,15 +21,17 @@ package struct ErasureJob {
         var dryRun = false
         var messages: UInt64 = 0
         var deadLetters = 0
-        /// Every node of the regions that count has confirmed that it has no trace.
+        /// Every node of the regions that count has confirmed that its rooms have no trace.
         var complete = false
         var waitingFor: [ErasureWatch.Obstacle] = []
+        var notChecked: [String] = []
 
         private enum CodingKeys: String, CodingKey {
             case messages, complete
             case dryRun = "dry_run"
             case deadLetters = "dead_letters"
             case waitingFor = "waiting_for"
+            case notChecked = "not_checked"
         }
     }
 
@@ -65,12 +67,21 @@ package struct ErasureJob {
             summary.complete = summary.waitingFor.isEmpty
             let left = summary.waitingFor.map { "\n  \($0.text)" }.joined()
             let advice = "Erasure goes on by itself; check again with: vencejo erase --status"
-            let done = "Complete: no node\(ignoresOtherRegion ? " of this region" : "") has any of the erased content."
+            let nodes = ignoresOtherRegion ? "every node of this region" : "every node"
+            let done = "Complete: the erased messages have left the files of rooms on \(nodes)."
             tell(summary.complete ? done : "Not complete:\(left)\n\(advice)")
-            if subject == nil { tell("Dead letters were not searched: that takes --room or --user.") }
         }
+        summary.notChecked = ErasureJob.unchecked(for: subject)
+        tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
+    }
+
+    /// Where the nodes may have copies that the command neither finds nor waits for.
+    static func unchecked(for subject: Subject?) -> [String] {
+        var places = ["the logs of key partitions, which keep what Redis scripts and transactions have published"]
+        if subject == nil { places.append("dead letters: only --room and --user search them") }
+        return places
     }
 
     private func tell(_ text: String) { if !isJSON { Output.line(text) } }

@@ -54,4 +54,14 @@ import Testing
         if level == 5 { expected += last.groups[1].segment.count }
         #expect(chain.bytes == expected)
     }
+
+    private func mentions(_ text: String, _ subject: ErasureJob.Subject?) -> Bool {
+        ErasureJob.unchecked(for: subject).joined().contains(text)
+    }
+
+    @Test("the report says that the logs of key partitions were not checked")
+    func keyLogs() {
+        #expect(mentions("key partitions", nil))
+        #expect(mentions("key partitions", ErasureJob.Subject.room("a")))
+    }
 }
