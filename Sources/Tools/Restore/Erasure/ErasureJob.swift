@@ -80,7 +80,8 @@ package struct ErasureJob {
     /// Where the nodes may have copies that the command neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, which keep what Redis scripts and transactions have published"]
-        if subject == nil { places.append("dead letters: only --room and --user search them") }
+        guard subject != nil else { return places + ["dead letters: only --room and --user search them"] }
+        places.append("dead letters in a former dead_letter_room, and expired ones of a former webhook")
         return places
     }
 

@@ -64,4 +64,9 @@ import Testing
         #expect(mentions("key partitions", nil))
         #expect(mentions("key partitions", ErasureJob.Subject.room("a")))
     }
+
+    @Test("the report says that former dead letter rooms were not checked")
+    func formerLetterRooms() {
+        #expect(mentions("former dead_letter_room", ErasureJob.Subject.room("a")))
+    }
 }
