@@ -1,3 +1,4 @@
+import JSON
 import Primitives
 
 /// Which messages of one room are erased. A message includes its changes.
@@ -12,23 +13,36 @@ package struct ErasedMessages: Equatable, Sendable {
 
     package init(offsets: Set<UInt64> = []) { self.offsets = offsets }
 
-    package func covers(_ publication: Publication) -> Bool {
+    package func covers(_ publication: Publication) -> Bool { covers(publication, readsPayload: true) }
+
+    private func covers(_ publication: Publication, readsPayload: Bool) -> Bool {
         if publication.offset < below || publication.timestamp < before { return true }
         if offsets.contains(publication.offset) { return true }
         guard !senders.isEmpty || !offsets.isEmpty && MessageBody.isChange(publication.body),
             let message = try? MessageBody(decoding: publication.body)
         else { return false }
         if let change = message.change, offsets.contains(change.message) { return true }
-        guard !senders.isEmpty, let user = message.sender?.user, let end = senders[UserKey(user: Array(user))] else {
-            return false
+        guard !senders.isEmpty else { return false }
+        var name: [UInt8]?
+        if let sender = message.sender {
+            name = Array(sender.user)
+        } else if readsPayload, message.isJSON, message.key == nil, message.change == nil {
+            name = (try? JSONMembers(Array(message.payload)))?.userOfPlainMessage
         }
+        guard let user = name, let end = senders[UserKey(user: user)] else { return false }
         return publication.timestamp < end
     }
 
     /// - Parameter time: a moment at which the message was in the schedule.
     package func covers(_ scheduled: ScheduledMessage, at time: Timestamp) -> Bool {
-        covers(Publication(offset: .max, timestamp: time, body: scheduled.body[...]))
+        // Clients of `/ws` cannot schedule messages.
+        covers(Publication(offset: .max, timestamp: time, body: scheduled.body[...]), readsPayload: false)
     }
+}
+
+extension JSONMembers {
+    /// The user in a payload of `/ws`. Broadcasts, and some messages that a hook has rewritten, have no other sender.
+    var userOfPlainMessage: [UInt8]? { string("type") == "message" ? text("user") : nil }
 }
 
 /// In the log, an erased message becomes a *tombstone*: a body of the same length, so that the room's byte counts and

@@ -81,11 +81,16 @@ package struct ErasureRecord: Equatable, Sendable {
         return false
     }
 
+    fileprivate static func sender(of copy: JSONMembers) -> [UInt8]? {
+        if let info = copy.object("info") { return info.text("user") }
+        return copy.has("change") ? nil : copy.object("data")?.userOfPlainMessage
+    }
+
     private func covers(_ copy: JSONMembers, from origin: RoomName) -> Bool {
         switch scope {
         case .room: return origin == room
         case .user(let user):
-            guard let name = copy.object("info")?.text("user") else { return false }
+            guard let name = ErasureRecord.sender(of: copy) else { return false }
             return UserKey(user: name) == user
         case .messages(let offsets):
             guard origin == room, let id = copy.text("id"), let dash = id.firstIndex(of: UInt8(ascii: "-")),

@@ -80,8 +80,9 @@ package struct ErasureJob {
     /// Where the nodes may have copies that the command neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, which keep what Redis scripts and transactions have published"]
-        guard subject != nil else { return places + ["dead letters: only --room and --user search them"] }
+        guard let subject else { return places + ["dead letters: only --room and --user search them"] }
         places.append("dead letters in a former dead_letter_room, and expired ones of a former webhook")
+        if case .user = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
         return places
     }
 

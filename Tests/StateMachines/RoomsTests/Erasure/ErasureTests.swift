@@ -269,4 +269,20 @@ extension Partition {
         try partition.erase(.messages([1]))
         #expect(try partition.history() == ["1 null remove 1 v1"])
     }
+
+    @Test("a message of /ws without a sender belongs to the user in its payload, also in a dead letter")
+    func plainMessages() throws {
+        let partition = try Partition()
+        let record = ErasureRecord(room: room, scope: .user(UserKey(user: Array("ann".utf8))), epochs: [])
+        let erased = ErasureFilter([record]).messages(of: room, in: partition.state)
+        func covers(_ body: MessageBody) -> Bool {
+            erased.covers(Publication(offset: 1, timestamp: 1, body: body.encoded()[...]))
+        }
+        let text = "{'type': 'message', 'content': 'card', 'user': 'ann'}"
+        #expect(covers(MessageBody(payload: Partition.quoted(text))))
+        #expect(!covers(Partition.message(text, from: "bob")))
+        #expect(!covers(MessageBody(payload: Partition.quoted("{'type':'message','user':'bob'}"))))
+        #expect(!covers(MessageBody(payload: Partition.quoted("{'type':'invoice','user':'ann'}"))))
+        #expect(record.covers(letter: Partition.quoted("{'channel':'a','pub':{'data':\(text)}}")))
+    }
 }
