@@ -82,8 +82,11 @@ package struct ErasureCalls: Sendable {
             let epochs: [UInt64] = words.compactMap { UInt64($0, radix: 16) }
             let record = ErasureRecord(room: subject.room, scope: subject.scope, epochs: epochs)
             let search = ErasureSearch(record, node: node)
-            guard let page = await search.page(of: &state, after: parameters["after"] ?? "") else {
+            guard var page = await search.page(of: &state, after: parameters["after"] ?? "") else {
                 return .unavailable("the log of partition \(number) has changed, or cannot be read")
+            }
+            for room in DeadLetterRooms(node.configuration).configured where map.partition(of: room) == partition {
+                page.letterRoom = Hex.text(Array(room.bytes))
             }
             return .done(page.json())
         }

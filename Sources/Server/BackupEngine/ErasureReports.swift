@@ -35,6 +35,8 @@ package struct ErasureAnswer: Codable, Sendable {
     /// For `search`: what it has found, and `after` for the next request. Nil at the end.
     package var findings: [Finding] = []
     package var next: String?
+    /// For `search`: one of the partition's rooms for dead letters, in hexadecimal.
+    package var letterRoom: String?
     /// For `ledger`: the encoded `ErasureLedger` in Base64.
     package var ledger = ""
 }

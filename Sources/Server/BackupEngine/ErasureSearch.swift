@@ -4,6 +4,24 @@ import LogStorage
 import Primitives
 import Rooms
 
+/// The rooms that get dead letters.
+package struct DeadLetterRooms: Sendable {
+    private static let webhookPrefix = "$webhook:"
+
+    let configured: Set<RoomName>
+
+    package init(_ configuration: ClusterConfiguration) {
+        var names: [String] = configuration.namespaces.map { $0.deadLetterRoom }.filter { !$0.isEmpty }
+        for webhook in configuration.allWebhooks { names.append(DeadLetterRooms.webhookPrefix + webhook.name) }
+        configured = Set(names.map { (name: String) -> RoomName in RoomName(name) })
+    }
+
+    /// Also true for the rooms of former webhooks.
+    package func contains(_ room: RoomName) -> Bool {
+        configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
+    }
+}
+
 /// Searches a copy of a partition's state and its log for what an erasure's command cannot name: the dead letters with
 /// copies of its messages, and the messages of a user.
 struct ErasureSearch: Sendable {
@@ -13,17 +31,15 @@ struct ErasureSearch: Sendable {
 
     private let record: ErasureRecord
     private let node: any BackupHost
-    private let letterRooms: Set<RoomName>
+    private let letterRooms: DeadLetterRooms
 
     init(_ record: ErasureRecord, node: any BackupHost) {
         self.record = record
         self.node = node
-        letterRooms = Set(node.configuration.namespaces.map { RoomName($0.deadLetterRoom) })
+        letterRooms = DeadLetterRooms(node.configuration)
     }
 
-    private func hasLetters(_ room: RoomName) -> Bool {
-        letterRooms.contains(room) || room.bytes.starts(with: "$webhook:".utf8)
-    }
+    private func hasLetters(_ room: RoomName) -> Bool { letterRooms.contains(room) }
 
     /// Returns nil if the log cannot be read.
     ///

@@ -138,6 +138,10 @@ package struct ErasureJob {
                         summary.messages += UInt64(offsets.count)
                     }
                 }
+                if cursor == nil, !isDryRun, let room = page.letterRoom {
+                    // Expired dead letters cannot be found. Erasing no message has the log rewritten without them.
+                    try await erase([0], in: room, of: partition, &client)
+                }
                 guard MonotonicClock.now() >= nextProgress else { continue }
                 nextProgress = MonotonicClock.now() + .seconds(2)
                 Output.error("searching partition \(partition + 1) of \(partitions): \(summary.messages) messages")

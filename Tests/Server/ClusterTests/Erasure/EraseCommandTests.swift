@@ -27,11 +27,16 @@ extension RealProcesses {
 
         /// Repeats the call until it has a result.
         @discardableResult
-        private static func call(_ cluster: ProcessCluster, _ method: String, _ fields: String) async throws -> String {
+        private static func call(
+            _ cluster: ProcessCluster,
+            _ method: String,
+            _ fields: String,
+            in room: String = "desk"
+        ) async throws -> String {
             var text = ""
             for _ in 0..<100 where !text.contains("\"result\"") {
                 if !text.isEmpty { try await Task.sleep(for: .milliseconds(100)) }
-                let body = "{\"channel\":\"desk\"" + (fields.isEmpty ? "" : ",") + fields + "}"
+                let body = "{\"channel\":\"\(room)\"" + (fields.isEmpty ? "" : ",") + fields + "}"
                 text = try await cluster.post(0, "/api/\(method)", body, headers: [("X-API-Key", "backend")]).text
             }
             #expect(text.contains("\"result\""), "\(text)")
@@ -91,6 +96,29 @@ extension RealProcesses {
                 #expect(done.exit == .code(0) && done.text.contains("\"complete\":true"), "\(done)")
                 for index in 0..<3 { #expect(try Self.traces(cluster, index).isEmpty) }
                 try await Self.checkHistory(cluster)
+            }
+        }
+
+        @Test("an expired dead letter leaves the disk with its message", .timeLimit(.minutes(5)))
+        func expiredLetter() async throws {
+            var options = Self.options
+            options.nodes = 1
+            options.sections = """
+                [[namespace]]
+                prefix = "jobs:"
+                ack_timeout = "1s"
+                max_attempts = 1
+                dead_letter_room = "lost"
+                """
+            try await ProcessCluster.run(options) { cluster in
+                #expect(cluster.partition(of: "lost") != cluster.partition(of: "desk"))
+                try await Self.fill(cluster)
+                try await Self.call(cluster, "publish", "\"data\":\"\(Self.secret)\"", in: "lost")
+                try await Self.call(cluster, "history_remove", "", in: "lost")
+                try await Self.call(cluster, "message_erase", "\"offset\":2")
+                let erased = try await Self.run(cluster, "erase", "--room", "desk", "--offset", "2")
+                #expect(erased.exit == .code(0), "\(erased)")
+                #expect(try Self.traces(cluster, 0).isEmpty)
             }
         }
 
