@@ -55,12 +55,13 @@ struct RestoreReport {
         var line = "\(messages.copied) messages restored in \(outcome.rooms) rooms"
         if messages.kept > 0 { line += ", \(messages.kept) were already present" }
         if outcome.expired > 0 { line += ", \(outcome.expired) have expired" }
+        if outcome.erased > 0 { line += ", \(outcome.erased) erased since the backup" }
         add(
             "\(line), in \(took.roundedSeconds) s.",
             [
                 "rooms_back": outcome.rooms, "messages_back": messages.copied, "messages_back_already": messages.kept,
                 "messages_expired": outcome.expired, "messages_refused": messages.failures,
-                "rooms_ms": took.milliseconds,
+                "messages_erased": outcome.erased, "rooms_ms": took.milliseconds,
             ]
         )
         add(

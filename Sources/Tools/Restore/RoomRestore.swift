@@ -15,8 +15,9 @@ struct RoomRestore: Sendable {
         /// A keyed room that only nodes or connections write to.
         var leftOut: RoomName?
         var messages = RestoreCounts()
-        /// Messages whose own TTL has expired, or that were erased.
+        /// Messages whose own TTL has expired.
         var expired = 0
+        var erased = 0
         var scheduled = RestoreCounts()
         var tableKeys = RestoreCounts()
 
@@ -25,6 +26,7 @@ struct RoomRestore: Sendable {
             keyedRooms += other.keyedRooms
             leftOut = leftOut ?? other.leftOut
             expired += other.expired
+            erased += other.erased
             messages.add(other.messages)
             scheduled.add(other.scheduled)
             tableKeys.add(other.tableKeys)
@@ -136,7 +138,9 @@ struct RoomRestore: Sendable {
         var (offset, count) = (UInt64(1), 0)
         while let page = try savedPage(from: &offset, overdue) {
             for var publication in page {
-                if hasExpired || publication.isStale(at: began) || erased.covers(publication) {
+                if erased.covers(publication) {
+                    outcome.erased += 1
+                } else if hasExpired || publication.isStale(at: began) {
                     outcome.expired += 1
                 } else if let message = job.target.carried(try MessageBody(decoding: publication.body)) {
                     publication.body = message.encoded()[...]

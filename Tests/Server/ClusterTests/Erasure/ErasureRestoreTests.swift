@@ -15,6 +15,19 @@ import Testing
 @Suite(.ownThread, .timeLimit(.minutes(5))) struct ErasureRestoreTests {
     private struct NoOwner: Error {}
 
+    private struct EmptyRooms: RoomTarget {
+        func carried(_ message: MessageBody) -> MessageBody? { message }
+
+        func call(_ call: RestoreCall) async throws -> RestoreAnswer {
+            var answer = RestoreAnswer()
+            if case .publish(let commands) = call {
+                let outcome = PublishOutcome.appended(Rooms.Position(epoch: 1, offset: 1))
+                answer.outcomes = [PublishOutcome](repeating: outcome, count: commands.count)
+            }
+            return answer
+        }
+    }
+
     private let commands: [[UInt8]] = [Rooms.PublishCommand(room: RoomName("a"), body: [1, 49]).encoded()]
 
     @Test("restoring rooms needs the erasures of their partitions only")
@@ -68,5 +81,30 @@ import Testing
     @Test("the report says that former dead letter rooms were not checked")
     func formerLetterRooms() {
         #expect(mentions("former dead_letter_room", ErasureJob.Subject.room("a")))
+    }
+
+    /// Restores a backup from the time 1500 into empty rooms. The cluster has one erasure in room `a`, at `time`.
+    private func restored(_ saved: [[UInt8]], erasing scope: ErasureScope, at time: Timestamp, partition: UInt32 = 0)
+        async throws -> RoomRestore.Outcome
+    {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        let restore = try BackupSample.restore([BackupSample(1, commands: saved)], in: folder).restore
+        var configuration = ClusterConfiguration()
+        configuration.cluster.partitions = 2
+        configuration.namespaces[0].deadLetterRoom = "failed"
+        var ledger = ErasureLedger()
+        ledger.add(ErasureRecord(room: RoomName("a"), scope: scope, epochs: [0xab], before: time))
+        let known = ledger
+        var job = RoomRestore.Job(configuration: configuration, target: EmptyRooms(), backup: 1, replaces: false)
+        job.erasures = { (asked: PartitionID) in asked == PartitionID(partition) ? known : nil }
+        return try await RoomRestore.run(job, Glob(Array("*".utf8)), from: restore)
+    }
+
+    @Test("restoring rooms counts erased messages apart from expired ones")
+    func erasedCount() async throws {
+        let outcome = try await restored(commands, erasing: .room, at: 3000)
+        #expect(outcome.erased == 1)
+        #expect(outcome.expired == 0)
     }
 }
