@@ -56,12 +56,13 @@ struct RestoreReport {
         if messages.kept > 0 { line += ", \(messages.kept) were already present" }
         if outcome.expired > 0 { line += ", \(outcome.expired) have expired" }
         if outcome.erased > 0 { line += ", \(outcome.erased) erased since the backup" }
+        if outcome.withheld > 0 { line += ", \(outcome.withheld) scheduled left out as possibly erased" }
         add(
             "\(line), in \(took.roundedSeconds) s.",
             [
                 "rooms_back": outcome.rooms, "messages_back": messages.copied, "messages_back_already": messages.kept,
                 "messages_expired": outcome.expired, "messages_refused": messages.failures,
-                "messages_erased": outcome.erased, "rooms_ms": took.milliseconds,
+                "messages_erased": outcome.erased, "messages_withheld": outcome.withheld, "rooms_ms": took.milliseconds,
             ]
         )
         add(

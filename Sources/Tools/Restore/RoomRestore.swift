@@ -18,6 +18,8 @@ struct RoomRestore: Sendable {
         /// Messages whose own TTL has expired.
         var expired = 0
         var erased = 0
+        /// Scheduled messages that may have been published and then erased.
+        var withheld = 0
         var scheduled = RestoreCounts()
         var tableKeys = RestoreCounts()
 
@@ -27,6 +29,7 @@ struct RoomRestore: Sendable {
             leftOut = leftOut ?? other.leftOut
             expired += other.expired
             erased += other.erased
+            withheld += other.withheld
             messages.add(other.messages)
             scheduled.add(other.scheduled)
             tableKeys.add(other.tableKeys)
@@ -136,6 +139,9 @@ struct RoomRestore: Sendable {
         let hasExpired = stream?.hasExpired(at: began) == true
         var missing = MissingMessages()
         var (offset, count) = (UInt64(1), 0)
+        // An erasure names an offset, which a scheduled message did not have yet.
+        let firstOverdue = state.head(of: room).next
+        var doubtful: Set<UInt64> = []
         while let page = try savedPage(from: &offset, overdue) {
             for var publication in page {
                 if erased.covers(publication) {
@@ -145,6 +151,9 @@ struct RoomRestore: Sendable {
                 } else if let message = job.target.carried(try MessageBody(decoding: publication.body)) {
                     publication.body = message.encoded()[...]
                     missing.noteSaved(publication)
+                    if publication.offset >= firstOverdue, publication.timestamp < erased.unknownBefore {
+                        doubtful.insert(publication.offset)
+                    }
                     count += 1
                 } else {
                     outcome.messages.noteFailure("\(room): it has binary messages: \(ClientRooms.advice)")
@@ -158,12 +167,14 @@ struct RoomRestore: Sendable {
             let selected = missing.select(retentionCount: head.retentionCount, retentionBytes: head.retentionBytes)
             outcome.messages.kept = selected.present
             let end = stream?.saved.end ?? .max
-            let inStream = selected.offsets.filter { $0 <= end }
+            let wanted = selected.offsets.subtracting(doubtful)
+            outcome.withheld = selected.offsets.count - wanted.count
+            let inStream = wanted.filter { $0 <= end }
             try await publish(inStream, overdue, after: head.top)
             // A stream with other messages was created again since the backup, and is still in use.
             let retained = head.publications.first.map { head.top + 1 - $0.offset } ?? 0
             if isOpen, end < .max, retained == selected.present, selected.excess == 0 { try await stream?.close() }
-            try await publish(selected.offsets.subtracting(inStream), overdue, after: head.top + UInt64(inStream.count))
+            try await publish(wanted.subtracting(inStream), overdue, after: head.top + UInt64(inStream.count))
             guard selected.excess == 0 else {
                 throw RoomRefusal(
                     description: "they would push newer messages out: raise the count or bytes of its retention"

@@ -10,6 +10,8 @@ package struct ErasedMessages: Equatable, Sendable {
     var before: Timestamp = 0
     /// The same for the messages of these users.
     var senders: [UserKey: Timestamp] = [:]
+    /// For an older copy: messages that it lacks were erased up to this time. It may have them in its schedule.
+    package internal(set) var unknownBefore: Timestamp = 0
 
     package init(offsets: Set<UInt64> = []) { self.offsets = offsets }
 

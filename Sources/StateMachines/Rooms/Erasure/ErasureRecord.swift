@@ -148,7 +148,9 @@ package struct ErasureFilter: Sendable {
         erased.senders = senders
         for record in records[room] ?? [] {
             if record.scope == .room { erased.before = max(erased.before, record.before) }
-            erased.offsets.formUnion(state.offsets(erasedBy: record))
+            let known = state.offsets(erasedBy: record)
+            erased.offsets.formUnion(known)
+            if known.count < record.offsets.count { erased.unknownBefore = max(erased.unknownBefore, record.before) }
         }
         return erased
     }

@@ -107,4 +107,15 @@ import Testing
         #expect(outcome.erased == 1)
         #expect(outcome.expired == 0)
     }
+
+    @Test("restoring rooms leaves out a scheduled message that may have been published and erased")
+    func scheduledThenErased() async throws {
+        let message = ScheduledMessage(id: [1], due: 2000, body: [1, 49])
+        let saved: [[UInt8]] = [RoomOperation.schedule(RoomName("a"), message, delay: 0).encoded()]
+        let after = try await restored(saved, erasing: .messages([1]), at: 3000)
+        #expect(after.messages.copied == 0)
+        #expect(after.withheld == 1)
+        let before = try await restored(saved, erasing: .messages([1]), at: 1800)
+        #expect(before.messages.copied == 1)
+    }
 }
