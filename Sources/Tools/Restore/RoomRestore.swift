@@ -56,6 +56,8 @@ struct RoomRestore: Sendable {
     private let state: PartitionState
     private let table: KeyedTable
     private let erased: ErasedMessages
+    /// The erasures of all partitions, if the room gets dead letters.
+    private let letters: ErasureFilter?
     private let logs: RestoredLogs<PosixDisk>
     private let began = WallClock.now()
     private var outcome = Outcome()
@@ -65,6 +67,8 @@ struct RoomRestore: Sendable {
     /// Restores the rooms whose names match `pattern`.
     static func run(_ job: Job, _ pattern: Glob, from restore: NodeRestore) async throws -> Outcome {
         var outcome = Outcome()
+        let letterRooms = DeadLetterRooms(job.configuration)
+        var everywhere: ErasureFilter?
         try await restore.forEachPartitionOfRooms { state, logs in
             var state = state
             let names = Set(state.roomNames + state.scheduledRooms).filter {
@@ -79,10 +83,14 @@ struct RoomRestore: Sendable {
                 )
             }
             let filter = ErasureFilter(ledger?.records(after: state) ?? [])
+            if everywhere == nil, names.contains(where: { letterRooms.contains($0) }) {
+                everywhere = try await allErasures(job, since: state.now)
+            }
+            let letters: ErasureFilter? = everywhere
             try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for (number, room) in names.enumerated() {
                     if number >= concurrency, let done = try await group.next() { outcome.add(done) }
-                    let one = RoomRestore(job, room, &state, filter, logs)
+                    let one = RoomRestore(job, room, &state, filter, letterRooms.contains(room) ? letters : nil, logs)
                     group.addTask {
                         var one = one
                         return try await one.run()
@@ -94,17 +102,35 @@ struct RoomRestore: Sendable {
         return outcome
     }
 
+    /// A dead letter may be a copy of a message in any partition.
+    private static func allErasures(_ job: Job, since time: Timestamp) async throws -> ErasureFilter {
+        var records: [ErasureRecord] = []
+        for number in 0..<job.configuration.cluster.partitions {
+            let partition = PartitionID(UInt32(number))
+            guard let ledger = try await job.erasures(partition) else { continue }
+            records += ledger.remembered
+            guard ledger.forgottenBefore > time else { continue }
+            Output.error(
+                "vencejo: warning: \(partition) has had more erasures since the backup than it remembers: "
+                    + "their dead letters may come back"
+            )
+        }
+        return ErasureFilter(records)
+    }
+
     private init(
         _ job: Job,
         _ room: RoomName,
         _ state: inout PartitionState,
         _ filter: ErasureFilter,
+        _ letters: ErasureFilter?,
         _ logs: RestoredLogs<PosixDisk>
     ) {
         let gone = filter.messages(of: room, in: state)
         var rows = state.table(of: room)
         rows.erase(gone)
         (table, erased) = (rows, gone)
+        self.letters = letters
         (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
     }
 
@@ -130,6 +156,8 @@ struct RoomRestore: Sendable {
         return outcome
     }
 
+    private func isErasedLetter(_ publication: Publication) -> Bool { letters?.covers(letter: publication) == true }
+
     // MARK: Messages
 
     /// - Parameter overdue: scheduled messages whose time has come since the backup. The room may have published them.
@@ -144,7 +172,7 @@ struct RoomRestore: Sendable {
         var doubtful: Set<UInt64> = []
         while let page = try savedPage(from: &offset, overdue) {
             for var publication in page {
-                if erased.covers(publication) {
+                if erased.covers(publication) || isErasedLetter(publication) {
                     outcome.erased += 1
                 } else if hasExpired || publication.isStale(at: began) {
                     outcome.expired += 1
@@ -339,7 +367,8 @@ struct RoomRestore: Sendable {
                     bytes: RoomRestore.batchBytes,
                     at: now
                 )
-                let commands = page.publications.map { row in
+                let rows: [Publication] = page.publications.filter { !isErasedLetter($0) }
+                let commands = rows.map { row in
                     let key = MessageBody.key(of: row.body) ?? []
                     let rest = table.deadline(of: key).map { max($0, now + 1) - now } ?? 0
                     let terms = TableTerms(

@@ -111,6 +111,9 @@ package struct ErasureLedger: Sendable {
         for row in firstPending..<records.count where records[row].room == room { records[row].hidesBelow = 0 }
     }
 
+    /// All erasures that have not made way.
+    package var remembered: [ErasureRecord] { Array(records) }
+
     /// The erasures that an older state of the partition may lack.
     package func records(after state: PartitionState) -> [ErasureRecord] {
         let (first, known, time) = (count - UInt64(records.count) + 1, state.erasures.count, state.now)

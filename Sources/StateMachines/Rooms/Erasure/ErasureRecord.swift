@@ -71,11 +71,17 @@ package struct ErasureRecord: Equatable, Sendable {
     /// Whether the payload is a dead letter, of a consumer or a webhook, with a copy of one of its messages. The copy
     /// may itself be a dead letter.
     package func covers(letter payload: ArraySlice<UInt8>) -> Bool {
+        ErasureRecord.hasCopy(in: payload) { copy, origin in covers(copy, from: origin) }
+    }
+
+    fileprivate static func hasCopy(in payload: ArraySlice<UInt8>, where matches: (JSONMembers, RoomName) -> Bool)
+        -> Bool
+    {
         var next = try? JSONMembers(Array(payload))
         for _ in 0..<4 {
             guard let letter = next, let channel = letter.text("channel") else { return false }
             let copy = letter.object("pub") ?? letter
-            if covers(copy, from: RoomName(channel)) { return true }
+            if matches(copy, RoomName(channel)) { return true }
             next = copy.object("data")
         }
         return false
@@ -86,7 +92,7 @@ package struct ErasureRecord: Equatable, Sendable {
         return copy.has("change") ? nil : copy.object("data")?.userOfPlainMessage
     }
 
-    private func covers(_ copy: JSONMembers, from origin: RoomName) -> Bool {
+    fileprivate func covers(_ copy: JSONMembers, from origin: RoomName) -> Bool {
         switch scope {
         case .room: return origin == room
         case .user(let user):
@@ -142,6 +148,19 @@ package struct ErasureFilter: Sendable {
     }
 
     package var hasUsers: Bool { !senders.isEmpty }
+
+    /// Whether the publication is a dead letter of a message that was erased afterwards.
+    package func covers(letter: Publication) -> Bool {
+        guard hasUsers || !records.isEmpty, let body = try? MessageBody(decoding: letter.body) else { return false }
+        return ErasureRecord.hasCopy(in: body.payload) { (copy: JSONMembers, origin: RoomName) -> Bool in
+            if let user = ErasureRecord.sender(of: copy), let end = senders[UserKey(user: user)], letter.timestamp < end
+            {
+                return true
+            }
+            let candidates: [ErasureRecord] = records[origin] ?? []
+            return candidates.contains(where: { letter.timestamp < $0.before && $0.covers(copy, from: origin) })
+        }
+    }
 
     package func messages(of room: RoomName, in state: PartitionState) -> ErasedMessages {
         var erased = ErasedMessages()

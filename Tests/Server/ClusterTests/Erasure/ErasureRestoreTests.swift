@@ -118,4 +118,17 @@ import Testing
         let before = try await restored(saved, erasing: .messages([1]), at: 1800)
         #expect(before.messages.copied == 1)
     }
+
+    @Test("restoring rooms leaves out the dead letter of a message that another partition has erased")
+    func letterOfErased() async throws {
+        var saved: [[UInt8]] = []
+        for offset in 1...2 {
+            let text = #"{"channel":"a","pub":{"data":"card","offset":\#(offset),"id":"ab-\#(offset)"}}"#
+            let body: [UInt8] = MessageBody(payload: ArraySlice(text.utf8)).encoded()
+            saved.append(Rooms.PublishCommand(room: RoomName("failed"), body: body[...]).encoded())
+        }
+        let outcome = try await restored(saved, erasing: .messages([1]), at: 3000, partition: 1)
+        #expect(outcome.erased == 1)
+        #expect(outcome.messages.copied == 1)
+    }
 }
