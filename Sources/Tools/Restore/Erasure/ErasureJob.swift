@@ -59,8 +59,7 @@ package struct ErasureJob {
         summary.dryRun = isDryRun
         if let subject {
             try await erase(subject, partitions: partitions, &client, &summary)
-            let counts = "\(summary.messages) messages and \(summary.deadLetters) dead letters"
-            tell(isDryRun ? "Would erase \(counts)." : "Erased \(counts). They are no longer served.")
+            tell(result(of: subject, messages: summary.messages, deadLetters: summary.deadLetters))
         }
         if !isDryRun {
             summary.waitingFor = try await waitForDisks(partitions: partitions, &client)
@@ -75,6 +74,15 @@ package struct ErasureJob {
         tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
+    }
+
+    func result(of subject: Subject, messages: UInt64, deadLetters: Int) -> String {
+        let first = messages == 1 ? "1 message" : "\(messages) messages"
+        let second = deadLetters == 1 ? "1 dead letter" : "\(deadLetters) dead letters"
+        let text = isDryRun ? "Would erase \(first) and \(second)." : "Erased \(first) and \(second)."
+        guard case .room(let room) = subject else { return text }
+        if messages > 0 { return "\(text) Changes, and markers of earlier erasures, count as messages." }
+        return "\(text) The room \(room) is empty or does not exist: --room takes a name, not a pattern."
     }
 
     /// Where the nodes may have copies that the command neither finds nor waits for.

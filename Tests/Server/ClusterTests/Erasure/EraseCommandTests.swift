@@ -78,7 +78,7 @@ extension RealProcesses {
                 #expect(isStored)
                 await cluster.kill(2)
                 let preview = try await Self.run(cluster, "erase", "--room", "desk", "--offset", "2", "--dry-run")
-                #expect(preview.exit == .code(0) && preview.text.contains("Would erase 1 messages"), "\(preview)")
+                #expect(preview.exit == .code(0) && preview.text.contains("Would erase 1 message and"), "\(preview)")
                 let unknown = try await Self.run(cluster, "erase", "--room", "desk", "--offset", "9")
                 #expect(unknown.exit == .code(1) && unknown.text.contains("unknown message"), "\(unknown)")
 

@@ -131,4 +131,12 @@ import Testing
         #expect(outcome.erased == 1)
         #expect(outcome.messages.copied == 1)
     }
+
+    @Test("the report has singulars, and explains the count of a whole room")
+    func wording() {
+        let job = ErasureJob()
+        #expect(job.result(of: .user("ann"), messages: 1, deadLetters: 1) == "Erased 1 message and 1 dead letter.")
+        #expect(job.result(of: .room("e:*"), messages: 0, deadLetters: 0).contains("not a pattern"))
+        #expect(job.result(of: .room("e:1"), messages: 2, deadLetters: 0).contains("markers"))
+    }
 }
