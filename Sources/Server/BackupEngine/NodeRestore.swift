@@ -92,7 +92,12 @@ package final class NodeRestore {
         case .covered: break
         case .beforeFirstWrite: throw RestoreRefusal("nothing in this backup is from before \(UTCText.of(until))")
         case .tooEarly(let earliest):
-            throw RestoreRefusal("this backup can only be restored from \(UTCText.of(earliest + 999)) on: \(advice)")
+            var times = "from \(UTCText.of(earliest + 999)) on"
+            if let earlier = chain.coverage.ranges.last(where: { $0.upperBound < until }) {
+                times += ", or up to \(UTCText.of(earlier.upperBound))"
+                times += " (a snapshot or an erasure has replaced the log in between)"
+            }
+            throw RestoreRefusal("this backup can only be restored \(times): \(advice)")
         case .tooLate:
             throw RestoreRefusal(
                 "this backup was taken while the cluster was not the primary, and may lack writes from before "

@@ -136,6 +136,8 @@ extension RealProcesses {
                 let full = try await Self.run(cluster, "backup", "--to", folder, "--since", "last")
                 #expect(full.exit == .code(0), "\(full)")
                 let first = try #require(try FileManager.default.contentsOfDirectory(atPath: folder).first)
+                try await Task.sleep(for: .milliseconds(1100))
+                let gap = UTCText.of(UInt64(Date().timeIntervalSince1970 * 1000))
                 let erased = try await Self.run(cluster, "erase", "--room", "desk", "--offset", "2")
                 #expect(erased.exit == .code(0), "\(erased)")
                 #expect(try Self.traces(cluster, 0).isEmpty)
@@ -150,6 +152,8 @@ extension RealProcesses {
 
                 await cluster.kill(0)
                 try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
+                let refused = try await Self.run(cluster, "restore", folder, "--data", folder + "-new", "--until", gap)
+                #expect(refused.exit == .code(1) && refused.text.contains(", or up to "), "\(refused)")
                 let restored = try await Self.run(cluster, "restore", folder, "--node", "n1", "--until", moment)
                 #expect(restored.exit == .code(0), "\(restored)")
                 try await cluster.startAndAwaitReady()
