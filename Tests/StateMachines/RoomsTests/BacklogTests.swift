@@ -34,6 +34,19 @@ import Testing
         #expect(partition.head("a") == head)
     }
 
+    @Test("a sweep does not make held messages visible again")
+    func staysHidden() throws {
+        var partition = try Partition(level: 4, NamespacePolicy(retentionBytes: 10))
+        try partition.store("hook", holding)
+        try partition.publish("a", Array(texts[..<27]))
+        try partition.sweep()
+        try partition.publish("a", Array(texts[27..<100]))
+        #expect(partition.state.head(of: room, at: partition.now).first == 92)
+        try partition.sweep()
+        #expect(partition.state.head(of: room, at: partition.now).first == 92)
+        #expect(try partition.read("a", from: 1).map(\.1) == Array(texts[..<100]))
+    }
+
     @Test("a backlog is truncated at its limit, and released when its cursor is no longer used")
     func bounded() throws {
         var partition = try Partition(level: 4, NamespacePolicy(retentionCount: 10))

@@ -144,8 +144,10 @@ package struct LogSweep: Sendable {
         var list = found.removeValue(forKey: room.name) ?? Found(epoch: room.epoch)
         // The room was deleted and recreated during the sweep.
         if list.epoch != room.epoch { list = Found(epoch: room.epoch) }
+        // Retention removes whole runs. If those of a held room were merged, expired messages would be visible again.
+        let beginsRun = room.isHeld && room.hasAnchor(at: publication.offset)
         if let last = list.runs.indices.last, let before = list.runs[last].publications.last,
-            before.offset + 1 == publication.offset
+            before.offset + 1 == publication.offset, !beginsRun
         {
             list.runs[last].publications.append(publication)
         } else {

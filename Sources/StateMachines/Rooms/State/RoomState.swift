@@ -79,13 +79,13 @@ extension PartitionState {
 
         /// The anchor of the first run that was not moved.
         var firstInPlace: Anchor? {
-            var low = 0
-            var high = anchors.count
-            while low < high {
-                let middle = (low + high) / 2
-                if anchors[middle].isMoved { low = middle + 1 } else { high = middle }
-            }
-            return low < anchors.count ? anchors[low] : nil
+            let row = anchors.firstSorted { !$0.isMoved }
+            return row < anchors.count ? anchors[row] : nil
+        }
+
+        func hasAnchor(at offset: UInt64) -> Bool {
+            let row = anchors.firstSorted { $0.offset >= offset }
+            return row < anchors.count && anchors[row].offset == offset
         }
 
         /// The offset of the first message in `index`.
