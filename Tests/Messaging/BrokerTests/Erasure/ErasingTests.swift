@@ -170,8 +170,12 @@ struct ErasingTests {
             state: [0],
             entries: []
         )
-        cluster.broker(node).onPeerMessage(from: NodeID(UInt64(owner)), .snapshotChunk(chunk))
-        cluster.run(milliseconds: 4000)
+        // The node has no replica until it has replayed the placement.
+        for _ in 0..<100 {
+            cluster.broker(node).onPeerMessage(from: NodeID(UInt64(owner)), .snapshotChunk(chunk))
+            cluster.run(milliseconds: 10)
+        }
+        cluster.run(milliseconds: 3000)
         let expected: Readiness.Verdict = level == 5 ? .replaying(partitions: 1) : .ready
         #expect(cluster.broker(node).status().readiness == expected)
     }

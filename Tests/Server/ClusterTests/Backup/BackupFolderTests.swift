@@ -128,7 +128,9 @@ import Testing
         let written = BackupSample(2, since: 1, at: 5000, commands: [message])
         var standby = BackupSample(2, since: 1, at: 5000, raw: CopyCommand.nothing.encoded)
         standby.header.completeUntil = 3000
-        let replaced = BackupSample(2, since: 1, at: 5000, raw: CopyCommand.endLoad.encoded)
+        var replaced = BackupSample(2, since: 1, at: 5000, raw: CopyCommand.endLoad.encoded)
+        // The sample has only the end of a load. From level 5 on, a restore would replay it to look for erasures.
+        replaced.header.cut.featureLevel = FeatureLevel.standby
         let rows: [(second: BackupSample, until: Timestamp?, expected: String)] = [
             (written, 4999, "0 rooms at 4999"), (written, 5000, "1 rooms at 5000"),
             (standby, nil, "0 rooms at 3000"), (standby, 3001, "the cluster was not the primary"),
