@@ -85,16 +85,19 @@ extension RealProcesses {
         @Test("without the password, /health/cluster has the usual shape but no names of rooms or keys")
         func publicStatus() async throws {
             var options = options(nodes: 1, "[admin]\npassword = '\(Self.secret)'")
-            options.clusterKeys += "\nhot_rate = 1\nhot_share = 0.3\nhot_after = '1s'"
+            // The event names only rooms that were sampled by then, so it must take many publishes to cause it.
+            options.clusterKeys += "\nhot_rate = 50\nhot_share = 0.3\nhot_after = '1s'"
             try await ProcessCluster.run(options) { cluster in
                 try cluster.start(0)
                 let admin = AdminClient(host: "127.0.0.1", port: cluster.nodes[0].admin, password: Secret(Self.secret))
                 try #require(try await eventually(within: 60) { await admin.unreadiness() == nil })
                 let redis = try await RedisSocket.connect(cluster.nodes[0].resp)
                 let isNamed = try await eventually(within: 60) {
-                    for _ in 0..<50 {
-                        try await redis.call("INCR", "private-key")
-                        try await redis.call("PUBLISH", "best:private-room", "1")
+                    for _ in 0..<10 {
+                        _ = try await redis.pipeline(
+                            Array(repeating: ["PUBLISH", "best:private-room", "1"], count: 100)
+                        )
+                        for _ in 0..<5 { try await redis.call("INCR", "private-key") }
                     }
                     let text = try await admin.get("/health/cluster").text
                     return ["private-key", "private-room", "busiest in it"].allSatisfy { text.contains($0) }
