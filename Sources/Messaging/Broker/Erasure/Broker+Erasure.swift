@@ -25,21 +25,23 @@ extension Broker {
         var rows: [ErasureProgress] = []
         for replica in context.replicas.all {
             guard let owner = replica.roomOwner, let purge = replica.purge else { continue }
-            var copied: Timestamp?
-            if !context.acceptsWrites, let region = context.control.region {
-                copied = replica.region?.status(region)?.completeUntil ?? 0
-            }
             let applied: UInt64 = owner.withState { $0.erasures.count }
             let row = ErasureProgress(
                 partition: Int(owner.partition.rawValue),
                 isOwner: owner.isServing,
                 applied: applied,
                 purged: purge.purged,
-                completeUntil: copied
+                completeUntil: copiedUntil(replica)
             )
             rows.append(row)
         }
         return rows
+    }
+
+    /// See `ErasureProgress.completeUntil`.
+    func copiedUntil(_ replica: Replica) -> Timestamp? {
+        guard !context.acceptsWrites, let region = context.control.region else { return nil }
+        return replica.region?.status(region)?.completeUntil ?? 0
     }
 
     /// The ids of this cluster and of the one in the other region.

@@ -1,9 +1,10 @@
+import Keys
 import Primitives
 import Raft
 import Rooms
 
 /// Removes erased messages from one replica's disk, once the owner has rewritten the log: saves a snapshot, and has
-/// storage purge what came before.
+/// storage purge what came before. A replica of keys does the same on request: see `KeyPurgeSchedule`.
 ///
 /// Nothing records that this was done. After a restart, storage is asked again.
 final class LogPurge {
@@ -11,29 +12,53 @@ final class LogPurge {
     private struct Goal {
         var index: LogIndex = 0
         var floor: LogIndex = 0
+        /// For keys, the number of a message.
         var erasure: UInt64 = 0
     }
 
     /// The replica owns both.
-    private unowned let owner: RoomOwner
+    private unowned let owner: Owner
     private var reached = Goal()
     /// It stays until it is reached, so that a series of rewrites cannot postpone it for ever.
     private var pursued: (goal: Goal, since: Instant)?
     private var isAsking = false
     private var notBefore = Instant.zero
+    /// Nil for rooms, and until the first request. With the `resetAt` of the history whose messages it counts.
+    private var keys: (schedule: KeyPurgeSchedule, resetAt: LogIndex)?
 
-    init(_ owner: RoomOwner) { self.owner = owner }
+    init(_ owner: Owner) { self.owner = owner }
 
     /// The erasures up to this one have left the disk. A snapshot of the leader or the primary may bring some back.
     var purged: UInt64 {
-        let isReplaced = owner.replica.receiver.isReceiving || isDue && reached.index < owner.copy.resetAt
+        let isReplaced =
+            owner.replica.receiver.isReceiving || (isDue || keys != nil) && reached.index < owner.copy.resetAt
         return isReplaced || owner.replica.isFaulty ? 0 : reached.erasure
     }
 
-    var isDue: Bool { owner.withState { $0.erasures.rewrittenAt } != reached.index }
+    var isDue: Bool {
+        if let rooms = owner.replica.roomOwner { return rooms.withState { $0.erasures.rewrittenAt } != reached.index }
+        guard let keys else { return false }
+        return keys.schedule.messages > reached.erasure
+    }
+
+    /// See `KeyPurgeProgress.erasures`.
+    var servedErasures: UInt64 {
+        guard let keys, purged > 0, purged >= keys.schedule.messages else { return 0 }
+        return keys.schedule.erasures
+    }
+
+    /// Only for keys.
+    func request(messages: UInt64, erasures: UInt64) {
+        let resetAt = owner.copy.resetAt
+        if keys?.resetAt != resetAt {
+            logWasReplaced()
+            keys = (schedule: KeyPurgeSchedule(), resetAt: resetAt)
+        }
+        keys?.schedule.request(messages: messages, erasures: erasures)
+    }
 
     /// A leader's snapshot has come with a log of its own.
-    func logWasReplaced() { (reached, pursued) = (Goal(), nil) }
+    func logWasReplaced() { (reached, pursued, keys) = (Goal(), nil, nil) }
 
     /// Call it while `isDue`, whenever a snapshot could be saved.
     func proceed() {
@@ -42,9 +67,7 @@ final class LogPurge {
             return
         }
         notBefore = context.now + Interval(nanoseconds: context.settings.erasureDelay.nanoseconds / 8)
-        let newest: Goal = owner.withState { state in
-            Goal(index: state.erasures.rewrittenAt, floor: state.erasures.floor, erasure: state.erasures.rewritten)
-        }
+        guard let newest = newestGoal() else { return }
         // The primary's snapshot may have brought a state without erasures.
         guard newest.index > 0 else { return logWasReplaced() }
         let (goal, since) = pursued ?? (goal: newest, since: context.now)
@@ -52,12 +75,43 @@ final class LogPurge {
         guard replica.saver.lastIndex >= goal.index else { return replica.saver.save() }
         if replica.raft.firstIndex < goal.floor {
             // A slow follower or the standby would need a snapshot instead, so they get some time.
-            let needed = replica.saver.firstNeeded(behind: replica.saver.lastIndex, floor: goal.floor)
+            let needed = replica.saver.firstNeeded(
+                behind: replica.saver.lastIndex,
+                floor: goal.floor,
+                keepsMargin: false
+            )
             guard needed >= goal.floor || context.now - since >= context.settings.cleanup else { return }
             replica.raft.compactLog(upTo: goal.floor - 1)
         }
         isAsking = true
         context.outbox.storage.append(.purge(group: replica.group, below: goal.floor))
+    }
+
+    /// Nil if there is nothing to do yet.
+    private func newestGoal() -> Goal? {
+        if let rooms = owner.replica.roomOwner {
+            return rooms.withState { (state: inout PartitionState) -> Goal in
+                Goal(index: state.erasures.rewrittenAt, floor: state.erasures.floor, erasure: state.erasures.rewritten)
+            }
+        }
+        guard let keyOwner = owner.replica.keyOwner, keys?.resetAt == owner.copy.resetAt else { return Goal() }
+        if let pursued { return pursued.goal }
+        let context = owner.context
+        let applied: LogIndex = keyOwner.withState { $0.applied }
+        let waiting: UInt64? = keyOwner.withState { $0.keyspace.messages.entries(after: 0).first?.number }
+        let published: UInt64 = keyOwner.withState { $0.keyspace.messages.lastNumber }
+        let forwarded: UInt64 = (waiting ?? published + 1) - 1
+        let bytes: Int = keyOwner.withState { $0.keyspace.keyBytes }
+        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
+        let begins: Bool? = keys?.schedule.begins(
+            forwarded: forwarded,
+            keyBytes: bytes,
+            at: context.now,
+            delay: delay,
+            cleanup: cleanup
+        )
+        // With a lower floor, storage would keep the snapshot before this entry, and thus its backlog.
+        return begins == true ? Goal(index: applied, floor: applied + 1, erasure: forwarded) : nil
     }
 
     func answered(isComplete: Bool) {

@@ -64,7 +64,9 @@ package struct Readiness {
     /// Whether a replica may still have messages that were erased while its node was down. The snapshot that it is
     /// receiving would tell.
     private static func mayHaveErasures(_ replica: Replica, _ context: ShardContext) -> Bool {
-        guard let purge = replica.purge, !replica.isFaulty, context.now - context.begunAt < timeout else {
+        guard let purge = replica.purge, replica.roomOwner != nil, !replica.isFaulty,
+            context.now - context.begunAt < timeout
+        else {
             return false
         }
         return purge.isDue || replica.receiver.isReceiving && context.featureLevel >= FeatureLevel.edits

@@ -28,7 +28,7 @@ final class Replica {
     private(set) var saver: SnapshotSaver!
     private(set) var sender: SnapshotSender!
     private(set) var receiver: SnapshotReceiver!
-    /// Nil unless the group is a partition of rooms.
+    /// Nil for the control group.
     private(set) var purge: LogPurge?
     /// Nil for the control group, and in a cluster without a second region.
     var region: RegionPartition?
@@ -88,7 +88,7 @@ final class Replica {
         saver = SnapshotSaver(self, lastIndex: snapshotIndex, context)
         sender = SnapshotSender(self, context)
         receiver = SnapshotReceiver(self, context)
-        purge = roomOwner.map { LogPurge($0) }
+        purge = owner.map { LogPurge($0) }
     }
 
     /// Reads Raft's computed properties in place. `raft.lastIndex` would retain all of the node's buffers first.

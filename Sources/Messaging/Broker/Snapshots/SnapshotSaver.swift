@@ -218,7 +218,7 @@ final class SnapshotSaver {
         lastSizes = (bytes, savedKeyBytes)
         lastIndex = index
         // The floor may have risen since, but a backup can be restored to any moment from the snapshot on.
-        let below = firstNeeded(behind: index, floor: savedFloor)
+        let below = firstNeeded(behind: index, floor: savedFloor, keepsMargin: !isSavedToDrop)
         invariant(
             below <= index + 1,
             "only entries that a saved snapshot covers are dropped",
@@ -230,12 +230,12 @@ final class SnapshotSaver {
     }
 
     /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer in flight.
-    func firstNeeded(behind index: LogIndex, floor: LogIndex) -> LogIndex {
+    func firstNeeded(behind index: LogIndex, floor: LogIndex, keepsMargin: Bool) -> LogIndex {
         let settings = context.settings
         var below = min(floor, index + 1)
         // Followers that are a little behind catch up from the log rather than by a snapshot. Those that are active may
         // be further behind. Otherwise a slow follower that has just been filled would need one snapshot after another.
-        if replica.keyOwner != nil, !isSavedToDrop { below -= min(below - 1, settings.snapshotEntries / 2) }
+        if replica.keyOwner != nil, keepsMargin { below -= min(below - 1, settings.snapshotEntries / 2) }
         let longest = index - min(index, max(64, settings.snapshotEntries * 4))
         for peer in replica.raft.status().peers where peer.isRecentlyActive && peer.state == .replicate {
             below = min(below, max(peer.match, longest) + 1)

@@ -79,6 +79,52 @@ struct ForwardingTests {
         #expect(states[0].keyspace.messages.count == 0 && states[0].digest == states[1].digest)
     }
 
+    @Test("a purge drops the commands that have published once their messages are stored, and is not repeated")
+    func purge() throws {
+        let scene = try KeyScene(level: FeatureLevel.keyEffects)
+        let (cluster, room) = try (scene.cluster, remoteRoom("room", in: scene))
+        let partition = try #require(scene.group.partition)
+        let target = cluster.broker(1).partition(of: RoomName(room))
+        cluster.isLost = { _, _, message in
+            if case .publish(let stream) = message { stream.partition == target } else { false }
+        }
+        scene.send("EVAL return(redis.call('publish',ARGV[1],ARGV[2])) 0 \(room) card-1")
+        cluster.run(milliseconds: 200)
+        for number in 1...3 { cluster.broker(number).purgeKeys(of: partition, messages: 1, erasures: 7) }
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.broker(scene.owner).keyPurgeProgress.map(\.purged) == [0], "the backlog has the message")
+        cluster.isLost = { _, _, _ in false }
+        cluster.run(milliseconds: 30_000)
+        for number in 1...3 {
+            let row = try #require(cluster.broker(number).keyPurgeProgress.first)
+            #expect(row.purged == 1 && row.erasures == 7)
+            let log: [UInt8] = cluster.log(number, scene.group).flatMap(\.data)
+            #expect(!String(decoding: log, as: UTF8.self).contains("card-1"))
+        }
+        scene.send("\(ForwardingTests.script) \(room)")
+        cluster.run(milliseconds: 1000)
+        for erasures: UInt64 in [7, 8] {
+            cluster.broker(scene.owner).purgeKeys(of: partition, messages: 2, erasures: erasures)
+            cluster.run(milliseconds: 10_000)
+            let expected: [UInt64] = [erasures == 7 ? 1 : 2]
+            #expect(cluster.broker(scene.owner).keyPurgeProgress.map(\.purged) == expected)
+        }
+    }
+
+    @Test("the more keys there are, the longer a replica rests between purges")
+    func purgePace() {
+        var schedule = KeyPurgeSchedule()
+        var began: [UInt64] = []
+        schedule.request(messages: 1, erasures: 1)
+        for second: UInt64 in 0..<50 {
+            let now = Instant.zero + Interval.seconds(second)
+            if schedule.begins(forwarded: 1, keyBytes: 9 << 20, at: now, delay: .seconds(2), cleanup: .seconds(120)) {
+                began.append(second)
+            }
+        }
+        #expect(began == [2, 22, 42])
+    }
+
     @Test("messages outlast an unreachable room and their owner, in order, and hold up no other room")
     func unreachableRoom() throws {
         let scene = try KeyScene(level: FeatureLevel.keyEffects)
