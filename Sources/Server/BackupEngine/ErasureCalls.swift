@@ -2,6 +2,7 @@ import Admin
 import Broker
 import ClusterConfiguration
 import EventLoops
+import Glibc
 import Hubs
 import LogStorage
 import Primitives
@@ -171,11 +172,10 @@ package struct ErasureCalls: Sendable {
             if !isGone { status.leftovers.append(number) }
         }
         // Last, because a checkpoint that is made after this has none of the purged files.
-        let disk = PosixDisk()
-        let backups: [String] = (try? disk.list(checkpoints)) ?? []
+        let backups: [String] = status.list(checkpoints)
         status.hasCheckpoints = !backups.isEmpty
         // These files are named `g<generation>-p<partition>-<index>.jsonl`.
-        let tails: [String] = (try? disk.list(node.own.dataDirectory + "/diverged")) ?? []
+        let tails: [String] = status.list(node.own.dataDirectory + "/diverged")
         var diverged: Set<Int> = []
         for name in tails {
             let parts: [Substring] = name.split(separator: "-")
@@ -183,5 +183,17 @@ package struct ErasureCalls: Sendable {
         }
         status.diverged = diverged.sorted()
         return status
+    }
+}
+
+extension ErasureStatus {
+    /// Only a folder that does not exist is empty. Other failures are noted in `unreadable`.
+    mutating func list(_ folder: String) -> [String] {
+        do throws(DiskError) {
+            return try PosixDisk().list(folder)
+        } catch {
+            if error.code != ENOENT { unreadable.append(error.description) }
+            return []
+        }
     }
 }

@@ -14,6 +14,8 @@ package struct ErasureStatus: Codable, Sendable {
     package var hasCheckpoints = false
     /// Partitions with files in `diverged`.
     package var diverged: [Int] = []
+    /// Why folders that may have erased messages could not be listed.
+    package var unreadable: [String] = []
     /// The ids of this cluster and of the one in the other region.
     package var cluster: String?
     package var peer: String?

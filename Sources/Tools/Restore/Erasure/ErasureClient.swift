@@ -39,6 +39,14 @@ struct ErasureClient: Sendable {
         reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
     }
 
+    /// Throws if a node that has answered belongs to another cluster.
+    func expect(cluster id: String) throws {
+        let ids: [String] = reports.compactMap { $0.status?.cluster }
+        guard ids.allSatisfy({ $0 == id }) else {
+            throw BackupFailure("--standby leads to another cluster than \(id), which this one is paired with")
+        }
+    }
+
     /// Asks all nodes again.
     mutating func survey() async {
         let configuration = cluster.configuration

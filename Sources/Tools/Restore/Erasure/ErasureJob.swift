@@ -180,21 +180,22 @@ package struct ErasureJob {
         let since: Timestamp = statuses.map(\.time).max() ?? WallClock.now()
         var watch = ErasureWatch(since: since)
         var found = try await wait(for: &client, &watch, partitions: partitions, until: deadline)
-        guard !ignoresOtherRegion, let peer = statuses.compactMap(\.peer).first else { return found }
+        // Nodes that were silent at first may be the only ones that know the other region.
+        let peers: [String] = (statuses + client.reports.compactMap(\.status)).compactMap(\.peer)
+        guard !ignoresOtherRegion, let peer = peers.first else { return found }
         guard let standby else {
             let reason = "the other region was not checked: use --standby, or --this-region in each of them"
             return found + [ErasureWatch.Obstacle(reason: reason)]
         }
         var other = await ErasureClient(standby)
         var otherWatch = ErasureWatch(since: since)
-        let ids = other.reports.compactMap(\.status).compactMap(\.cluster)
-        guard ids.allSatisfy({ $0 == peer }) else {
-            throw BackupFailure("--standby leads to another cluster than \(peer), which this one is paired with")
-        }
+        try other.expect(cluster: peer)
         for var obstacle in try await wait(for: &other, &otherWatch, partitions: partitions, until: deadline) {
             obstacle.reason += " (in the other region)"
             found.append(obstacle)
         }
+        // Its nodes may not have answered the first time.
+        try other.expect(cluster: peer)
         return found
     }
 

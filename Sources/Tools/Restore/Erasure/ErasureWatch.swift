@@ -47,7 +47,7 @@ struct ErasureWatch {
     private func goal(of partition: Int) -> UInt64 { goals[partition] ?? 0 }
 
     private func reasons(in status: ErasureStatus) -> [String] {
-        var reasons: [String] = []
+        var reasons: [String] = status.unreadable.map { "cannot check its files: \($0)" }
         let replicas = status.replicas.count { $0.purged < goal(of: $0.partition) }
         let unfinished = replicas + status.leftovers.count { goal(of: $0) > 0 }
         if unfinished > 0 { reasons.append("has yet to purge the files of \(unfinished) partitions") }
