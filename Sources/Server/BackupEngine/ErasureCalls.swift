@@ -15,7 +15,8 @@ import Rooms
 /// | `GET /erasure/status` | `ErasureStatus` |
 /// | `POST /erasure/erase?partition=&SUBJECT[&epoch=]` | `ErasureAnswer` |
 /// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
-/// | `GET /erasure/search?partition=&SUBJECT[&epochs=][&after=]` | A page of dead letters, and of a user's messages |
+/// | `GET /erasure/search?partition=&user=[&after=]` | A page of the user's messages |
+/// | `GET /erasure/letters?partition=[&after=]` | A page of all dead letters |
 /// | `GET /erasure/ledger?partition=` | The partition's erasures |
 ///
 /// A subject is `room=&offsets=1,2`, `room=&all` or `user=`. `room_hex` names a room that is not UTF-8.
@@ -62,7 +63,7 @@ package struct ErasureCalls: Sendable {
         }
         let partition = PartitionID(number)
         let subject = Subject(parameters, in: partition, of: map)
-        guard subject != nil || operation == "ledger" else {
+        guard subject != nil || operation == "ledger" || operation == "letters" else {
             return .invalid("name a user, a room with offsets, or a room with all")
         }
         let digits = Array((parameters["epoch"] ?? "").utf8)
@@ -78,17 +79,23 @@ package struct ErasureCalls: Sendable {
             answer.epochs = state.epochs(of: subject.room).map { EpochText.of($0) }.joined(separator: ",")
             return result(state.outcome(ofErasing: subject.scope, in: subject.room, epoch: epoch), answer)
         }
-        if operation == "search", let subject {
-            let words: [Substring] = (parameters["epochs"] ?? "").split(separator: ",")
-            let epochs: [UInt64] = words.compactMap { UInt64($0, radix: 16) }
-            let record = ErasureRecord(room: subject.room, scope: subject.scope, epochs: epochs)
-            let search = ErasureSearch(record, node: node)
+        if operation == "search" || operation == "letters" {
+            let (rooms, writer) = (DeadLetterRooms(node.configuration), node.writer)
+            var goal = ErasureSearch.Goal.letters(rooms)
+            if operation == "search", let subject {
+                goal = .messages(ErasureFilter([ErasureRecord(room: subject.room, scope: subject.scope, epochs: [])]))
+            }
+            let search = ErasureSearch(goal: goal) { (wanted: [LogIndex]) async -> [Entry] in
+                await withCheckedContinuation { (continuation: CheckedContinuation<[Entry], Never>) in
+                    writer.read(group: GroupID(partition: partition), each: wanted, maxBytes: 1 << 20) { result in
+                        continuation.resume(returning: (try? result.get()) ?? [])
+                    }
+                }
+            }
             guard var page = await search.page(of: &state, after: parameters["after"] ?? "") else {
                 return .unavailable("the log of partition \(number) has changed, or cannot be read")
             }
-            for room in DeadLetterRooms(node.configuration).configured where map.partition(of: room) == partition {
-                page.letterRoom = Hex.text(Array(room.bytes))
-            }
+            page.hasLetterRoom = rooms.configured.contains { map.partition(of: $0) == partition }
             return .done(page.json())
         }
         guard operation == "ledger" else { return .invalid("no such path") }

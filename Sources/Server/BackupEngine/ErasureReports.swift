@@ -23,22 +23,29 @@ package struct ErasureStatus: Codable, Sendable {
 
 /// The answer to the other requests of `ErasureCalls`. Each sets only the fields that belong to it.
 package struct ErasureAnswer: Codable, Sendable {
-    /// Offsets of messages in a room, whose name is in hexadecimal.
+    /// A user's messages or dead letters in a room, whose name is in hexadecimal.
     package struct Finding: Codable, Sendable {
         package let room: String
-        package let offsets: [UInt64]
-        package let areDeadLetters: Bool
+        package var offsets: [UInt64] = []
+        package var letters: [Letter] = []
+    }
+
+    package struct Letter: Codable, Sendable {
+        package let offset: UInt64
+        package let timestamp: Timestamp
+        /// Its JSON, with only the members that tell which message it has a copy of.
+        package let outline: String
     }
 
     /// For `erase` and `preview`: the number of messages.
     package var messages: UInt64 = 0
-    /// For `preview`: the room's epoch and its former ones, as `search` takes them.
+    /// For `preview`: the room's epoch and its former ones, in hexadecimal and with commas.
     package var epochs = ""
-    /// For `search`: what it has found, and `after` for the next request. Nil at the end.
+    /// For `search` and `letters`: what it has found, and `after` for the next request. Nil at the end.
     package var findings: [Finding] = []
     package var next: String?
-    /// For `search`: one of the partition's rooms for dead letters, in hexadecimal.
-    package var letterRoom: String?
+    /// For `letters`: the partition has a configured room for dead letters.
+    package var hasLetterRoom = false
     /// For `ledger`: the encoded `ErasureLedger` in Base64.
     package var ledger = ""
 }

@@ -1,6 +1,6 @@
 import ClusterConfiguration
 import EventLoops
-import LogStorage
+import JSON
 import Primitives
 import Rooms
 
@@ -22,110 +22,182 @@ package struct DeadLetterRooms: Sendable {
     }
 }
 
-/// Searches a copy of a partition's state and its log for what an erasure's command cannot name: the dead letters with
-/// copies of its messages, and the messages of a user.
+/// Searches a copy of a partition's state and its log for what an erasure's command cannot name.
 struct ErasureSearch: Sendable {
-    /// A page ends after about this time, or with this many messages.
-    private static let pageTime = Interval.milliseconds(500)
-    private static let pageSize = 4096
-
-    private let record: ErasureRecord
-    private let node: any BackupHost
-    private let letterRooms: DeadLetterRooms
-
-    init(_ record: ErasureRecord, node: any BackupHost) {
-        self.record = record
-        self.node = node
-        letterRooms = DeadLetterRooms(node.configuration)
+    enum Goal: Sendable {
+        /// Those of a user.
+        case messages(ErasureFilter)
+        /// All of them, because the erasures that they may belong to are in other partitions.
+        case letters(DeadLetterRooms)
     }
 
-    private func hasLetters(_ room: RoomName) -> Bool { letterRooms.contains(room) }
+    /// Where a search goes on. Folded messages and rows can outlive their publications in the log.
+    private struct Place {
+        enum Part: Int { case log, folded, rows, end }
+
+        let room: RoomName
+        var part = Part.log
+        var offset: UInt64 = 0
+        var key: [UInt8] = []
+
+        init(_ room: RoomName) { self.room = room }
+
+        init(cursor: String) {
+            let words: [Substring] = cursor.split(separator: "-", omittingEmptySubsequences: false)
+            room = RoomName(Hex.decode(Array(words[0].utf8)) ?? [UInt8]())
+            guard words.count == 4 else { return }
+            part = Part(rawValue: Int(words[1]) ?? 0) ?? Part.log
+            offset = UInt64(words[2]) ?? 0
+            key = Hex.decode(Array(words[3].utf8)) ?? []
+        }
+
+        /// A whole key may not fit into a request. After its beginning, some rows are found again.
+        var cursor: String {
+            "\(Hex.text(Array(room.bytes)))-\(part.rawValue)-\(offset)-\(Hex.text(Array(key.prefix(256))))"
+        }
+    }
+
+    /// A page ends after about this time, or with about this many bytes.
+    private static let pageTime = Interval.milliseconds(500)
+    private static let pageBytes = 64 << 10
+    /// How many of a room's oldest messages tell whether it has been a `dead_letter_room`.
+    private static let sample = 16
+
+    let goal: Goal
+    /// Returns the first of these entries of the log, or none if it cannot be read.
+    let entries: @Sendable ([LogIndex]) async -> [Entry]
 
     /// Returns nil if the log cannot be read.
     ///
     /// - Parameter cursor: `next` of the page before, or empty.
     func page(of state: inout PartitionState, after cursor: String) async -> ErasureAnswer? {
-        let parts: [Substring] = cursor.split(separator: "-")
-        let name: [UInt8] = parts.count == 2 ? Hex.decode(Array(parts[0].utf8)) ?? [] : []
-        let first = (room: RoomName(name), offset: parts.count == 2 ? UInt64(parts[1]) ?? 0 : 0)
-        let rooms = state.roomNames.filter { (record.isOfUser || hasLetters($0)) && !RoomName.precedes($0, first.room) }
+        let first = Place(cursor: cursor)
+        let rooms = state.roomNames.filter { !RoomName.precedes($0, first.room) }.sorted(by: RoomName.precedes)
         let deadline = MonotonicClock.now() + ErasureSearch.pageTime
-        var (answer, count) = (ErasureAnswer(), 0)
-        for (row, room) in rooms.sorted(by: RoomName.precedes).enumerated() {
-            let hex = Hex.text(Array(room.bytes))
-            if row > 0, count >= ErasureSearch.pageSize || MonotonicClock.now() >= deadline {
-                answer.next = "\(hex)-0"
-                break
-            }
-            let from: UInt64 = room == first.room ? first.offset : 0
-            guard let found = await search(room, from: from, in: &state, until: deadline) else { return nil }
-            count += found.offsets.count
-            if !found.offsets.isEmpty {
-                answer.findings.append(
-                    ErasureAnswer.Finding(room: hex, offsets: found.offsets, areDeadLetters: hasLetters(room))
-                )
-            }
-            if found.reached < state.head(of: room).next {
-                answer.next = "\(hex)-\(found.reached)"
-                break
+        var (answer, bytes) = (ErasureAnswer(), 0)
+        for room in rooms {
+            var place = room == first.room ? first : Place(room)
+            while place.part != .end {
+                if bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline, place.cursor != cursor {
+                    answer.next = place.cursor
+                    return answer
+                }
+                guard let batch = await read(&place, in: &state) else { return nil }
+                let found = finding(among: batch, of: room, in: state)
+                guard !found.offsets.isEmpty || !found.letters.isEmpty else { continue }
+                answer.findings.append(found)
+                bytes += found.room.utf8.count + 16 * found.offsets.count
+                for letter in found.letters { bytes += letter.outline.utf8.count }
             }
         }
         return answer
     }
 
-    /// Returns the offsets of the messages that the publications in `from..<reached` belong to, if they match.
-    private func search(_ room: RoomName, from: UInt64, in state: inout PartitionState, until deadline: Instant) async
-        -> (offsets: [UInt64], reached: UInt64)?
+    private func finding(among batch: [Publication], of room: RoomName, in state: PartitionState)
+        -> ErasureAnswer.Finding
     {
-        // Other erasures name their messages themselves.
-        let erased = ErasureFilter(record.isOfUser ? [record] : []).messages(of: room, in: state)
-        let (isLetterRoom, end) = (hasLetters(room), state.head(of: room).next)
-        func matches(_ publication: Publication) -> Bool {
-            if erased.covers(publication) { return true }
-            guard isLetterRoom, let letter = try? MessageBody(decoding: publication.body) else { return false }
-            return record.covers(letter: letter.payload)
-        }
-        var hits: [(at: UInt64, message: UInt64)] = []
-        var reached = from
-        repeat {
-            guard let page = await read(room, from: reached, in: state) else { return nil }
-            for publication in page where matches(publication) {
-                hits.append((publication.offset, publication.messageOffset))
+        var found = ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)))
+        switch goal {
+        case .messages(let filter):
+            let erased = filter.messages(of: room, in: state)
+            for publication in batch where erased.covers(publication) {
+                found.offsets.append(publication.messageOffset)
             }
-            reached = page.last.map { $0.offset + 1 } ?? end
-        } while reached < end && hits.count < ErasureSearch.pageSize && MonotonicClock.now() < deadline
-        for kept in state.keptMessages(of: room) where kept.offset >= from && kept.offset < reached && matches(kept) {
-            hits.append((kept.offset, kept.offset))
+        case .letters(let rooms):
+            let isKnown = rooms.contains(room)
+            found.letters = batch.compactMap { ErasureAnswer.Letter($0, isInLetterRoom: isKnown) }
         }
-        hits.sort { $0.at < $1.at }
-        if hits.count > ErasureSearch.pageSize { reached = hits[ErasureSearch.pageSize].at }
-        var offsets: Set<UInt64> = []
-        for hit in hits where hit.at < reached { offsets.insert(hit.message) }
-        return (offsets.sorted(), reached)
+        return found
+    }
+
+    // MARK: Reading
+
+    /// Returns the publications at a place, and moves it behind them.
+    private func read(_ place: inout Place, in state: inout PartitionState) async -> [Publication]? {
+        let (room, limit, bytes) = (place.room, 1024, 1 << 20)
+        if place.part == .rows {
+            let page = state.table(of: room).page(after: place.key[...], limit: limit, bytes: bytes, at: 0)
+            if let next = page.next { place.key = next } else { place.part = .end }
+            return page.publications
+        }
+        if place.part == .folded {
+            let page = state.readFolded(room, .offsets, from: place.offset, limit: limit, maxBytes: bytes, at: 0)
+            if let last = page.publications.last { place.offset = last.offset + 1 } else { place.part = .rows }
+            return page.publications
+        }
+        if place.offset == 0, case .letters(let rooms) = goal, !rooms.contains(room) {
+            guard let oldest = await read(room, from: 1, limit: ErasureSearch.sample, in: state) else { return nil }
+            guard oldest.contains(where: ErasureSearch.mayHaveBeenLetter) else {
+                place.part = .end
+                return []
+            }
+        }
+        guard let page = await read(room, from: place.offset, limit: limit, in: state) else { return nil }
+        place.offset = page.last.map { $0.offset + 1 } ?? UInt64.max
+        if place.offset >= state.head(of: room).next {
+            place.part = .folded
+            place.offset = 0
+        }
+        return page
+    }
+
+    /// Also true for a marker, because a room's oldest dead letters may be erased already.
+    private static func mayHaveBeenLetter(_ publication: Publication) -> Bool {
+        if MessageBody.isChange(publication.body), publication.mayBeMarker { return true }
+        return ErasureAnswer.Letter(publication, isInLetterRoom: false) != nil
     }
 
     /// Returns the next retained messages, including those that have expired and are held for a consumer.
-    private func read(_ room: RoomName, from: UInt64, in state: PartitionState) async -> [Publication]? {
+    private func read(_ room: RoomName, from: UInt64, limit: Int, in state: PartitionState) async -> [Publication]? {
         var scan: LogScan
-        switch state.read(room, from: max(1, from), limit: 1024, maxBytes: 1 << 20) {
+        switch state.read(room, from: max(1, from), limit: limit, maxBytes: 1 << 20) {
         case .publications(let publications): return publications
         case .log(let begun): scan = begun
         }
-        let group = GroupID(partition: state.partition)
         while !scan.isComplete {
-            let wanted = scan.wanted(upTo: state.applied)
-            let entries = await withCheckedContinuation { (continuation: CheckedContinuation<[Entry], Never>) in
-                node.writer.read(group: group, each: wanted, maxBytes: 1 << 20) { result in
-                    continuation.resume(returning: (try? result.get()) ?? [])
-                }
-            }
-            guard !entries.isEmpty else { return nil }
-            for entry in entries {
+            let found = await entries(scan.wanted(upTo: state.applied))
+            guard !found.isEmpty else { return nil }
+            for entry in found {
                 while !scan.isComplete, entry.index == scan.index {
                     do { try scan.consume(entry) } catch { return nil }
                 }
             }
         }
         return scan.publications
+    }
+}
+
+extension ErasureAnswer.Letter {
+    /// Nil unless it is a dead letter with something to erase.
+    ///
+    /// - Parameter isInLetterRoom: if not, only the full form of a consumer's dead letter counts.
+    init?(_ publication: Publication, isInLetterRoom: Bool) {
+        guard let body = try? MessageBody(decoding: publication.body),
+            let letter = try? JSONMembers(Array(body.payload)), letter.has("channel")
+        else { return nil }
+        let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
+        guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
+        // A receiver has yet to learn of this removal, which may be the marker of an erasure.
+        let copy: JSONMembers = letter.object("pub") ?? letter
+        let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
+        let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }
+        guard hasContent || !isRemoval else { return nil }
+        let outline = ErasureAnswer.Letter.outline(of: letter, depth: 8)
+        self.init(offset: publication.messageOffset, timestamp: publication.timestamp, outline: outline)
+    }
+
+    /// Keeps what `ErasureRecord.covers(letter:)` reads. A whole dead letter may be too large for an answer.
+    private static func outline(of object: JSONMembers, depth: Int) -> String {
+        var members: [String] = []
+        for name in ["channel", "id", "offset", "message", "type", "user"] {
+            guard let value = object.valueText(name), value.count <= 8192 else { continue }
+            members.append("\"\(name)\":" + String(decoding: value, as: UTF8.self))
+        }
+        let nested: String = object.object("pub") == nil ? "data" : "pub"
+        for name in ["change", "info", nested] where depth > 0 {
+            guard let inner = object.object(name) else { continue }
+            members.append("\"\(name)\":" + outline(of: inner, depth: name == nested ? depth - 1 : 0))
+        }
+        return "{" + members.joined(separator: ",") + "}"
     }
 }

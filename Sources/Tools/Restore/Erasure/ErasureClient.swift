@@ -35,6 +35,8 @@ struct ErasureClient: Sendable {
     /// Nil if no node has answered.
     var partitions: Int? { reports.compactMap(\.status).first?.partitions }
 
+    var isStandby: Bool { reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil } }
+
     var failures: String {
         reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
     }

@@ -38,7 +38,7 @@ package struct ErasureJob {
     /// Keeps a request short enough to be forwarded.
     private static let offsetsPerRequest = 64
 
-    /// Nil only waits for earlier erasures.
+    /// Nil only completes earlier erasures.
     package var subject: Subject?
     package var isDryRun = false
     package var isJSON = false
@@ -57,12 +57,24 @@ package struct ErasureJob {
         guard let partitions = client.partitions else { throw BackupFailure("no node answers: \(client.failures)") }
         var summary = Summary()
         summary.dryRun = isDryRun
+        summary.notChecked = ErasureJob.unchecked(for: subject)
         if let subject {
-            try await erase(subject, partitions: partitions, &client, &summary)
+            let record = try await erase(subject, partitions: partitions, &client, &summary)
+            try await eraseLetters(with: record, partitions: partitions, &client, &summary)
             tell(result(of: subject, messages: summary.messages, deadLetters: summary.deadLetters))
+        } else if client.isStandby {
+            summary.notChecked.append("dead letters: vencejo erase searches them on the primary")
+        } else {
+            do {
+                try await eraseLetters(with: nil, partitions: partitions, &client, &summary)
+            } catch {
+                summary.waitingFor = [ErasureWatch.Obstacle(reason: "dead letters were not searched: \(error)")]
+            }
+            if summary.deadLetters > 0 { tell("Erased \(ErasureJob.counted(summary.deadLetters, "dead letter")).") }
         }
         if !isDryRun {
-            summary.waitingFor = try await waitForDisks(partitions: partitions, &client)
+            let obstacles = try await waitForDisks(partitions: partitions, &client)
+            summary.waitingFor += obstacles
             summary.complete = summary.waitingFor.isEmpty
             let left = summary.waitingFor.map { "\n  \($0.text)" }.joined()
             let advice = "Erasure goes on by itself; check again with: vencejo erase --status"
@@ -70,15 +82,17 @@ package struct ErasureJob {
             let done = "Complete: the erased messages have left the files of rooms on \(nodes)."
             tell(summary.complete ? done : "Not complete:\(left)\n\(advice)")
         }
-        summary.notChecked = ErasureJob.unchecked(for: subject)
         tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
     }
 
+    private static func counted(_ count: some BinaryInteger, _ noun: String) -> String {
+        count == 1 ? "1 \(noun)" : "\(count) \(noun)s"
+    }
+
     func result(of subject: Subject, messages: UInt64, deadLetters: Int) -> String {
-        let first = messages == 1 ? "1 message" : "\(messages) messages"
-        let second = deadLetters == 1 ? "1 dead letter" : "\(deadLetters) dead letters"
+        let (first, second) = (ErasureJob.counted(messages, "message"), ErasureJob.counted(deadLetters, "dead letter"))
         let text = isDryRun ? "Would erase \(first) and \(second)." : "Erased \(first) and \(second)."
         guard case .room(let room) = subject else { return text }
         if messages > 0 { return "\(text) Changes, and markers of earlier erasures, count as messages." }
@@ -88,9 +102,8 @@ package struct ErasureJob {
     /// Where the nodes may have copies that the command neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, which keep what Redis scripts and transactions have published"]
-        guard let subject else { return places + ["dead letters: only --room and --user search them"] }
-        places.append("dead letters in a former dead_letter_room, and expired ones of a former webhook")
-        if case .user = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
+        places.append("dead letters of a former webhook or dead_letter_room that have expired or follow other messages")
+        if case .user? = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
         return places
     }
 
@@ -103,8 +116,9 @@ package struct ErasureJob {
         return "&room=" + AdminClient.escaped(text)
     }
 
+    /// Returns the erasure in a form that recognizes its dead letters.
     private func erase(_ subject: Subject, partitions: Int, _ client: inout ErasureClient, _ summary: inout Summary)
-        async throws
+        async throws -> ErasureRecord
     {
         let map = PartitionMap(partitions: partitions)
         var query: String
@@ -127,34 +141,84 @@ package struct ErasureJob {
             if !isDryRun { answer = try await client.ask("erase", query, of: partition) }
             summary.messages += answer.messages
         }
+        switch subject {
+        case .message(let room, let offset, _):
+            let all: [UInt64] = epochs.split(separator: ",").compactMap { UInt64($0, radix: 16) }
+            return ErasureRecord(room: RoomName(room), scope: .messages([offset]), epochs: all)
+        case .room(let room): return ErasureRecord(room: RoomName(room), scope: .room, epochs: [])
+        case .user(let user):
+            let found = try await search("search", query, partitions: partitions, &client) { $0.offsets }
+            summary.messages += UInt64(found.count)
+            return ErasureRecord(room: RoomName([UInt8]()), scope: .user(UserKey(user: Array(user.utf8))), epochs: [])
+        }
+    }
+
+    /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
+    private func eraseLetters(
+        with record: ErasureRecord?,
+        partitions: Int,
+        _ client: inout ErasureClient,
+        _ summary: inout Summary
+    ) async throws {
+        var rewritten: Set<Int> = []
+        // Erasing dead letters changes the ledgers, which the marks refer to.
+        for isLast in [isDryRun, true] {
+            await client.survey()
+            var ledgers: [ErasureLedger?] = []
+            for number in 0..<partitions { ledgers.append(try await client.ledger(of: PartitionID(UInt32(number)))) }
+            let erased = ErasedLetters(ledgers, subject: record)
+            guard record != nil || erased.version > 0 else { return }
+            let found = try await search("letters", "", partitions: partitions, &client) { finding in
+                finding.letters.filter { erased.covers($0) }.map { $0.offset }
+            }
+            summary.deadLetters += found.count
+            rewritten.formUnion(found.withLetters)
+            guard isLast || found.count == 0 else { continue }
+            if erased.hasForgotten {
+                summary.notChecked.append("dead letters of erasures that are no longer on record")
+            }
+            for partition in rewritten.sorted() where !isDryRun {
+                let mark = erased.mark(of: partition)
+                guard record != nil || !mark.isPresent else { continue }
+                try await erase([0], in: Hex.text(Array(mark.room.bytes)), of: partition, &client)
+            }
+            return
+        }
+    }
+
+    /// Erases the messages that `select` picks from the findings in all partitions. Returns their number, and the
+    /// partitions that get or have dead letters.
+    private func search(
+        _ operation: String,
+        _ query: String,
+        partitions: Int,
+        _ client: inout ErasureClient,
+        select: (ErasureAnswer.Finding) -> [UInt64]
+    ) async throws -> (count: Int, withLetters: Set<Int>) {
+        var (count, withLetters) = (0, Set<Int>())
         var nextProgress = MonotonicClock.now() + .seconds(2)
         for partition in 0..<partitions {
             var cursor: String? = ""
             // A message and its changes may be on different pages.
             var seen: (room: String, offsets: Set<UInt64>) = ("", [])
             while let after = cursor {
-                let page = try await client.ask("search", "\(query)&epochs=\(epochs)&after=\(after)", of: partition)
+                let page = try await client.ask(operation, "\(query)&after=\(after)", of: partition)
                 cursor = page.next
+                if page.hasLetterRoom { withLetters.insert(partition) }
                 for finding in page.findings {
+                    if !finding.letters.isEmpty { withLetters.insert(partition) }
                     if seen.room != finding.room { seen = (finding.room, []) }
                     var offsets: [UInt64] = []
-                    for offset in finding.offsets where seen.offsets.insert(offset).inserted { offsets.append(offset) }
+                    for offset in select(finding) where seen.offsets.insert(offset).inserted { offsets.append(offset) }
                     if !isDryRun { try await erase(offsets, in: finding.room, of: partition, &client) }
-                    if finding.areDeadLetters {
-                        summary.deadLetters += offsets.count
-                    } else {
-                        summary.messages += UInt64(offsets.count)
-                    }
-                }
-                if cursor == nil, !isDryRun, let room = page.letterRoom {
-                    // Expired dead letters cannot be found. Erasing no message has the log rewritten without them.
-                    try await erase([0], in: room, of: partition, &client)
+                    count += offsets.count
                 }
                 guard MonotonicClock.now() >= nextProgress else { continue }
                 nextProgress = MonotonicClock.now() + .seconds(2)
-                Output.error("searching partition \(partition + 1) of \(partitions): \(summary.messages) messages")
+                Output.error("searching partition \(partition + 1) of \(partitions): found \(count)")
             }
         }
+        return (count, withLetters)
     }
 
     /// - Parameter room: in hexadecimal.

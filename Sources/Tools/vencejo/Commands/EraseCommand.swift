@@ -32,7 +32,7 @@ struct EraseCommand: AsyncParsableCommand {
     @Option(help: "Erase what this signed-in user has sent, in all rooms.")
     var user: String?
 
-    @Flag(name: .long, help: "Erase nothing, and wait for all earlier erasures.")
+    @Flag(name: .long, help: "Complete all earlier erasures: erase their dead letters, and wait.")
     var status = false
 
     @Flag(name: .long, help: "Only count what would be erased.")
@@ -63,7 +63,7 @@ struct EraseCommand: AsyncParsableCommand {
         }
         guard epoch == nil || offset != nil else { throw ValidationError("--epoch needs --offset") }
         guard standby == nil || !thisRegion else { throw ValidationError("give --standby or --this-region, not both") }
-        guard !(status && dryRun) else { throw ValidationError("--status erases nothing: leave out --dry-run") }
+        guard !(status && dryRun) else { throw ValidationError("--dry-run needs --room or --user") }
     }
 
     func run() async throws {

@@ -1,6 +1,7 @@
 import DiskSimulation
 import EventLoops
 import Foundation
+import JSON
 import Primitives
 import TestKit
 import Testing
@@ -99,7 +100,10 @@ extension RealProcesses {
             }
         }
 
-        @Test("an expired dead letter leaves the disk with its message", .timeLimit(.minutes(5)))
+        @Test(
+            "--status erases the dead letters that message_erase has left, expired or in a former room too",
+            .timeLimit(.minutes(5))
+        )
         func expiredLetter() async throws {
             var options = Self.options
             options.nodes = 1
@@ -112,13 +116,28 @@ extension RealProcesses {
                 """
             try await ProcessCluster.run(options) { cluster in
                 #expect(cluster.partition(of: "lost") != cluster.partition(of: "desk"))
+                // Erasing in it must not be what rewrites the log of `lost`.
+                var former = "former"
+                while cluster.partition(of: former) == cluster.partition(of: "lost") { former += "1" }
                 try await Self.fill(cluster)
                 try await Self.call(cluster, "publish", "\"data\":\"\(Self.secret)\"", in: "lost")
                 try await Self.call(cluster, "history_remove", "", in: "lost")
+                let history = try await Self.call(cluster, "history", "")
+                let answer = try JSONMembers(Array(history.utf8))
+                let epoch: String = try #require(answer.object("result")?.string("epoch"))
+                for (offset, text) in [(1, "first"), (2, Self.secret)] {
+                    let copy = #"{"data":"\#(text)","offset":\#(offset),"id":"\#(epoch)-\#(offset)"}"#
+                    let letter = #""data":{"channel":"desk","attempts":1,"cause":"nack","pub":\#(copy)}"#
+                    try await Self.call(cluster, "publish", letter, in: former)
+                }
                 try await Self.call(cluster, "message_erase", "\"offset\":2")
-                let erased = try await Self.run(cluster, "erase", "--room", "desk", "--offset", "2")
-                #expect(erased.exit == .code(0), "\(erased)")
+                let erased = try await Self.run(cluster, "erase", "--status")
+                #expect(erased.exit == .code(0) && erased.text.contains("Erased 1 dead letter."), "\(erased)")
                 #expect(try Self.traces(cluster, 0).isEmpty)
+                let left = try await Self.call(cluster, "history", "\"limit\":10", in: former)
+                #expect(left.contains("first"))
+                let again = try await Self.run(cluster, "erase", "--status", "--timeout", "0")
+                #expect(again.exit == .code(0), "\(again)")
             }
         }
 

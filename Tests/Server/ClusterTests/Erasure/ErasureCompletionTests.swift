@@ -1,4 +1,3 @@
-import ClusterConfiguration
 import Primitives
 import TestKit
 import Testing
@@ -22,5 +21,98 @@ import Testing
         let texts: [String] = obstacles.map { $0.text }
         #expect(texts.count == 1)
         #expect(texts.joined().hasPrefix("n1 cannot check its files: list " + tooLong))
+    }
+
+    private func letter(_ json: String, at time: Timestamp = 1, isKnown: Bool = true) -> ErasureAnswer.Letter? {
+        let body: [UInt8] = MessageBody(payload: ArraySlice(json.utf8)).encoded()
+        return ErasureAnswer.Letter(Publication(offset: 1, timestamp: time, body: body[...]), isInLetterRoom: isKnown)
+    }
+
+    private func ledger(_ scope: ErasureScope) -> ErasureLedger {
+        var ledger = ErasureLedger()
+        ledger.add(ErasureRecord(room: RoomName("a"), scope: scope, epochs: [0xab], before: 10))
+        return ledger
+    }
+
+    @Test("a dead letter is recognized without its content, also inside another or if it came after the erasure")
+    func outlines() throws {
+        let json = #"{"channel":"a","pub":{"data":"card","offset":2,"id":"ab-2","info":{"user":"ann"}}}"#
+        let early = try #require(letter(json))
+        let late = try #require(letter(json, at: 20))
+        let nested = #"{"channel":"lost","offset":9,"id":"cd-9","data":\#(json)}"#
+        let outer = try #require(letter(nested))
+        #expect(!outer.outline.contains("card"))
+        let ann = ErasureScope.user(UserKey(user: Array("ann".utf8)))
+        let scopes: [ErasureScope] = [ErasureScope.messages([2]), ErasureScope.room, ann]
+        for (row, scope) in scopes.enumerated() {
+            let erased = ErasedLetters([ledger(scope)], subject: nil)
+            #expect(erased.covers(early))
+            #expect(erased.covers(outer))
+            // Later messages of a room or a user are not erased.
+            let isCovered: Bool = row == 0
+            #expect(erased.covers(late) == isCovered)
+        }
+        let other = ErasedLetters([ledger(.messages([3]))], subject: nil)
+        #expect(!other.covers(early))
+    }
+
+    @Test("neither an ordinary message that names a channel nor the dead letter of a marker is erased")
+    func spared() {
+        let ordinary = letter(#"{"channel":"a","data":"text"}"#, isKnown: false)
+        let marker = letter(#"{"channel":"a","data":null,"offset":2,"change":{"kind":"remove","message":2}}"#)
+        #expect(ordinary == nil)
+        #expect(marker == nil)
+    }
+
+    @Test("the log of a dead letter room is rewritten once for the erasures so far")
+    func marks() {
+        var known = ledger(.messages([2]))
+        let first = ErasedLetters([known], subject: nil).mark(of: 0)
+        #expect(!first.isPresent)
+        known.add(ErasureRecord(room: first.room, scope: .messages([]), epochs: []))
+        let second = ErasedLetters([known], subject: nil).mark(of: 0)
+        #expect(second.isPresent)
+        known.add(ErasureRecord(room: RoomName("a"), scope: .messages([3]), epochs: [0xab]))
+        let third = ErasedLetters([known], subject: nil).mark(of: 0)
+        #expect(!third.isPresent)
+    }
+
+    @Test("the pages of a search continue in a table, however long its keys are", arguments: [0, 300])
+    func rowsInPages(padding: Int) async throws {
+        let (room, count) = (RoomName("a"), 6000)
+        let sender = MessageBody.Sender(user: ArraySlice("ann".utf8), client: [], info: [])
+        var batch = RoomEntryWriter(timestamp: 1000)
+        batch.configure(NamespaceTable([], limits: RoomLimits()), epochSeed: 1)
+        for number in 1...count {
+            let key: [UInt8] = Array(String(number).utf8) + [UInt8](repeating: 120, count: padding)
+            let command = Rooms.PublishCommand(room, MessageBody(payload: [49], sender: sender, key: key))
+            let bytes: [UInt8] = command.encoded()
+            let sequence = UInt64(number)
+            batch.publish(
+                relay: RelayID(rawValue: 1),
+                sequence: sequence,
+                acknowledgedBelow: sequence,
+                command: bytes[...]
+            )
+        }
+        var state = PartitionState(partition: PartitionID(0))
+        var effects: [PartitionState.Effect] = []
+        try state.apply(index: 1, data: batch.bytes, into: &effects)
+        let record = ErasureRecord(room: room, scope: .user(UserKey(user: Array("ann".utf8))), epochs: [])
+        let search = ErasureSearch(goal: .messages(ErasureFilter([record]))) { (_: [LogIndex]) async -> [Entry] in [] }
+        // It begins at the rows of `a`.
+        var cursor: String? = "61-2-0-"
+        var (offsets, pages) = ([UInt64](), 0)
+        while let after = cursor, pages < 100 {
+            #expect(after.utf8.count < 600)
+            let answer = await search.page(of: &state, after: after)
+            let page = try #require(answer)
+            for finding in page.findings { offsets += finding.offsets }
+            cursor = page.next
+            pages += 1
+        }
+        #expect(pages > 1)
+        #expect(Set(offsets).count == count)
+        #expect(offsets.count <= count + pages)
     }
 }

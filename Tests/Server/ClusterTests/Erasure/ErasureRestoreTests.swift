@@ -78,11 +78,6 @@ import Testing
         #expect(mentions("key partitions", ErasureJob.Subject.room("a")))
     }
 
-    @Test("the report says that former dead letter rooms were not checked")
-    func formerLetterRooms() {
-        #expect(mentions("former dead_letter_room", ErasureJob.Subject.room("a")))
-    }
-
     /// Restores a backup from the time 1500 into empty rooms. The cluster has one erasure in room `a`, at `time`.
     private func restored(_ saved: [[UInt8]], erasing scope: ErasureScope, at time: Timestamp, partition: UInt32 = 0)
         async throws -> RoomRestore.Outcome

@@ -1,0 +1,63 @@
+import BackupEngine
+import Hubs
+import Primitives
+import Rooms
+
+/// Tells from the ledgers of all partitions which dead letters have copies of erased messages, and which logs may still
+/// have expired ones.
+struct ErasedLetters {
+    private let ledgers: [ErasureLedger?]
+    private let filter: ErasureFilter
+    /// Grows with each erasure but a `mark`. 0 if nothing was ever erased.
+    let version: UInt64
+
+    /// - Parameters:
+    ///   - ledgers: one for each partition.
+    ///   - subject: an erasure that need not be in them.
+    init(_ ledgers: [ErasureLedger?], subject: ErasureRecord?) {
+        var records: [ErasureRecord] = subject.map { [$0] } ?? []
+        var offsets: [RoomName: [[UInt64]: [UInt64]]] = [:]
+        var sum: UInt64 = 0
+        for ledger in ledgers.compactMap({ $0 }) {
+            let known: [ErasureRecord] = ledger.remembered
+            if let last = known.lastIndex(where: { $0.scope != ErasureScope.messages([]) }) {
+                sum += ledger.count - UInt64(known.count - 1 - last)
+            }
+            for record in known {
+                if case .messages(let some) = record.scope {
+                    offsets[record.room, default: [:]][record.epochs, default: []].append(contentsOf: some)
+                } else {
+                    records.append(record)
+                }
+            }
+        }
+        // These have no time, because a delivery that was under way can become a dead letter after the erasure.
+        for (room, byEpochs) in offsets {
+            for (epochs, all) in byEpochs where !all.isEmpty {
+                records.append(ErasureRecord(room: room, scope: .messages(all), epochs: epochs))
+            }
+        }
+        self.ledgers = ledgers
+        filter = ErasureFilter(records)
+        version = sum
+    }
+
+    /// Whether some erasures have made way for newer ones.
+    var hasForgotten: Bool { ledgers.contains { ($0?.forgottenBefore ?? 0) > 0 } }
+
+    func covers(_ letter: ErasureAnswer.Letter) -> Bool {
+        let body: [UInt8] = MessageBody(payload: ArraySlice(letter.outline.utf8)).encoded()
+        return filter.covers(letter: Publication(offset: letter.offset, timestamp: letter.timestamp, body: body[...]))
+    }
+
+    /// Expired dead letters cannot be found, but erasing no message has the log rewritten without them. Doing that in
+    /// this room leaves a record that it was done for the present erasures.
+    func mark(of partition: Int) -> (room: RoomName, isPresent: Bool) {
+        let map = PartitionMap(partitions: ledgers.count)
+        var number = 0
+        while Int(map.partition(of: RoomName("letters-\(version)-\(number)")).rawValue) != partition { number += 1 }
+        let room = RoomName("letters-\(version)-\(number)")
+        let known: [ErasureRecord] = ledgers[partition]?.remembered ?? []
+        return (room, known.contains(where: { $0.room == room }))
+    }
+}
