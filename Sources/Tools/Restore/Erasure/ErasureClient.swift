@@ -35,8 +35,18 @@ struct ErasureClient: Sendable {
     /// Nil if no node has answered.
     var partitions: Int? { reports.compactMap(\.status).first?.partitions }
 
+    var isStandby: Bool { reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil } }
+
     var failures: String {
         reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
+    }
+
+    /// Throws if a node that has answered belongs to another cluster.
+    func expect(cluster id: String) throws {
+        let ids: [String] = reports.compactMap { $0.status?.cluster }
+        guard ids.allSatisfy({ $0 == id }) else {
+            throw BackupFailure("--standby leads to another cluster than \(id), which this one is paired with")
+        }
     }
 
     /// Asks all nodes again.
