@@ -208,7 +208,9 @@ package struct AdminDispatcher: Sendable {
 
     private func erasure(_ operation: String, _ parameters: [String: String], _ isPost: Bool) async -> AdminReply {
         guard let answer = routes.erasure else { return refusal(409, "erasure is not available in Redis mode") }
-        guard isPost == (operation == "erase") else { return refusal(405, "use \(isPost ? "GET" : "POST")") }
+        guard isPost == (operation == "erase" || operation == "purge") else {
+            return refusal(405, "use \(isPost ? "GET" : "POST")")
+        }
         return outcome(await answer(operation, parameters))
     }
 

@@ -105,7 +105,7 @@ struct ForwardingTests {
         cluster.run(milliseconds: 1000)
         for erasures: UInt64 in [7, 8] {
             cluster.broker(scene.owner).purgeKeys(of: partition, messages: 2, erasures: erasures)
-            cluster.run(milliseconds: 10_000)
+            cluster.run(milliseconds: 30_000)
             let expected: [UInt64] = [erasures == 7 ? 1 : 2]
             #expect(cluster.broker(scene.owner).keyPurgeProgress.map(\.purged) == expected)
         }

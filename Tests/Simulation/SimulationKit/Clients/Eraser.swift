@@ -42,6 +42,11 @@ final class Eraser: Client {
         case 0 where !stored.isEmpty:
             let (secret, position) = stored.remove(at: Int(simulation.clientRandom.below(UInt64(stored.count))))
             erase(.messages([position.offset]), epoch: position.epoch, as: .erase(secret: secret))
+            request { broker, _ in
+                for row in broker.keyPurgeProgress {
+                    broker.purgeKeys(of: PartitionID(UInt32(row.partition)), messages: row.published, erasures: 0)
+                }
+            }
         case 1:
             requests[command] = .read(erased: erased.count)
             let since = Position(epoch: 0, offset: simulation.clientRandom.below(UInt64(secrets + 1)))
