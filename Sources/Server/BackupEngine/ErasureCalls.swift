@@ -8,11 +8,12 @@ import LogStorage
 import Primitives
 import Rooms
 
-/// What a node does for `vencejo erase`. All requests but the first go to the owner of `partition`.
+/// What a node does for `vencejo erase`. All requests but the first two go to the owner of `partition`.
 ///
 /// | Request | Answer |
 /// |---|---|
 /// | `GET /erasure/status` | `ErasureStatus` |
+/// | `POST /erasure/purge?partition=&messages=&erasures=` | Nothing. See `Broker.purgeKeys`. |
 /// | `POST /erasure/erase?partition=&SUBJECT[&epoch=]` | `ErasureAnswer` |
 /// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
 /// | `GET /erasure/search?partition=&user=[&after=]` | A page of the user's messages |
@@ -58,6 +59,7 @@ package struct ErasureCalls: Sendable {
 
     package func answer(_ operation: String, _ parameters: [String: String]) async -> CommandOutcome {
         if operation == "status" { return .done(await status().json()) }
+        if operation == "purge" { return await purgeKeys(parameters) }
         guard let number = UInt32(parameters["partition"] ?? ""), Int(number) < map.partitions else {
             return .invalid("partition must be the number of a partition of rooms")
         }
@@ -103,7 +105,7 @@ package struct ErasureCalls: Sendable {
         return .done(answer.json())
     }
 
-    private func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
+    func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
         await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
             node.run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
         }
@@ -167,11 +169,14 @@ package struct ErasureCalls: Sendable {
         for shard in node.shards {
             let rows = await on(shard: shard) { (broker: Broker) -> [ErasureProgress] in broker.erasureProgress }
             status.replicas += rows
+            let keys = await on(shard: shard) { (broker: Broker) -> [KeyPurgeProgress] in broker.keyPurgeProgress }
+            status.keyReplicas += keys
         }
         let ids = await on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
         (status.cluster, status.peer) = (ids.own, ids.peer)
-        let present = Set(status.replicas.map(\.partition))
-        for number in 0..<status.partitions where !present.contains(number) {
+        status.keyPartitions = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.keyPartitions }
+        let present = Set(status.replicas.map(\.partition)).union(status.keyReplicas.map(\.partition))
+        for number in 0..<(status.partitions + status.keyPartitions) where !present.contains(number) {
             let group = GroupID(partition: PartitionID(UInt32(number)))
             let isGone = await withCheckedContinuation { (continuation: CheckedContinuation<Bool, Never>) in
                 node.writer.purge(group: group, below: 0) { continuation.resume(returning: (try? $0.get()) == true) }
@@ -181,14 +186,9 @@ package struct ErasureCalls: Sendable {
         // Last, because a checkpoint that is made after this has none of the purged files.
         let backups: [String] = status.list(checkpoints)
         status.hasCheckpoints = !backups.isEmpty
-        // These files are named `g<generation>-p<partition>-<index>.jsonl`.
-        let tails: [String] = status.list(node.own.dataDirectory + "/diverged")
-        var diverged: Set<Int> = []
-        for name in tails {
-            let parts: [Substring] = name.split(separator: "-")
-            if parts.count > 1, let number = Int(parts[1].dropFirst()) { diverged.insert(number) }
-        }
-        status.diverged = diverged.sorted()
+        let folder: String = node.own.dataDirectory + "/diverged"
+        let tails: [String] = status.list(folder)
+        status.diverged = await suspects(among: tails, in: folder)
         return status
     }
 }

@@ -8,12 +8,14 @@ package struct ErasureStatus: Codable, Sendable {
     /// The cluster's number of room partitions.
     package var partitions = 0
     package var replicas: [ErasureProgress] = []
+    /// The same for keys, whose partitions are numbered after those of rooms.
+    package var keyPartitions = 0
+    package var keyReplicas: [KeyPurgeProgress] = []
     /// Partitions of which the node has had a replica, whose files are not known to be gone.
     package var leftovers: [Int] = []
     /// A backup in progress has links to the log's files.
     package var hasCheckpoints = false
-    /// Partitions with files in `diverged`.
-    package var diverged: [Int] = []
+    package var diverged: [DivergedFile] = []
     /// Why folders that may have erased messages could not be listed.
     package var unreadable: [String] = []
     /// The ids of this cluster and of the one in the other region.

@@ -113,6 +113,27 @@ struct ErasureClient: Sendable {
         }
     }
 
+    /// Returns the nodes that have not accepted theirs.
+    func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureWatch.Obstacle] {
+        let admin = cluster
+        let failures: [Report] = await admin.each { (node: ClusterConfiguration.Node) async -> Report in
+            var report = Report(node: node.id)
+            for request in requests where request.node == node.id && report.reason.isEmpty {
+                let query = "partition=\(request.partition)&messages=\(request.messages)&erasures=\(request.erasures)"
+                do {
+                    let response = try await admin.send("/erasure/purge?" + query, method: "POST", to: node.id)
+                    if response.status != 200 { report.reason = ErasureClient.reason(in: response) }
+                } catch {
+                    report.reason = AdminClient.explain(error)
+                }
+            }
+            return report
+        }
+        return failures.filter { !$0.reason.isEmpty }.map { (report: Report) -> ErasureWatch.Obstacle in
+            ErasureWatch.Obstacle(node: report.node, reason: "cannot be asked to purge: \(report.reason)")
+        }
+    }
+
     /// Returns a partition's erasures, or nil if it is known to have none.
     func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
         guard !reports.contains(where: { $0.isTooOld }) else { return nil }

@@ -77,9 +77,9 @@ package struct ErasureJob {
             summary.waitingFor += obstacles
             summary.complete = summary.waitingFor.isEmpty
             let left = summary.waitingFor.map { "\n  \($0.text)" }.joined()
-            let advice = "Erasure goes on by itself; check again with: vencejo erase --status"
+            let advice = "Rooms go on erasing by themselves. To finish, run: vencejo erase --status"
             let nodes = ignoresOtherRegion ? "every node of this region" : "every node"
-            let done = "Complete: the erased messages have left the files of rooms on \(nodes)."
+            let done = "Complete: the erased messages have left the files of rooms and keys on \(nodes)."
             tell(summary.complete ? done : "Not complete:\(left)\n\(advice)")
         }
         tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
@@ -101,7 +101,7 @@ package struct ErasureJob {
 
     /// Where the nodes may have copies that the command neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
-        var places = ["the logs of key partitions, which keep what Redis scripts and transactions have published"]
+        var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
         places.append("dead letters of a former webhook or dead_letter_room that have expired or follow other messages")
         if case .user? = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
         return places
@@ -270,8 +270,16 @@ package struct ErasureJob {
         until deadline: Instant
     ) async throws -> [ErasureWatch.Obstacle] {
         var (told, nextProgress) = ([ErasureWatch.Obstacle](), MonotonicClock.now())
+        var keys: KeyPurgeWatch?
         while true {
-            let obstacles = watch.obstacles(in: client.reports, partitions: partitions)
+            var obstacles = watch.obstacles(in: client.reports, partitions: partitions)
+            if keys == nil, let erasures = watch.erasures(partitions: partitions), erasures > 0 {
+                await client.survey()
+                let time: Timestamp = client.reports.compactMap { $0.status?.time }.max() ?? WallClock.now()
+                keys = KeyPurgeWatch(since: watch.since, erasures: erasures, countedAt: time)
+                continue
+            }
+            if let found = await keys?.proceed(client) { obstacles += found }
             if obstacles.isEmpty || MonotonicClock.now() >= deadline { return obstacles }
             if obstacles != told, MonotonicClock.now() >= nextProgress, !isJSON {
                 (told, nextProgress) = (obstacles, MonotonicClock.now() + .seconds(2))

@@ -13,7 +13,7 @@ struct ErasureWatch {
     }
 
     /// A standby must have copied its primary up to this time.
-    private let since: Timestamp
+    let since: Timestamp
     /// By partition: the erasure that all replicas have to reach. Its owner says that once.
     private var goals: [Int: UInt64] = [:]
 
@@ -44,6 +44,9 @@ struct ErasureWatch {
         return found
     }
 
+    /// The number of the cluster's erasures. Nil until all owners have answered.
+    func erasures(partitions: Int) -> UInt64? { goals.count < partitions ? nil : goals.values.reduce(0, +) }
+
     private func goal(of partition: Int) -> UInt64 { goals[partition] ?? 0 }
 
     private func reasons(in status: ErasureStatus) -> [String] {
@@ -54,10 +57,13 @@ struct ErasureWatch {
         if status.hasCheckpoints, goals.values.contains(where: { $0 > 0 }) {
             reasons.append("keeps files for a backup in progress")
         }
-        let diverged: [String] = status.diverged.filter { goal(of: $0) > 0 }.map { "diverged/*-p\($0)-*" }
-        if !diverged.isEmpty {
-            let files = diverged.joined(separator: ", ")
-            reasons.append("has writes that a forced promotion left behind: review and delete \(files)")
+        // A script may have published to any room.
+        let hasErasures = goals.values.contains { $0 > 0 }
+        for file in status.diverged
+        where file.partition < status.partitions ? goal(of: file.partition) > 0 : hasErasures {
+            let lines: String = file.lines.map { String($0) }.joined(separator: ", ")
+            let place: String = (lines.isEmpty ? "" : "lines \(lines) of ") + "diverged/" + file.name
+            reasons.append("has writes that a forced promotion left behind: review and delete \(place)")
         }
         return reasons
     }

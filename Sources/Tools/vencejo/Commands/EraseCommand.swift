@@ -12,8 +12,8 @@ struct EraseCommand: AsyncParsableCommand {
         abstract: "Erase a message, a room, or everything that a user has published.",
         discussion: """
             Erases the messages and their dead letters, and waits until every node has removed them from its disk. \
-            This cannot be undone, and is safe to repeat. Exit code 1 if some node has not confirmed; it then erases \
-            them later by itself. See docs/operations/erasure.md for what erasure cannot reach.
+            This cannot be undone, and is safe to repeat. Exit code 1 if some node has not confirmed; finish with \
+            --status then. See docs/operations/erasure.md for what erasure cannot reach.
             """
     )
 

@@ -141,6 +141,38 @@ extension RealProcesses {
             }
         }
 
+        @Test("the script and the transaction that published a message leave the log of keys", .timeLimit(.minutes(5)))
+        func keyLog() async throws {
+            var options = Self.options
+            options.hasRedisClients = true
+            try await ProcessCluster.run(options) { cluster in
+                try await cluster.startAndAwaitReady()
+                let client = try await RedisSocket.connect(cluster.nodes[0].resp)
+                defer { client.close() }
+                try #require(try await eventually(within: 60) { try await cluster.status(0).featureLevel ?? 0 >= 5 })
+                try #require(try await eventually(within: 60) { try await client.call("INCR", "kept").number == 1 })
+                let script = "return redis.call('publish', 'desk', ARGV[1])"
+                let commands: [[String]] = [
+                    ["EVAL", script, "0", Self.secret], ["MULTI"], ["INCR", "kept"], ["PUBLISH", "desk", Self.secret],
+                    ["EXEC"],
+                ]
+                _ = try await client.pipeline(commands)
+                let isStored = try await eventually(within: 60) {
+                    try await Self.call(cluster, "history", "\"limit\":0").contains("\"offset\":2")
+                }
+                #expect(isStored)
+                await cluster.kill(2)
+                let early = try await Self.run(cluster, "erase", "--room", "desk", "--all", "--timeout", "0")
+                #expect(early.exit == .code(1) && early.text.contains("n3 does not answer"), "\(early)")
+                try cluster.start(2)
+                let done = try await Self.run(cluster, "erase", "--status", "--timeout", "180")
+                #expect(done.exit == .code(0), "\(done)")
+                for index in 0..<3 { #expect(try Self.traces(cluster, index).isEmpty) }
+                let count = try await client.call("INCR", "kept")
+                #expect(count.number == 3)
+            }
+        }
+
         @Test("no restore brings back what was erased after a backup", .thorough, .timeLimit(.minutes(5)))
         func backups() async throws {
             var options = Self.options

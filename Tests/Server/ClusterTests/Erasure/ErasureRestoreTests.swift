@@ -72,7 +72,7 @@ import Testing
         ErasureJob.unchecked(for: subject).joined().contains(text)
     }
 
-    @Test("the report says that the logs of key partitions were not checked")
+    @Test("the report says that older logs of key partitions were not checked")
     func keyLogs() {
         #expect(mentions("key partitions", nil))
         #expect(mentions("key partitions", ErasureJob.Subject.room("a")))
