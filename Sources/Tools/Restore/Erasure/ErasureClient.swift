@@ -35,8 +35,18 @@ struct ErasureClient: Sendable {
     /// Nil if no node has answered.
     var partitions: Int? { reports.compactMap(\.status).first?.partitions }
 
+    var isStandby: Bool { reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil } }
+
     var failures: String {
         reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
+    }
+
+    /// Throws if a node that has answered belongs to another cluster.
+    func expect(cluster id: String) throws {
+        let ids: [String] = reports.compactMap { $0.status?.cluster }
+        guard ids.allSatisfy({ $0 == id }) else {
+            throw BackupFailure("--standby leads to another cluster than \(id), which this one is paired with")
+        }
     }
 
     /// Asks all nodes again.
@@ -100,6 +110,27 @@ struct ErasureClient: Sendable {
             guard MonotonicClock.now() < deadline else { throw BackupFailure(reason) }
             try await Task.sleep(for: .milliseconds(250))
             await survey()
+        }
+    }
+
+    /// Returns the nodes that have not accepted theirs.
+    func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureWatch.Obstacle] {
+        let admin = cluster
+        let failures: [Report] = await admin.each { (node: ClusterConfiguration.Node) async -> Report in
+            var report = Report(node: node.id)
+            for request in requests where request.node == node.id && report.reason.isEmpty {
+                let query = "partition=\(request.partition)&messages=\(request.messages)&erasures=\(request.erasures)"
+                do {
+                    let response = try await admin.send("/erasure/purge?" + query, method: "POST", to: node.id)
+                    if response.status != 200 { report.reason = ErasureClient.reason(in: response) }
+                } catch {
+                    report.reason = AdminClient.explain(error)
+                }
+            }
+            return report
+        }
+        return failures.filter { !$0.reason.isEmpty }.map { (report: Report) -> ErasureWatch.Obstacle in
+            ErasureWatch.Obstacle(node: report.node, reason: "cannot be asked to purge: \(report.reason)")
         }
     }
 

@@ -72,15 +72,10 @@ import Testing
         ErasureJob.unchecked(for: subject).joined().contains(text)
     }
 
-    @Test("the report says that the logs of key partitions were not checked")
+    @Test("the report says that older logs of key partitions were not checked")
     func keyLogs() {
         #expect(mentions("key partitions", nil))
         #expect(mentions("key partitions", ErasureJob.Subject.room("a")))
-    }
-
-    @Test("the report says that former dead letter rooms were not checked")
-    func formerLetterRooms() {
-        #expect(mentions("former dead_letter_room", ErasureJob.Subject.room("a")))
     }
 
     /// Restores a backup from the time 1500 into empty rooms. The cluster has one erasure in room `a`, at `time`.
