@@ -9,6 +9,7 @@ extension RealProcesses {
     @Suite struct MigrationTests {
         @Test(
             "keys are the same after a live import, a file import, MIGRATE, an export and DUMP",
+            .thorough,
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .enabled(
                 if: !RedisProcess.currentServers.isEmpty,

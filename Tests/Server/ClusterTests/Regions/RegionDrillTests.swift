@@ -38,7 +38,7 @@ extension RealProcesses {
         @Test("a standby catches up after an outage, and a failed switch-over leaves the primary in place", .thorough)
         func outage() async throws { try await run("outage") }
 
-        @Test("a restore to a point in time gives that moment or refuses, before and after a switch-over")
+        @Test("a restore to a point in time gives that moment or refuses, before and after a switch-over", .thorough)
         func pointInTime() async throws { try await run("point_in_time") }
 
         @Test("an erasure is complete only when the standby has no trace either", .thorough)

@@ -8,7 +8,7 @@ extension RealProcesses {
             #expect(result.lines.last == "passed", "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
 
-        @Test("a page of a quiet room reads only its own blocks, also after a restart")
+        @Test("a page of a quiet room reads only its own blocks, also after a restart", .thorough)
         func pages() async throws { try await run("pages") }
 
         @Test("the last messages of 600 rooms are all answered after a restart")

@@ -17,7 +17,7 @@ extension RealProcesses {
         @Test(
             "logins, calls and webhooks reach common servers, directly and through a forward proxy",
             .enabled(if: hasPython && hasServers, "needs websockets, gunicorn, PHP, Node, nginx and tinyproxy"),
-            arguments: ["gunicorn", "wsgiref", "php", "node", "nginx"]
+            arguments: Effort.of(["gunicorn", "nginx"], thorough: ["gunicorn", "wsgiref", "php", "node", "nginx"])
         )
         func servers(_ name: String) async throws {
             try await run("server", name, "\(Effort.of(12, thorough: 1000))", try #require(nginx))
