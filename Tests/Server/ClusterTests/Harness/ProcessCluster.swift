@@ -380,9 +380,15 @@ final class ProcessCluster: Sendable {
 
     /// The index of the room's owner in the highest term that any node reports, or nil if there is none.
     func owner(of room: String, asking: [Int]? = nil) async -> Int? {
+        // A paused node should not delay the answer, but on a busy machine all nodes may be slow.
+        if let found = await owner(of: room, asking: asking, timeout: .milliseconds(800)) { return found }
+        return await owner(of: room, asking: asking, timeout: .seconds(10))
+    }
+
+    private func owner(of room: String, asking: [Int]?, timeout: Interval) async -> Int? {
         var best: (term: UInt64, owner: String)?
         for index in asking ?? Array(nodes.indices) where child(index) != nil {
-            guard let report = try? await admin(index).status(timeout: .milliseconds(800)) else { continue }
+            guard let report = try? await admin(index).status(timeout: timeout) else { continue }
             guard let row = report.partitions.first(where: { $0.id == partition(of: room) }), let owner = row.owner
             else { continue }
             if best.map({ row.term > $0.term }) ?? true { best = (row.term, owner) }
@@ -429,6 +435,13 @@ final class ProcessCluster: Sendable {
             timeout: .seconds(.init(seconds))
         )
     }
+}
+
+/// These take precedence over the methods with a default timeout, which a node on a busy machine can exceed.
+extension AdminClient {
+    func get(_ path: String) async throws -> HTTPExchange.Response { try await get(path, timeout: .seconds(20)) }
+
+    func status() async throws -> StatusReport { try await status(timeout: .seconds(20)) }
 }
 
 /// Why a cluster did not do what a test needs.
