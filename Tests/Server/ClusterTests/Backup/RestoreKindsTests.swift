@@ -198,7 +198,9 @@ extension RealProcesses {
                 for number in 1...8 { try await call(cluster, "publish", "slow", #","data":\#(number)"#) }
                 try await cluster.succeed(["backup", "--to", folder])
                 try await call(cluster, "publish", "brief", #","data":1"#)
-                let moment = UTCText.of(UInt64(Date().timeIntervalSince1970 * 1000) + 999)
+                // The message may have expired by the next whole second.
+                let now = UInt64(Date().timeIntervalSince1970 * 1000) + 100
+                let moment = "\(UTCText.of(now).dropLast()).\(String(1000 + now % 1000).dropFirst())Z"
                 try await Task.sleep(for: .milliseconds(1200))
                 try await cluster.succeed(["backup", "--to", folder, "--since", "last"])
                 #expect(try await report(cluster, folder, "--rooms", "brief", "--until", moment)["messages_back"] == 1)

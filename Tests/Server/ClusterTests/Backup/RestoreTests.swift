@@ -90,7 +90,8 @@ extension RealProcesses {
                 #expect(all == Array(1...max(1, all.count)) && all.count >= before[2])
                 let some = try await restored(files + ["--until", moment])
                 #expect(some == Array(1...max(1, some.count)))
-                #expect(some.count > before[1] && some.count <= before[2], "\(before) \(some.count)")
+                // One write was in flight, and may have begun before the moment.
+                #expect(some.count > before[1] && some.count <= before[2] + 1, "\(before) \(some.count)")
 
                 try FileManager.default.removeItem(atPath: cluster.nodes[0].data)
                 let hole = try await Self.run(cluster, ["restore", "--node", "n1", files[0], files[2]], Self.key)

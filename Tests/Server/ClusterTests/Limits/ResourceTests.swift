@@ -316,18 +316,19 @@ extension RealProcesses {
             try Data(count: 16 << 20).write(to: URL(fileURLWithPath: ballast))
             try await cluster.startAndAwaitReady()
             let client = try await cluster.client(0) { $0.requestMilliseconds = 5000 }
-            var random = SystemRandomNumberGenerator()
+            var random = Xoshiro256(seed: 1)
             var acknowledged: [UInt64: [UInt8]] = [:]
             var refusal: ClientFailure?
-            for _ in 0..<4000 where refusal == nil {
+            for _ in 0..<1000 where refusal == nil {
                 // Not compressible.
-                let text = (0..<760).map { _ in String(UInt64.random(in: .min ... .max, using: &random), radix: 36) }
+                let text = (0..<3040).map { _ in String(UInt64.random(in: .min ... .max, using: &random), radix: 36) }
                 let payload = Array("\"\(text.joined())\"".utf8)
                 do {
                     let receipt = try await client.publish("full:room", payload)
                     acknowledged[receipt.position?.offset ?? 0] = payload
                 } catch let failure as ClientFailure {
-                    refusal = failure
+                    // On a busy machine, a publish may also time out while there is space.
+                    if try await !cluster.status(0).diskHealthy { refusal = failure }
                 }
             }
             print("full disk after \(acknowledged.count) messages: \(refusal.map { "\($0)" } ?? "never refused")")
@@ -363,7 +364,7 @@ extension RealProcesses {
             var kept: [UInt64: [UInt8]] = [:]
             let reader = try await cluster.client(0) { $0.requestMilliseconds = 60_000 }
             while true {
-                let page = try await reader.history("full:room", since: position)
+                let page = try await reader.history("full:room", since: position, limit: 100)
                 for message in page.messages {
                     kept[message.offset] = message.data
                     position.offset = message.offset

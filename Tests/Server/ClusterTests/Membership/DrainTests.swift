@@ -52,7 +52,10 @@ extension RealProcesses {
                         try? await Task.sleep(for: .microseconds(200))
                     }
                 }
-                try await Task.sleep(for: .milliseconds(500))
+                let isFlowing = try await eventually(within: 60) {
+                    busy.objects.filter { $0["publish"] != nil }.count > 50
+                }
+                #expect(isFlowing)
                 let clock = ContinuousClock()
                 let began = clock.now
                 cluster.child(0)?.signal(SIGTERM)
@@ -206,6 +209,7 @@ extension RealProcesses {
             all nodes are restarted one by one under load: nothing acknowledged is lost, repeated or \
             reordered
             """,
+            .thorough,
             .timeLimit(.minutes(10))
         )
         func rollingRestart() async throws {

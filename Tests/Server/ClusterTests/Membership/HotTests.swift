@@ -10,6 +10,16 @@ import VencejoClient
 extension RealProcesses {
     /// How hot spots are reported to operators.
     @Suite struct HotTests {
+        /// Publishes elsewhere occasionally, so that every partition has some load.
+        private static func flood(_ room: String, through client: VencejoClient) async {
+            var number = 0
+            while !Task.isCancelled {
+                number += 1
+                let target = number % 20 == 0 ? "other:\(number)" : room
+                _ = try? await client.publish(target, Array("\(number)".utf8))
+            }
+        }
+
         @Test(
             "a hot room's owner reports it in events, status, metrics and vencejo hot",
             .timeLimit(.minutes(3))
@@ -17,7 +27,9 @@ extension RealProcesses {
         func hotRoom() async throws {
             var options = ProcessCluster.Options()
             options.partitions = 16
-            options.clusterKeys = "threads = 2\nhot_rate = 5\nhot_after = \"2s\""
+            // Names are sampled, so it must take many publishes to make a partition hot.
+            options.clusterKeys = "threads = 2\nhot_rate = 30\nhot_after = \"2s\""
+            options.sections = ProcessCluster.patientFailover
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 try await cluster.awaitPreferredOwners()
@@ -27,12 +39,9 @@ extension RealProcesses {
                     let client = try await cluster.client(index)
                     ended.append(
                         Task {
-                            // Publish elsewhere occasionally, so that every partition has some load.
-                            var number = 0
-                            while !Task.isCancelled {
-                                let other = number % 20 == 0
-                                _ = try? await client.publish(other ? "other:\(number)" : room, Array("\(number)".utf8))
-                                number += 1
+                            // With many publishes in flight, the rate is high even if replies are slow.
+                            await withTaskGroup(of: Void.self) { group in
+                                for _ in 0..<16 { group.addTask { await HotTests.flood(room, through: client) } }
                             }
                             await client.close()
                         }
@@ -51,7 +60,7 @@ extension RealProcesses {
                 #expect(isFlagged)
                 let found = try #require(hot)
                 print("hot: \(found.operations) operations/s, \(found.bytes) bytes/s, \(found.rooms)")
-                #expect(found.operations >= 5 && found.bytes > 0 && found.share >= 0.5 && !found.isKeys)
+                #expect(found.operations >= 15 && found.bytes > 0 && found.share >= 0.5 && !found.isKeys)
                 #expect(found.rooms.first?.name == room)
                 // Estimates are never above what was published: the partition's rate, up to sampling error.
                 #expect(Double(found.rooms.first?.rate ?? 0) < 2 * Double(found.operations))

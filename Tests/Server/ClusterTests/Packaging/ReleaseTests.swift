@@ -200,8 +200,15 @@ extension RealProcesses {
                 try await cluster.awaitReady()
                 let load = try await Load.start(cluster, ["upgrade:a", "upgrade:b", "kept:c"])
                 var count: Int64 = 0
-                // A new cluster reaches the feature level of its release within moments. The first release has none.
                 try await Task.sleep(for: .seconds(2))
+                // Each release has added a feature level. The first one reports none.
+                let version = try await Executable.run(previous, ["--version"]).lines
+                let earlier: Int = Self.releases.firstIndex { version == [$0.version] } ?? 0
+                let isSettled = try await eventually(within: 60) {
+                    let reached: Int = try await cluster.status(0).featureLevel ?? 1
+                    return reached > earlier
+                }
+                try #require(isSettled)
                 let level = try await cluster.status(0).featureLevel ?? 1
                 let held = ["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL": "\(level)"]
                 try await Self.roll(cluster, to: nil, environment: held, counting: &count)

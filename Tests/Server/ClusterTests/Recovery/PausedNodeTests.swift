@@ -57,9 +57,14 @@ extension RealProcesses {
                 cluster.pause(owner)
                 let acknowledged = recorder.acknowledged(in: room)
                 try await Task.sleep(for: .seconds(5))
-                #expect(recorder.acknowledged(in: room) > acknowledged, "the majority continues")
-                let successor = await cluster.owner(of: room, asking: cluster.nodes.indices.filter { $0 != owner })
-                #expect(successor != nil && successor != owner)
+                let others = cluster.nodes.indices.filter { $0 != owner }
+                let isReplaced = try await eventually(within: 60) {
+                    let successor = await cluster.owner(of: room, asking: others)
+                    return successor != nil && successor != owner
+                }
+                #expect(isReplaced)
+                let continues = try await eventually(within: 60) { recorder.acknowledged(in: room) > acknowledged }
+                #expect(continues, "the majority continues")
                 cluster.resume(owner)
                 try await cluster.awaitReady()
                 // The old owner has learnt the new term, which fenced off its pending writes.

@@ -116,8 +116,11 @@ extension RealProcesses {
                 }
                 #expect(isRefused, "the others say so")
                 try await Task.sleep(for: .seconds(1))
-                let rows = try await cluster.status(0).nodes
-                #expect(rows.first { $0.name == "n3" }?.state == "down")
+                let isDown = try await eventually(within: 30) {
+                    let rows = try await cluster.status(0).nodes
+                    return rows.contains { $0.name == "n3" && $0.state == "down" }
+                }
+                #expect(isDown)
                 #expect(await cluster.admin(2).unreadiness() != nil)
                 try await cluster.awaitReady([0, 1])
             }

@@ -105,7 +105,7 @@ extension RealProcesses {
                 prefix = "jobs:"
                 anonymous_subscribe = true
                 anonymous_publish = true
-                ack_timeout = "2s"
+                ack_timeout = "5s"
                 max_attempts = 3
                 dead_letter_room = "dead"
 

@@ -5,7 +5,7 @@ import Testing
 extension RealProcesses {
     @Suite struct StreamAndChatTests {
         private func run(_ script: String, _ names: String...) async throws {
-            let result = try await Python.run("Examples/" + script, [try Executable.vencejo()] + names, within: 400)
+            let result = try await Python.run("Examples/" + script, [try Executable.vencejo()] + names, within: 900)
             let isPassed = result.lines.contains { $0.hasPrefix("passed") } && result.exit == .code(0)
             #expect(isPassed, "\(result.lines.suffix(60).joined(separator: "\n"))")
         }

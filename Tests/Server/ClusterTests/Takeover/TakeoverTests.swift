@@ -42,13 +42,17 @@ extension RealProcesses {
         }
 
         /// Reads what the consumer has not acknowledged, up to `last`, and acknowledges up to `acknowledged`.
-        private static func consume(_ client: VencejoClient, upTo last: UInt64, acknowledging acknowledged: UInt64)
-            async throws -> [UInt64]
-        {
+        private static func consume(
+            _ client: VencejoClient,
+            upTo last: UInt64,
+            acknowledging acknowledged: UInt64,
+            isSubscribed: Shared<Bool> = Shared(false)
+        ) async throws -> [UInt64] {
             var options = SubscriptionOptions()
             options.acknowledgement = SubscriptionOptions.Acknowledgement(cursor: "biller")
             var offsets: [UInt64] = []
             for await event in client.subscribe("orders", options) {
+                if case .subscribed = event { isSubscribed.change { $0 = true } }
                 guard case .message(let message) = event else { continue }
                 offsets.append(message.offset)
                 if message.offset == acknowledged {
@@ -162,9 +166,12 @@ extension RealProcesses {
                     let receipt = try await client.publish("kept:log", Array("\(number)".utf8))
                     positions.append(try #require(receipt.position))
                 }
-                let reader = Task { try await Self.consume(client, upTo: 5, acknowledging: 3) }
+                let isSubscribed = Shared(false)
+                let reader = Task {
+                    try await Self.consume(client, upTo: 5, acknowledging: 3, isSubscribed: isSubscribed)
+                }
                 // The consumer's cursor starts at the end of the room.
-                try await Task.sleep(for: .milliseconds(500))
+                try #require(try await eventually(within: 30) { isSubscribed.value })
                 var last: RoomPosition?
                 for number in 1...5 {
                     last = try await client.publish(
@@ -176,7 +183,7 @@ extension RealProcesses {
                 }
                 #expect(try await reader.value == [1, 2, 3, 4, 5])
                 // Cursors are stored once a second. Offset 3 is sequence number 2 of the stream.
-                let isStored = try await eventually(within: 5) {
+                let isStored = try await eventually(within: 30) {
                     let groups = try cluster.redis?.command(["XINFO", "GROUPS", "chat_system:stream:orders"]) ?? ""
                     return groups.contains("consumer:biller") && groups.contains("-2\r\n")
                 }

@@ -89,6 +89,7 @@ def chat(starter):
     say(bob, "What happens if your node dies?")
     ann.shows("#typing", "")
     say(ann, "Let's find out.")
+    ann.shows(OWN, said[2])
     until(lambda: ann.texts("#kill")[0].startswith("kill -9 "), True)
     victim = ann.texts("#status")[0].split()[0]
     pid = int(ann.texts("#kill")[0].split()[-1])

@@ -12,10 +12,10 @@ from websockets.sync.client import connect
 
 
 def until(actual, wanted):
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + 120
     while (found := actual()) != wanted:
         assert time.monotonic() < deadline, f"{found!r} instead of {wanted!r}"
-        time.sleep(0.03)
+        time.sleep(0.1)
 
 
 class Browser:

@@ -143,9 +143,10 @@ def plots_errors(starter: Starter, page: Console) -> None:
 def polls_little(page: Console) -> None:
     script = """performance.getEntriesByType("resource").filter(({ name }) => /metrics[?]|status$/.test(name))
         .map(({ name, encodedBodySize }) => [name, encodedBodySize])"""
-    sizes = page.run(script)
+    # A request that has timed out has no size.
+    sizes = [(name, size) for name, size in page.run(script) if size]
     # The status also has events, of which a slow machine causes more.
-    assert sizes and all(0 < size < (12_000 if name.endswith("status") else 4000) for name, size in sizes), sizes
+    assert sizes and all(size < (12_000 if name.endswith("status") else 4000) for name, size in sizes), sizes
 
 
 def room_page(starter: Starter, page: Console) -> None:

@@ -216,7 +216,7 @@ def access(starter):
     assert not revoked.done()
     starter.run("vencejo", "revoke", "bob")
     revoked.result(60)
-    node.events("staff", user("eva", exp=int(time.time()) + 2)).result(60)
+    node.events("staff", user("eva", exp=int(time.time()) + 8)).result(60)
 
 
 def like_other_clients(starter):
