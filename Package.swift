@@ -167,7 +167,7 @@ targets["Sources/Server"] = [
     shell("ClusterConfiguration", ["HTTP", "RESP", "SWIM", "TOML"]),
     shell("Admin", ["Access", "CZLib", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupLogs", ["Broker", "LogStorage", "SystemOpenSSL"]),
-    shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration"]),
+    shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration", "Sessions"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisTakeover"]),
 ]

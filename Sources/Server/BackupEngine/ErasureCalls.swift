@@ -1,5 +1,6 @@
 import Admin
 import Broker
+import ClientProtocol
 import ClusterConfiguration
 import EventLoops
 import Glibc
@@ -7,6 +8,7 @@ import Hubs
 import LogStorage
 import Primitives
 import Rooms
+import Sessions
 
 /// What a node does for `vencejo erase`. All requests but the first two go to the owner of `partition`.
 ///
@@ -69,9 +71,8 @@ package struct ErasureCalls: Sendable {
             return .invalid("name a user, a room with offsets, or a room with all")
         }
         let digits = Array((parameters["epoch"] ?? "").utf8)
-        // No room has the epoch 0, which accepts any.
-        let parsed: UInt64 = EpochText.parse(digits[...]) ?? 0
-        let epoch: UInt64 = digits.isEmpty ? 0 : parsed == 0 ? UInt64.max : parsed
+        let parsed: EpochField = EpochText.parse(digits[...]).map(EpochField.epoch) ?? EpochField.foreign
+        let epoch: UInt64 = (digits.isEmpty ? EpochField.none : parsed).expected
         if operation == "erase", let subject { return await erase(subject, epoch: epoch) }
         guard var state = await ownedState(of: partition) else {
             return .unavailable("this node does not own partition \(number)")
@@ -153,11 +154,10 @@ package struct ErasureCalls: Sendable {
             var answer = fields
             answer.messages = count
             return .done(answer.json())
-        case .changeRefused(.unknown, _): return .refused("unknown message: the room has not reached this offset")
-        case .changeRefused(.wrongEpoch, _): return .refused("wrong epoch: the room has started a new history")
-        case .changeRefused(.notAMessage, _):
-            return .refused("not a message: this is the offset of a change; use that of its message")
-        default: return .unavailable("the partition has yet to remove earlier erasures from its log")
+        case .changeRefused(let reason, let number):
+            let error: ClientError = reason.clientError(number)
+            return error.isTemporary ? .unavailable(error.message) : .refused(error.message)
+        default: return .unavailable("the partition takes no writes at the moment")
         }
     }
 

@@ -24,7 +24,7 @@ extension PublishRequest {
 
 extension EpochField {
     /// The epoch that a command demands of its room.
-    var expected: UInt64 {
+    package var expected: UInt64 {
         switch self {
         case .none: 0
         // No room has the epoch 0, which would accept any.
@@ -50,7 +50,7 @@ extension Publication {
 
 extension ChangeRefusal {
     /// - Parameter number: that of the outcome.
-    func clientError(_ number: UInt64 = 0) -> ClientError {
+    package func clientError(_ number: UInt64 = 0) -> ClientError {
         func error(_ code: UInt32, _ message: String) -> ClientError { ClientError(code: code, message: message) }
         switch self {
         case .notEditable:
