@@ -180,8 +180,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         edge.rooms.publish(
             RequestToken(session: id, command: edge.nextRequestNumber()),
             pass,
-            // Pusher clients learn the sender from the tags.
-            body: request.encodedBody(from: app.settings.sharesRooms ? gate.sender(of: request) : nil),
+            body: request.encodedBody(from: sender(of: request)),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
@@ -189,6 +188,13 @@ final class PusherSession: ClientSession, SessionProtocol {
         asked()
         // Not after the broker's answer, which a client could evade by closing its connection.
         webhook?.write(PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel))
+    }
+
+    /// Pusher clients learn the sender from the tags. Rooms that are not shared only need the name, for erasure.
+    private func sender(of request: PublishRequest) -> MessageBody.Sender? {
+        guard let sender = gate.sender(of: request) else { return nil }
+        if app.settings.sharesRooms { return sender }
+        return sender.user.isEmpty ? nil : MessageBody.Sender(user: sender.user, client: sender.client, info: [])
     }
 
     override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {

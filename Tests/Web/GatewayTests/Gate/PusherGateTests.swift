@@ -75,6 +75,27 @@ struct PusherGateTests {
         await site.node.stop()
     }
 
+    @Test("a client event is stored with its signed-in user, whom other clients do not learn")
+    func storedSender() async throws {
+        let app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "$pusher:1:")
+        let site = try await GateSite(rules: { _ in }, { $0.pusherApps = [PusherApp(app, signer: GateSite.secrets)] })
+        let (known, guest) = (try PusherTab(site), try PusherTab(site))
+        #expect(try known.signIn(as: 8, signedFor: 8).contains("signin_success"))
+        for tab in [known, guest] { try tab.join("private-a") }
+        let event = #"{"event":"client-say","channel":"private-a","data":1}"#
+        for (writer, reader) in [(known, guest), (guest, known)] {
+            writer.raw.say(event)
+            #expect(reader.next() == event)
+        }
+        let log: [Publication] = await site.node.onLoop { broker, _ in
+            broker.rooms[broker.index(of: RoomName("$pusher:1:private-a"))].log
+        }
+        let users: [ArraySlice<UInt8>?] = try log.map { try MessageBody(decoding: $0.body).sender?.user }
+        let expected: [ArraySlice<UInt8>?] = [ArraySlice("$pusher:1:8".utf8), nil]
+        #expect(users == expected)
+        await site.node.stop()
+    }
+
     @Test("an app with client_events = false takes none")
     func disabledClientEvents() async throws {
         var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "shop:")
