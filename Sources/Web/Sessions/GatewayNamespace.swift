@@ -43,6 +43,8 @@ package struct GatewayNamespace: Sendable, Equatable {
     package var reportsMembers = false
     /// Delivery statistics are kept for each room.
     package var countsDeliveries = false
+    /// Messages can be changed.
+    package var isEditable = false
     package var hooks = RoomHooks()
     package var recovery = RecoveryMode.stream
 

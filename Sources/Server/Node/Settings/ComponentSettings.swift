@@ -300,6 +300,7 @@ extension GatewayNamespace {
         hooks.publish = HookEndpoint(.publish, namespace.publishURL)
         recovery = namespace.autoCacheRecover ? .automaticCache : namespace.recoveryMode == .cache ? .cache : .stream
         reportsMembers = namespace.reportsMembers
+        isEditable = namespace.isEditable
         countsDeliveries = namespace.countsDeliveries
         if namespace.ackTimeout > .zero {
             redelivery = RedeliveryRules(

@@ -54,6 +54,8 @@ final class NamespaceIndex {
     let haveMembers: Bool
     /// True if some namespace coalesces changes.
     let coalesceAny: Bool
+    /// True if some namespace is editable.
+    let haveEdits: Bool
     /// True if some namespace has a `publish_rate`.
     private(set) var haveRates: Bool
 
@@ -64,6 +66,7 @@ final class NamespaceIndex {
         prefixes = sorted.map(\.prefix)
         index = PrefixIndex(prefixes)
         haveRates = sorted.contains { $0.publishRate > 0 }
+        haveEdits = sorted.contains { $0.isEditable }
         haveMembers = sorted.contains { $0.presence.hasMembers }
         rules = ContiguousArray(
             sorted.map { NamespaceRules($0, knowsUsers: knowsUsers, deniesByDefault: deniesByDefault) }

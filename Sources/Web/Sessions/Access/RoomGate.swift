@@ -220,6 +220,15 @@ final class RoomGate {
         }
     }
 
+    /// Refuses a client's message that looks like a change, in any room: `/ws` does not say where a payload is from.
+    @inline(__always)
+    func checkMarks(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
+        guard context.namespaces.haveEdits, !identity.isBackend, message.imitatesChange else { return }
+        let error = ChangeRefusal.imitation.clientError()
+        context.diagnostics.refused(identity, in: RoomName(message.channel), "publish: \(error.message)")
+        throw RoomRefusal(error, .badRequest)
+    }
+
     func allows(rooms count: Int) -> Bool { count <= context.configuration.roomsPerConnection }
 
     /// Refuses messages that are admitted one by one, if they are more than a rate limit lets through at once.

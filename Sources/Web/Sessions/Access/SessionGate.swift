@@ -122,6 +122,7 @@ struct SessionGate {
         decide(in: RoomName(message.channel), done) { answer in
             var (request, allowance) = (request(publishing: message), borrowAllowance())
             do throws(RoomRefusal) {
+                try edge.gate.checkMarks(of: message, by: session.identity)
                 let hook: HookEndpoint?
                 do {
                     defer { restore(allowance) }
@@ -145,6 +146,7 @@ struct SessionGate {
     }
 
     func admit(publishing message: PublishRequest) throws(RoomRefusal) -> RoomPass {
+        try edge.gate.checkMarks(of: message, by: session.identity)
         var allowance = borrowAllowance()
         defer { restore(allowance) }
         return try edge.gate.admit(request(publishing: message), &allowance)

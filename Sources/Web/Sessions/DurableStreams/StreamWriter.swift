@@ -79,6 +79,12 @@ final class StreamWriter {
             }
             var publish = PublishRequest(channel: room.bytes, json: payload)
             publish.isBinary = !command.options.isJSON
+            do throws(RoomRefusal) {
+                try edge.gate.checkMarks(of: publish, by: caller.identity)
+            } catch {
+                StreamFailure(error).send(to: request)
+                return false
+            }
             attribution.correct(&publish, client: caller.client)
             if let hook {
                 request.awaitsHook = true

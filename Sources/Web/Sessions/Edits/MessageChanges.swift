@@ -1,5 +1,6 @@
 import ClientProtocol
 import Hubs
+import JSON
 import Primitives
 import Rooms
 
@@ -19,6 +20,32 @@ extension PublishRequest {
         var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
         command.idempotencyKey = idempotencyKey
         return command
+    }
+
+    /// Whether readers would take it for a change. Editable rooms apply the same rule to everybody's messages.
+    var imitatesChange: Bool {
+        let hasTag = PublishRequest.hasMember(in: tags) { json, name, _ in
+            json.isText(name, "vencejo.change") || json.isText(name, "vencejo.message")
+                || json.isText(name, "vencejo.version")
+        }
+        return hasTag
+            || PublishRequest.hasMember(in: data) { json, name, value in
+                json.isText(name, "type") && value.kind == .string && json.isText(value, "vencejo.change")
+            }
+    }
+
+    private static func hasMember(
+        in object: ArraySlice<UInt8>,
+        where matches: (JSONScanner, JSONValue, JSONValue) -> Bool
+    ) -> Bool {
+        object.withUnsafeBytes { (raw: UnsafeRawBufferPointer) -> Bool in
+            var scanner = JSONScanner(raw, depthLimit: .max)
+            guard (try? scanner.enterObject()) != nil else { return false }
+            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
+                if matches(scanner, name, value) { return true }
+            }
+            return false
+        }
     }
 }
 

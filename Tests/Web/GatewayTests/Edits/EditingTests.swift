@@ -106,6 +106,27 @@ import Testing
         #expect(!isAdmitted)
     }
 
+    @Test("once a namespace is editable, no client can imitate a change in any room", arguments: [false, true])
+    func imitation(hasHooks: Bool) {
+        let notice = "{'type':'vencejo.change','room':'edit:a'}"
+        let node = Node.quiet {
+            $0.namespaces.append(GatewayNamespace(prefix: Array("edit:".utf8)))
+            $0.namespaces[1].isEditable = true
+            if hasHooks { $0.namespaces[1].hooks.publish = HookEndpoint(.publish, "u") }
+        }
+        let (client, token) = (EdgePeer(node, token: "ann"), "Authorization: Bearer ann")
+        let (body, refusal) = ("{'channel':'a','data':\(notice)}", "reserved for changes")
+        client.ask("'publish':\(body)", refusal)
+        for tag in ["change", "message", "version"] {
+            client.ask("'publish':{'channel':'a','data':1,'tags':{'vencejo.\(tag)':'1'}}", refusal)
+        }
+        EdgePeer(node, "POST /api/publish", [token], body: body).gets(refusal)
+        EdgePeer(node, "POST /streams/a", [token, "Content-Type: application/json"], body: notice).gets(refusal)
+        client.ask("'publish':{'channel':'a','data':{'quoted':\(notice)}}", "'offset':1")
+        EdgePeer(node, "POST /api/publish", key, body: body).gets("'offset':2")
+        EdgePeer(Node.quiet(), token: "ann").ask("'publish':\(body)", "'offset':1")
+    }
+
     @Test("a refusal of the room reaches the caller with its reason")
     func refusal() {
         let node = start()
