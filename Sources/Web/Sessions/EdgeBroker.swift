@@ -17,6 +17,8 @@ package protocol SessionBroker: AnyObject {
     /// The same for a client that publishes at this priority.
     func isBackedUp(for priority: RoomPriority) -> Bool
     var shedder: LoadShedder { get }
+    /// False in Redis mode, during a takeover from Redis, and below feature level 5.
+    var acceptsEdits: Bool { get }
 
     /// Adds an event to the lifecycle room.
     func report(_ visit: VisitChange, in room: RoomName)
@@ -81,4 +83,6 @@ package protocol EdgeBroker: SessionBroker {
     func followRoster(of room: RoomName) -> UInt64
 }
 
-extension Hub: EdgeBroker {}
+extension Hub: EdgeBroker {
+    package var acceptsEdits: Bool { supportsEdits && acceptsOperations }
+}

@@ -21,6 +21,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     var rooms: [Room] = []
     var isBackedUp = false
+    var acceptsEdits = true
     let shedder = LoadShedder()
     var generations: [UInt32] = []
     var isOpen: [Bool] = []

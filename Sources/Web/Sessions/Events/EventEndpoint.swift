@@ -74,6 +74,9 @@ struct EventEndpoint {
             let rooms = named.isEmpty ? edge.policy.serverRooms(of: client.identity) : named
             guard !rooms.isEmpty else { return request.refuse(.badRequest, "room is missing, as in /sse?room=news") }
             if let error = filterRefusal(in: rooms) { return request.refuse(.badRequest, error.message) }
+            if isFolded, !edge.broker.acceptsEdits {
+                return request.refuse(.badRequest, RequestError.editsUnsupported.clientError.message)
+            }
             if isFolded, let room = rooms.first(where: { edge.broker.policy(for: $0).edits == nil }) {
                 return request.refuse(.badRequest, "\(room): \(ChangeRefusal.notEditable.clientError().message)")
             }

@@ -127,6 +127,13 @@ import Testing
         EdgePeer(Node.quiet(), token: "ann").ask("'publish':\(body)", "'offset':1")
     }
 
+    @Test("a page that asks for folded messages where there is no editing is refused for good")
+    func unavailable() {
+        let node = start()
+        node.broker.acceptsEdits = false
+        EdgePeer(node, "GET /sse?room=edit:a&folded=true").gets(" 400 …not available")
+    }
+
     @Test("a refusal of the room reaches the caller with its reason")
     func refusal() {
         let node = start()
