@@ -58,6 +58,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     /// The changes to messages, which are all accepted. Rooms that begin with "edit:" are editable.
     private(set) var edits: [PublishCommand] = []
     private(set) var foldedReads = 0
+    /// If set, folded reads return these, and a subscription that asks for the latest publication gets it.
+    var foldedPage: [Publication]?
     private(set) var visits: [VisitChange] = []
     private(set) var rosters: [UInt64: RoomName] = [:]
 
@@ -172,6 +174,8 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
             }
         } else if options.fromBeginning {
             offset = rooms[index].first - 1
+        } else if options.latestOnly, foldedPage != nil, offset > 0 {
+            offset -= 1
         }
         let publications = rooms[index].log.filter { $0.offset > offset }
         rooms[index].live.append(token.session.slot)
@@ -238,9 +242,14 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         directives.append(.history(token, room, .success(page)))
     }
 
-    /// Nothing is folded.
+    /// Nothing is folded, except by `foldedPage`.
     func foldedHistory(_ token: RequestToken, room: RoomName, since: Position?, limit: Int, reverse: Bool) {
         foldedReads += 1
+        if let foldedPage {
+            let known = rooms[index(of: room)]
+            let page = HistoryResult(epoch: known.epoch, offset: UInt64(known.log.count), publications: foldedPage)
+            return directives.append(.history(token, room, .success(page)))
+        }
         history(token, room: room, since: since, limit: limit, reverse: reverse)
     }
 

@@ -11,7 +11,7 @@ struct PusherEncoding: PushEncoding {
         let body = publication.body
         let sender = body.sender.map { (user: $0.user, client: $0.client) }
         var outgoing = publication.outgoing
-        if let notice = body.notice(at: publication.publication.offset) {
+        if body.change?.kind != .folded, let notice = body.notice(at: publication.publication.offset) {
             outgoing = OutgoingPublication(data: notice, tags: ArraySlice(#"{"event":"vencejo.change"}"#.utf8))
         }
         PusherMessage.append(outgoing, from: sender, room: publication.room, to: &out)

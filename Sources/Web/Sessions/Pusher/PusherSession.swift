@@ -12,7 +12,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         /// Between the first and the last stage, a stored room is paused, so that no event overtakes the confirmation.
         enum Stage: Equatable {
             case joining
-            /// The last message of a cache channel is a client event, which does not count, so earlier ones are read.
+            /// The last publication of a cache channel is a client event or a change, so earlier ones are read.
             case searchingCache(request: UInt64, pagesLeft: Int)
             /// Waits for the members of a presence channel.
             case listing
@@ -318,14 +318,20 @@ final class PusherSession: ClientSession, SessionProtocol {
 
     private func prepare(_ subscription: Subscription, in room: RoomName, _ start: Hubs.SubscribeResult) {
         let last = start.publications.last
-        let mustSearch = subscription.channel.isCached && last?.isCacheable == false
+        let isChange = last.map { MessageBody.isChange($0.body) } == true
+        let mustSearch = subscription.channel.isCached && (last?.isCacheable == false || isChange && isEditable(room))
         if subscription.member != nil || mustSearch {
             if start.isStored { edge.broker.pause(id, start.room, nextOffset: (last?.offset ?? start.offset) + 1) }
             subscriptions[room]?.deadline = edge.now + PusherSession.confirmationTimeout
             edge.timers.arm(connection, at: deadline)
         }
         guard mustSearch, let last else { return confirm(room, cached: last) }
-        searchCache(of: room, before: last.offset, pagesLeft: PusherSession.cacheSearch.pages)
+        // The marker of an erasure has the offset of its message.
+        searchCache(of: room, before: last.offset + (isChange ? 1 : 0), pagesLeft: PusherSession.cacheSearch.pages)
+    }
+
+    private func isEditable(_ room: RoomName) -> Bool {
+        edge.broker.acceptsEdits && edge.broker.policy(for: room).edits != nil
     }
 
     private func searchCache(of room: RoomName, before offset: UInt64, pagesLeft: Int) {
@@ -333,7 +339,12 @@ final class PusherSession: ClientSession, SessionProtocol {
         subscriptions[room]?.stage = .searchingCache(request: token.command, pagesLeft: pagesLeft - 1)
         let end = Position(epoch: 0, offset: offset)
         let pass = RoomPass(exempt: .followUp, room)
-        edge.rooms.history(token, pass, since: end, limit: PusherSession.cacheSearch.pageSize, reverse: true)
+        let limit = PusherSession.cacheSearch.pageSize
+        if isEditable(room) {
+            edge.rooms.foldedHistory(token, pass, since: end, limit: limit, reverse: true)
+        } else {
+            edge.rooms.history(token, pass, since: end, limit: limit, reverse: true)
+        }
         asked()
     }
 
@@ -347,9 +358,21 @@ final class PusherSession: ClientSession, SessionProtocol {
         }
     }
 
+    /// Returns what a cache channel serves if its search ends at this publication. Nil is a miss.
+    private func cachedEvent(_ found: Publication, in room: RoomName) -> Publication? {
+        guard MessageBody.isChange(found.body) else { return found }
+        guard let change = EncodedPublication.decode(found).change, change.kind == .folded else { return nil }
+        // A change keeps a message beyond its retention, so a later event may have expired before it.
+        let retention = edge.broker.policy(for: room).retentionMilliseconds
+        guard retention == 0 || found.timestamp.later(by: retention) >= edge.wall else { return nil }
+        // At the message's own offset, the dispatcher would reuse its frames for the original.
+        return Publication(offset: change.version(at: found.offset), timestamp: found.timestamp, body: found.body)
+    }
+
     private func confirm(_ room: RoomName, cached: Publication?) {
         guard let subscription = subscriptions[room] else { return }
-        subscriptions[room]?.cached = cached
+        let event = cached.flatMap { cachedEvent($0, in: room) }
+        subscriptions[room]?.cached = event
         if let member = subscription.member {
             subscriptions[room]?.stage = .listing
             return edge.pusherPresence.enter(self, subscription.channel, room, as: member)

@@ -134,6 +134,27 @@ import Testing
         EdgePeer(node, "GET /sse?room=edit:a&folded=true").gets(" 400 …not available")
     }
 
+    @Test("a Pusher cache channel serves its last event as it is now, or a miss", arguments: ["edit:", "plain:"])
+    func cacheChannel(prefix: String) {
+        let app = PusherApp.Settings(id: "1", key: "k", roomPrefix: prefix)
+        let node = Node.quiet { $0.pusherApps = [PusherApp(app, signer: GateSite.secrets)] }
+        node.publish(prefix + "cache-a", "41")
+        var whole = MessageBody(payload: ArraySlice("42".utf8), tags: ArraySlice(#"{"event":"price"}"#.utf8))
+        whole.change = MessageChange(.folded, of: 1)
+        var edit = MessageBody(payload: whole.payload)
+        edit.change = MessageChange(.edit, of: 1)
+        let (removal, miss) = (MessageBody(removingMessage: 1), "pusher:cache_miss")
+        let served: String = prefix == "edit:" ? "'event':'price'…'data':'42'" : miss
+        for (last, found, expected) in [(edit, whole, served), (removal, removal, miss)] {
+            node.broker.append(RoomName(prefix + "cache-a"), last.encoded()[...])
+            node.settle()
+            node.broker.foldedPage = [Publication(offset: 1, timestamp: node.loop.wall, body: found.encoded()[...])]
+            let tab = EdgePeer(node, "GET /app/k")
+            tab.say("{'event':'pusher:subscribe','data':{'channel':'cache-a'}}")
+            tab.gets("subscription_succeeded…" + expected, without: "vencejo.change")
+        }
+    }
+
     @Test("a refusal of the room reaches the caller with its reason")
     func refusal() {
         let node = start()
