@@ -41,7 +41,7 @@ package final class RoomForwarder {
         package let name: String
         /// Nil for a prefix, whose rooms are passed to `wake`.
         package let room: RoomName?
-        /// If there are any, only messages whose member `event` is one of these are sent.
+        /// If there are any, only messages whose member `event` is one of these are sent, and all changes.
         package let events: [String]
         /// If nil, a message is retried until it is accepted, and there is no dead-letter room.
         package let attempts: Int?
@@ -377,7 +377,8 @@ package final class RoomForwarder {
     }
 
     private func isWanted(_ publication: OutgoingPublication) -> Bool {
-        guard !settings.events.isEmpty else { return true }
+        // A change does not say which event its message had.
+        guard !settings.events.isEmpty, publication.change == nil else { return true }
         guard publication.form == .json, let event = RoomForwarder.text(of: "event", in: publication.data) else {
             return false
         }

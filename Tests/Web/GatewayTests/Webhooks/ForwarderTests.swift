@@ -75,6 +75,14 @@ import Testing
         WebhookResponse.failure(status: status, permanent: [410], at: 784_111_777_000) { headers[$0] }
     }
 
+    @Test("changes pass a list of events")
+    func changes() {
+        let node = Node(events: 1, names: ["order"])
+        node.broker.append(RoomName("orders"), MessageBody(removingMessage: 1).encoded()[...])
+        node.run(seconds: 1)
+        #expect(node.offsets == [[2]])
+    }
+
     @Test("a message that is erased while it waits for a retry is sent as its marker")
     func erasure() throws {
         let node = Node(events: 2)
