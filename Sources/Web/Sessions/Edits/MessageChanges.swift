@@ -18,7 +18,10 @@ extension PublishRequest {
         }
         let terms = ChangeTerms(epoch: target.epoch.expected, version: target.version)
         var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
-        command.idempotencyKey = idempotencyKey
+        guard !idempotencyKey.isEmpty else { return command }
+        // The key of the message, or of another kind of change, must not make this a duplicate. A digest always fits.
+        let scope: [UInt8] = Array("\(target.kind.rawValue) \(target.offset) ".utf8)
+        command.idempotencyKey = ArraySlice(scope + SHA1(Array(idempotencyKey)).hexadecimal)
         return command
     }
 

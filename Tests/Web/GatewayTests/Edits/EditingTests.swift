@@ -89,7 +89,6 @@ import Testing
         #expect(removal.change == MessageChange(.remove, of: 1))
         #expect(removal.sender?.user == ArraySlice("ann".utf8))
         #expect(commands[0].changeTerms == ChangeTerms(epoch: 0xabc0, version: 1))
-        #expect(commands[0].idempotencyKey == ArraySlice("k".utf8))
         #expect(commands[0].author.user != UserKey.backend && commands[1].author.user == UserKey.backend)
         var keyless = AccessRequest(
             Identity(key: nil),
@@ -153,6 +152,25 @@ import Testing
             tab.say("{'event':'pusher:subscribe','data':{'channel':'cache-a'}}")
             tab.gets("subscription_succeeded…" + expected, without: "vencejo.change")
         }
+    }
+
+    @Test("an idempotency key only repeats the same kind of change to the same message", arguments: [1, 255])
+    func keys(length: Int) throws {
+        let (node, name) = (start(), String(repeating: "k", count: length))
+        let calls: [(String, Int, String)] = [
+            ("edit", 1, name), ("edit", 1, name), ("append", 1, name), ("edit", 2, name), ("edit", 1, "x"),
+            ("edit", 1, ""),
+        ]
+        for (kind, offset, given) in calls {
+            let body = "{'channel':'edit:a','offset':\(offset),'data':'x','idempotency_key':'\(given)'}"
+            EdgePeer(node, "POST /api/message_\(kind)", key, body: body).gets("'offset'")
+        }
+        let used: [ArraySlice<UInt8>] = node.broker.edits.map { $0.idempotencyKey }
+        try #require(used.count == calls.count)
+        #expect(used[0] == used[1] && used[5].isEmpty)
+        #expect(Set(used).count == 5)
+        #expect(!used.contains(ArraySlice(name.utf8)))
+        #expect(used[0].count <= 255)
     }
 
     @Test("a refusal of the room reaches the caller with its reason")
