@@ -59,6 +59,7 @@ package struct ErasureJob {
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
         if let subject {
+            try ErasureJob.expectSupport(in: client.reports)
             let record = try await erase(subject, partitions: partitions, &client, &summary)
             try await eraseLetters(with: record, partitions: partitions, &client, &summary)
             tell(result(of: subject, messages: summary.messages, deadLetters: summary.deadLetters))
@@ -85,6 +86,11 @@ package struct ErasureJob {
         tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
+    }
+
+    /// The partitions of a node that is too old would seem to have no owner.
+    static func expectSupport(in reports: [ErasureClient.Report]) throws {
+        if let old = reports.first(where: { $0.isTooOld }) { throw BackupFailure("\(old.node): \(old.reason)") }
     }
 
     private static func counted(_ count: some BinaryInteger, _ noun: String) -> String {
