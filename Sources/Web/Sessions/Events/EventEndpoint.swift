@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import HTTP
+import Hubs
 import Primitives
 import Rooms
 

@@ -364,7 +364,7 @@ final class PusherSession: ClientSession, SessionProtocol {
         guard let change = EncodedPublication.decode(found).change, change.kind == .folded else { return nil }
         // A change keeps a message beyond its retention, so a later event may have expired before it.
         let retention = edge.broker.policy(for: room).retentionMilliseconds
-        guard retention == 0 || found.timestamp.later(by: retention) >= edge.wall else { return nil }
+        guard retention == 0 || edge.wall - min(edge.wall, found.timestamp) <= retention else { return nil }
         // At the message's own offset, the dispatcher would reuse its frames for the original.
         return Publication(offset: change.version(at: found.offset), timestamp: found.timestamp, body: found.body)
     }

@@ -258,7 +258,7 @@ struct ServerCalls {
         do throws(RoomRefusal) {
             try edge.gate.checkMarks(of: request, by: identity)
         } catch {
-            throw Failure(error.error)
+            throw Failure(status: error.status, error: error.error)
         }
     }
 

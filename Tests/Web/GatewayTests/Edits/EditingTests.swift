@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Gateway
 import Hubs
 import Primitives
 import Rooms
