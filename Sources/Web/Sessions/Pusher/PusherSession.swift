@@ -192,9 +192,9 @@ final class PusherSession: ClientSession, SessionProtocol {
 
     /// Pusher clients learn the sender from the tags. Rooms that are not shared only need the name, for erasure.
     private func sender(of request: PublishRequest) -> MessageBody.Sender? {
-        guard let sender = gate.sender(of: request) else { return nil }
-        if app.settings.sharesRooms { return sender }
-        return sender.user.isEmpty ? nil : MessageBody.Sender(user: sender.user, client: sender.client, info: [])
+        if app.settings.sharesRooms { return gate.sender(of: request) }
+        guard edge.broker.acceptsEdits, let sender = gate.sender(of: request), !sender.user.isEmpty else { return nil }
+        return MessageBody.Sender(user: sender.user, client: sender.client, info: [])
     }
 
     override func published(_ number: UInt64, _ result: Result<PublishOutcome, RequestError>) {
