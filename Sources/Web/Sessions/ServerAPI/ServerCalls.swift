@@ -254,14 +254,6 @@ struct ServerCalls {
         }
     }
 
-    private func checkMarks(of request: PublishRequest, by identity: Identity) throws(Failure) {
-        do throws(RoomRefusal) {
-            try edge.gate.checkMarks(of: request, by: identity)
-        } catch {
-            throw Failure(status: error.status, error: error.error)
-        }
-    }
-
     private mutating func manage(_ room: RoomName, by identity: Identity, isErasure: Bool = false) throws(Failure)
         -> RoomPass
     {
@@ -338,7 +330,6 @@ struct ServerCalls {
             identity.isBackend && request.isRemoval && edge.configuration.deadLetterRooms.contains(room)
         let operation: AccessRequest.Operation =
             discardsDeadLetter ? .manage : .publish(count: 1, largest: request.data.count, isKeyed: true)
-        try checkMarks(of: request, by: identity)
         let pass = try admit(AccessRequest(identity, operation, in: room))
         var command = request.change(request.key ?? [], mode, rules, from: nil)
         command.author = edge.policy.author(identity, of: request)
@@ -360,7 +351,6 @@ struct ServerCalls {
         let operation = AccessRequest.Operation.publish(count: 1, largest: request.data.count, isKeyed: false)
         var access = AccessRequest(identity, operation, in: room)
         access.change = request.target?.kind
-        try checkMarks(of: request, by: identity)
         let pass = try admit(access)
         if let target = request.target {
             let command = request.command(changing: target, from: nil, by: edge.policy.knownAuthor(identity))

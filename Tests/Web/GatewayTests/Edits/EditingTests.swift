@@ -120,7 +120,6 @@ import Testing
         for tag in ["change", "message", "version"] {
             client.ask("'publish':{'channel':'a','data':1,'tags':{'vencejo.\(tag)':'1'}}", refusal)
         }
-        EdgePeer(node, "POST /api/publish", [token], body: body).gets(refusal)
         EdgePeer(node, "POST /streams/a", [token, "Content-Type: application/json"], body: notice).gets(refusal)
         client.ask("'publish':{'channel':'a','data':{'quoted':\(notice)}}", "'offset':1")
         EdgePeer(node, "POST /api/publish", key, body: body).gets("'offset':2")
