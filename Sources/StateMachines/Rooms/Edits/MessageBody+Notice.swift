@@ -27,14 +27,16 @@ extension MessageBody {
         return out[...]
     }
 
-    /// Whether it has the tags that SDKs get with a change, or a payload like a notice.
-    var imitatesChange: Bool {
-        let hasTag = MessageBody.hasMember(in: tags) { json, name, _ in
+    var imitatesChange: Bool { MessageBody.imitatesChange(tags: tags, payload: payload) }
+
+    /// Whether these are the tags that SDKs get with a change, or the payload is like a notice.
+    package static func imitatesChange(tags: ArraySlice<UInt8>, payload: ArraySlice<UInt8>) -> Bool {
+        let hasTag = hasMember(in: tags) { json, name, _ in
             json.isText(name, "vencejo.change") || json.isText(name, "vencejo.message")
                 || json.isText(name, "vencejo.version")
         }
         return hasTag
-            || MessageBody.hasMember(in: payload) { json, name, value in
+            || hasMember(in: payload) { json, name, value in
                 json.isText(name, "type") && value.kind == .string && json.isText(value, "vencejo.change")
             }
     }

@@ -223,7 +223,9 @@ final class RoomGate {
     /// Refuses a client's message that looks like a change, in any room: `/ws` does not say where a payload is from.
     @inline(__always)
     func checkMarks(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
-        guard context.namespaces.haveEdits, !identity.isBackend, message.imitatesChange else { return }
+        guard context.namespaces.haveEdits, !identity.isBackend,
+            MessageBody.imitatesChange(tags: message.tags, payload: message.data)
+        else { return }
         let error = ChangeRefusal.imitation.clientError()
         context.diagnostics.refused(identity, in: RoomName(message.channel), "publish: \(error.message)")
         throw RoomRefusal(error, .badRequest)

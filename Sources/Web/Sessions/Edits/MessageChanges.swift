@@ -1,6 +1,5 @@
 import ClientProtocol
 import Hubs
-import JSON
 import Primitives
 import Rooms
 
@@ -23,32 +22,6 @@ extension PublishRequest {
         let scope: [UInt8] = Array("\(target.kind.rawValue) \(target.offset) ".utf8)
         command.idempotencyKey = ArraySlice(scope + SHA1(Array(idempotencyKey)).hexadecimal)
         return command
-    }
-
-    /// Whether readers would take it for a change. Editable rooms apply the same rule to everybody's messages.
-    var imitatesChange: Bool {
-        let hasTag = PublishRequest.hasMember(in: tags) { json, name, _ in
-            json.isText(name, "vencejo.change") || json.isText(name, "vencejo.message")
-                || json.isText(name, "vencejo.version")
-        }
-        return hasTag
-            || PublishRequest.hasMember(in: data) { json, name, value in
-                json.isText(name, "type") && value.kind == .string && json.isText(value, "vencejo.change")
-            }
-    }
-
-    private static func hasMember(
-        in object: ArraySlice<UInt8>,
-        where matches: (JSONScanner, JSONValue, JSONValue) -> Bool
-    ) -> Bool {
-        object.withUnsafeBytes { (raw: UnsafeRawBufferPointer) -> Bool in
-            var scanner = JSONScanner(raw, depthLimit: .max)
-            guard (try? scanner.enterObject()) != nil else { return false }
-            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
-                if matches(scanner, name, value) { return true }
-            }
-            return false
-        }
     }
 }
 
