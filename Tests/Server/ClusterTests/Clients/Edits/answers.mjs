@@ -10,10 +10,21 @@ const { urls, events, texts } = JSON.parse(plan);
 const below = (count) => Math.floor(Math.random() * count);
 runInThisContext(sdk);
 
+/** A browser fires `close` after a refused connection, and the SDK waits for that. Node 20 fires only `error`. */
+class BrowserSocket extends globalThis.WebSocket {
+  constructor(...options) {
+    super(...options);
+    const refused = () => this.dispatchEvent(new globalThis.Event("close"));
+    this.addEventListener("error", refused, { once: true });
+    this.addEventListener("open", () => this.removeEventListener("error", refused));
+  }
+}
+
 /** Resolves to whether the page has seen the end, or else was reloaded. */
 function load(room, whole) {
   const url = urls[below(urls.length)];
-  const client = new globalThis.Centrifuge(url, { minReconnectDelay: 100, maxReconnectDelay: 500 });
+  const options = { websocket: BrowserSocket, minReconnectDelay: 100, maxReconnectDelay: 500 };
+  const client = new globalThis.Centrifuge(url, options);
   const answer = client.newSubscription(room, { data: { "vencejo.folded": true }, maxResubscribeDelay: 500 });
   let [text, left] = ["", 1 + below(events)];
   return new Promise((resolve, reject) => {

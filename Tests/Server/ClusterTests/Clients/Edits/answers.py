@@ -155,7 +155,7 @@ async def follow_in_javascript(cluster: Starter, answers: list[Answer], sdk: str
     process = cluster.spawn("node", "--no-warnings", "--experimental-websocket", script, "plan.json", sdk)
     while process.poll() is None:
         await asyncio.sleep(0.05)
-    assert process.returncode == 0, (cluster.folder / "log").read_text()[-3000:]
+    assert process.returncode == 0, f"exit {process.returncode}\n" + (cluster.folder / "log").read_text()[-3000:]
 
 
 async def write(cluster: Starter, answers: list[Answer]) -> None:
