@@ -10,12 +10,13 @@ import Primitives
 import Rooms
 import Sessions
 
-/// What a node does for `vencejo erase`. All requests but the first two go to the owner of `partition`.
+/// What a node does for `vencejo erase`. All requests but `status` and `purge` go to the owner of `partition`.
 ///
 /// | Request | Answer |
 /// |---|---|
 /// | `GET /erasure/status` | `ErasureStatus` |
 /// | `POST /erasure/purge?partition=&messages=&erasures=` | Nothing. See `Broker.purgeKeys`. |
+/// | The same with `messages=0` | Nothing. See `Broker.purgeFormerLog`. |
 /// | `POST /erasure/erase?partition=&SUBJECT[&epoch=]` | `ErasureAnswer` |
 /// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
 /// | `GET /erasure/search?partition=&user=[&after=]` | A page of the user's messages |
@@ -61,7 +62,7 @@ package struct ErasureCalls: Sendable {
 
     package func answer(_ operation: String, _ parameters: [String: String]) async -> CommandOutcome {
         if operation == "status" { return .done(await status().json()) }
-        if operation == "purge" { return await purgeKeys(parameters) }
+        if operation == "purge" { return await purge(parameters) }
         guard let number = UInt32(parameters["partition"] ?? ""), Int(number) < map.partitions else {
             return .invalid("partition must be the number of a partition of rooms")
         }
@@ -98,7 +99,7 @@ package struct ErasureCalls: Sendable {
             guard var page = await search.page(of: &state, after: parameters["after"] ?? "") else {
                 return .unavailable("the log of partition \(number) has changed, or cannot be read")
             }
-            page.hasLetterRoom = rooms.configured.contains { map.partition(of: $0) == partition }
+            page.hasLetterRoom = rooms.written.contains { map.partition(of: $0) == partition }
             return .done(page.json())
         }
         guard operation == "ledger" else { return .invalid("no such path") }
@@ -106,14 +107,18 @@ package struct ErasureCalls: Sendable {
         return .done(answer.json())
     }
 
-    func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
+    private func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
         await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
             node.run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
         }
     }
 
+    private func shard(of partition: PartitionID) async -> Int {
+        await on(shard: 0) { (broker: Broker) -> Int in broker.settings.hub.map.shard(of: partition) }
+    }
+
     private func ownedState(of partition: PartitionID) async -> PartitionState? {
-        let shard = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.hub.map.shard(of: partition) }
+        let shard: Int = await self.shard(of: partition)
         return await on(shard: shard) { (broker: Broker) -> PartitionState? in
             broker.isServing(partition) ? broker.partitionState(partition) : nil
         }
@@ -161,6 +166,23 @@ package struct ErasureCalls: Sendable {
         }
     }
 
+    private func purge(_ parameters: [String: String]) async -> CommandOutcome {
+        guard let number = UInt32(parameters["partition"] ?? ""), let messages = UInt64(parameters["messages"] ?? ""),
+            let erasures = UInt64(parameters["erasures"] ?? "")
+        else { return .invalid("partition, messages and erasures must be numbers") }
+        let partition = PartitionID(number)
+        let all: Int = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.allPartitions }
+        guard Int(number) < all, Int(number) >= map.partitions || messages == 0 else {
+            return .invalid("partition must be the number of a partition of keys")
+        }
+        let shard: Int = await self.shard(of: partition)
+        await on(shard: shard) { (broker: Broker) -> Void in
+            guard messages > 0 else { return broker.purgeFormerLog(of: partition) }
+            broker.purgeKeys(of: partition, messages: messages, erasures: erasures)
+        }
+        return .done(ErasureAnswer().json())
+    }
+
     // MARK: Status
 
     private func status() async -> ErasureStatus {
@@ -171,6 +193,8 @@ package struct ErasureCalls: Sendable {
             status.replicas += rows
             let keys = await on(shard: shard) { (broker: Broker) -> [KeyPurgeProgress] in broker.keyPurgeProgress }
             status.keyReplicas += keys
+            let logs = await on(shard: shard) { (broker: Broker) -> [FormerLogProgress] in broker.formerLogProgress }
+            status.formerLogs += logs
         }
         let ids = await on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
         (status.cluster, status.peer) = (ids.own, ids.peer)
@@ -188,7 +212,7 @@ package struct ErasureCalls: Sendable {
         status.hasCheckpoints = !backups.isEmpty
         let folder: String = node.own.dataDirectory + "/diverged"
         let tails: [String] = status.list(folder)
-        status.diverged = await suspects(among: tails, in: folder)
+        status.diverged = tails.sorted()
         return status
     }
 }

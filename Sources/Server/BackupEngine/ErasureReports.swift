@@ -11,11 +11,13 @@ package struct ErasureStatus: Codable, Sendable {
     /// The same for keys, whose partitions are numbered after those of rooms.
     package var keyPartitions = 0
     package var keyReplicas: [KeyPurgeProgress] = []
+    package var formerLogs: [FormerLogProgress] = []
     /// Partitions of which the node has had a replica, whose files are not known to be gone.
     package var leftovers: [Int] = []
     /// A backup in progress has links to the log's files.
     package var hasCheckpoints = false
-    package var diverged: [DivergedFile] = []
+    /// The names of the files in `diverged`.
+    package var diverged: [String] = []
     /// Why folders that may have erased messages could not be listed.
     package var unreadable: [String] = []
     /// The ids of this cluster and of the one in the other region.
@@ -37,6 +39,16 @@ package struct ErasureAnswer: Codable, Sendable {
         package let timestamp: Timestamp
         /// Its JSON, with only the members that tell which message it has a copy of.
         package let outline: String
+        package var event: ClientEvent?
+    }
+
+    /// A copy of a Pusher client event for the app's webhook. It is made before the event has an offset.
+    package struct ClientEvent: Codable, Sendable {
+        /// The room of its channel.
+        package let room: String
+        /// Empty if it names none.
+        package let user: [UInt8]
+        package let timestamp: Timestamp
     }
 
     /// For `erase` and `preview`: the number of messages.

@@ -4,21 +4,60 @@ import JSON
 import Primitives
 import Rooms
 
-/// The rooms that get dead letters.
+/// The rooms that get dead letters, and those in which Pusher client events wait for a webhook.
 package struct DeadLetterRooms: Sendable {
     private static let webhookPrefix = "$webhook:"
 
-    let configured: Set<RoomName>
+    private let configured: Set<RoomName>
+    /// By the room of a Pusher app's webhook: the app's `roomPrefix`.
+    private let prefixes: [RoomName: [UInt8]]
+    /// The rooms of both kinds that the configuration has written to.
+    let written: Set<RoomName>
 
     package init(_ configuration: ClusterConfiguration) {
         var names: [String] = configuration.namespaces.map { $0.deadLetterRoom }.filter { !$0.isEmpty }
         for webhook in configuration.allWebhooks { names.append(DeadLetterRooms.webhookPrefix + webhook.name) }
         configured = Set(names.map { (name: String) -> RoomName in RoomName(name) })
+        var found: [RoomName: [UInt8]] = [:]
+        var all: Set<RoomName> = configured
+        for app in configuration.pusherApps {
+            found[RoomName(app.webhookRoom)] = Array(app.roomPrefix.utf8)
+            if !app.webhookURL.isEmpty { all.insert(RoomName(app.webhookRoom)) }
+        }
+        prefixes = found
+        written = all
     }
 
     /// Also true for the rooms of former webhooks.
     package func contains(_ room: RoomName) -> Bool {
         configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
+    }
+
+    fileprivate func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || prefixes[room] != nil }
+
+    /// Nil unless the publication has a copy of a message.
+    func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
+        guard let body = try? MessageBody(decoding: publication.body),
+            let members = try? JSONMembers(Array(body.payload))
+        else { return nil }
+        if let prefix = prefixes[room] {
+            let (sender, time) = (body.sender.map { Array($0.user) }, publication.timestamp)
+            guard let event = ErasureAnswer.ClientEvent(members, from: sender, prefix: prefix, at: time) else {
+                return nil
+            }
+            return ErasureAnswer.Letter(offset: publication.offset, timestamp: time, outline: "{}", event: event)
+        }
+        guard var letter = ErasureAnswer.Letter(publication, isInLetterRoom: contains(room)) else { return nil }
+        if let origin = members.text("channel"), let prefix = prefixes[RoomName(origin)],
+            let data = members.object("data")
+        {
+            // The row key of a webhook's dead letter begins with the time of its message.
+            let digits: [UInt8] = Array((body.key ?? []).prefix(while: { $0 != UInt8(ascii: "-") }))
+            let time: Timestamp = Timestamp(String(decoding: digits, as: UTF8.self)) ?? publication.timestamp
+            let sender: [UInt8]? = members.object("info")?.text("user")
+            letter.event = ErasureAnswer.ClientEvent(data, from: sender, prefix: prefix, at: time)
+        }
+        return letter
     }
 }
 
@@ -104,8 +143,7 @@ struct ErasureSearch: Sendable {
                 found.offsets.append(publication.messageOffset)
             }
         case .letters(let rooms):
-            let isKnown = rooms.contains(room)
-            found.letters = batch.compactMap { ErasureAnswer.Letter($0, isInLetterRoom: isKnown) }
+            found.letters = batch.compactMap { rooms.letter($0, in: room) }
         }
         return found
     }
@@ -125,7 +163,7 @@ struct ErasureSearch: Sendable {
             if let last = page.publications.last { place.offset = last.offset + 1 } else { place.part = .rows }
             return page.publications
         }
-        if place.offset == 0, case .letters(let rooms) = goal, !rooms.contains(room) {
+        if place.offset == 0, case .letters(let rooms) = goal, !rooms.mayHaveCopies(room) {
             guard let oldest = await read(room, from: 1, limit: ErasureSearch.sample, in: state) else { return nil }
             guard oldest.contains(where: ErasureSearch.mayHaveBeenLetter) else {
                 place.part = .end
@@ -164,6 +202,16 @@ struct ErasureSearch: Sendable {
             }
         }
         return scan.publications
+    }
+}
+
+extension ErasureAnswer.ClientEvent {
+    /// Nil for the other events of a Pusher webhook.
+    fileprivate init?(_ event: JSONMembers, from sender: [UInt8]?, prefix: [UInt8], at time: Timestamp) {
+        guard event.string("name") == "client_event", let channel = event.text("channel") else { return nil }
+        var name: [UInt8] = sender ?? []
+        if name.isEmpty, let member = event.text("user_id") { name = prefix + member }
+        self.init(room: String(decoding: prefix + channel, as: UTF8.self), user: name, timestamp: time)
     }
 }
 

@@ -5,6 +5,7 @@ import Rooms
 
 /// Removes erased messages from one replica's disk, once the owner has rewritten the log: saves a snapshot, and has
 /// storage purge what came before. A replica of keys does the same on request: see `KeyPurgeSchedule`.
+/// So does any replica with the log from before its state was replaced: see `FormerLogProgress`.
 ///
 /// Nothing records that this was done. After a restart, storage is asked again.
 final class LogPurge {
@@ -14,6 +15,8 @@ final class LogPurge {
         var floor: LogIndex = 0
         /// For keys, the number of a message.
         var erasure: UInt64 = 0
+        /// Not 0 if the goal is to drop the log from before this reset.
+        var resetAt: LogIndex = 0
     }
 
     /// The replica owns both.
@@ -25,17 +28,25 @@ final class LogPurge {
     private var notBefore = Instant.zero
     /// Nil for rooms, and until the first request. With the `resetAt` of the history whose messages it counts.
     private var keys: (schedule: KeyPurgeSchedule, resetAt: LogIndex)?
+    /// The resets whose former logs have to leave the disk, and have left it.
+    private var wantedReset: LogIndex = 0
+    private var reachedReset: LogIndex = 0
 
     init(_ owner: Owner) { self.owner = owner }
 
     /// The erasures up to this one have left the disk. A snapshot of the leader or the primary may bring some back.
     var purged: UInt64 {
         let isReplaced =
-            owner.replica.receiver.isReceiving || (isDue || keys != nil) && reached.index < owner.copy.resetAt
+            owner.replica.receiver.isReceiving || (hasErasures || keys != nil) && reached.index < owner.copy.resetAt
         return isReplaced || owner.replica.isFaulty ? 0 : reached.erasure
     }
 
-    var isDue: Bool {
+    /// See `FormerLogProgress.purged`.
+    var purgedReset: LogIndex { owner.replica.receiver.isReceiving || owner.replica.isFaulty ? 0 : reachedReset }
+
+    var isDue: Bool { wantedReset > reachedReset || hasErasures }
+
+    private var hasErasures: Bool {
         if let rooms = owner.replica.roomOwner { return rooms.withState { $0.erasures.rewrittenAt } != reached.index }
         guard let keys else { return false }
         return keys.schedule.messages > reached.erasure
@@ -51,14 +62,21 @@ final class LogPurge {
     func request(messages: UInt64, erasures: UInt64) {
         let resetAt = owner.copy.resetAt
         if keys?.resetAt != resetAt {
-            logWasReplaced()
+            forgetErasures()
             keys = (schedule: KeyPurgeSchedule(), resetAt: resetAt)
         }
         keys?.schedule.request(messages: messages, erasures: erasures)
     }
 
+    func requestFormerLog() { wantedReset = owner.copy.resetAt }
+
     /// A leader's snapshot has come with a log of its own.
-    func logWasReplaced() { (reached, pursued, keys) = (Goal(), nil, nil) }
+    func logWasReplaced() {
+        forgetErasures()
+        (wantedReset, reachedReset) = (0, 0)
+    }
+
+    private func forgetErasures() { (reached, pursued, keys) = (Goal(), nil, nil) }
 
     /// Call it while `isDue`, whenever a snapshot could be saved.
     func proceed() {
@@ -69,7 +87,7 @@ final class LogPurge {
         notBefore = context.now + Interval(nanoseconds: context.settings.erasureDelay.nanoseconds / 8)
         guard let newest = newestGoal() else { return }
         // The primary's snapshot may have brought a state without erasures.
-        guard newest.index > 0 else { return logWasReplaced() }
+        guard newest.index > 0 else { return forgetErasures() }
         let (goal, since) = pursued ?? (goal: newest, since: context.now)
         pursued = (goal, since)
         guard replica.saver.lastIndex >= goal.index else { return replica.saver.save() }
@@ -89,6 +107,12 @@ final class LogPurge {
 
     /// Nil if there is nothing to do yet.
     private func newestGoal() -> Goal? {
+        if wantedReset > reachedReset, let applied = owner.replica.applied {
+            let resetAt: LogIndex = owner.copy.resetAt
+            // The messages that came with the primary's snapshot precede the reset, and follow the former log.
+            let needed: LogIndex = owner.replica.roomOwner?.withState { $0.logFloor } ?? LogIndex.max
+            return Goal(index: applied, floor: min(needed, resetAt + 1), resetAt: resetAt)
+        }
         if let rooms = owner.replica.roomOwner {
             return rooms.withState { (state: inout PartitionState) -> Goal in
                 Goal(index: state.erasures.rewrittenAt, floor: state.erasures.floor, erasure: state.erasures.rewritten)
@@ -117,6 +141,7 @@ final class LogPurge {
     func answered(isComplete: Bool) {
         guard isAsking else { return }
         isAsking = false
-        if isComplete, let goal = pursued.take()?.goal { reached = goal }
+        guard isComplete, let goal = pursued.take()?.goal else { return }
+        if goal.resetAt > 0 { reachedReset = goal.resetAt } else { reached = goal }
     }
 }

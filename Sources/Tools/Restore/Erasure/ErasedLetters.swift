@@ -8,6 +8,11 @@ import Rooms
 struct ErasedLetters {
     private let ledgers: [ErasureLedger?]
     private let filter: ErasureFilter
+    /// For Pusher client events: by room, the time of the last erasure that was asked for by offset.
+    private let singles: [RoomName: Timestamp]
+    /// The same for erasures of rooms and users.
+    private let others: ErasureFilter
+    private let empty: PartitionState
     /// Grows with each erasure but a `mark`. 0 if nothing was ever erased.
     let version: UInt64
 
@@ -18,8 +23,10 @@ struct ErasedLetters {
         var records: [ErasureRecord] = subject.map { [$0] } ?? []
         var offsets: [RoomName: [[UInt64]: [UInt64]]] = [:]
         var sum: UInt64 = 0
+        var every: [ErasureRecord] = records
         for ledger in ledgers.compactMap({ $0 }) {
             let known: [ErasureRecord] = ledger.remembered
+            every += known
             if let last = known.lastIndex(where: { $0.scope != ErasureScope.messages([]) }) {
                 sum += ledger.count - UInt64(known.count - 1 - last)
             }
@@ -37,15 +44,41 @@ struct ErasedLetters {
                 records.append(ErasureRecord(room: room, scope: .messages(all), epochs: epochs))
             }
         }
+        // What a search has found is erased with at least two offsets: see `ErasureJob`.
+        let asked: [ErasureRecord] = every.filter { ErasedLetters.offsetCount(of: $0) == 1 }
+        let (byOffset, state) = (ErasureFilter(asked), PartitionState(partition: PartitionID(0)))
+        var times: [RoomName: Timestamp] = [:]
+        for record in asked where times[record.room] == nil {
+            times[record.room] = byOffset.messages(of: record.room, in: state).unknownBefore
+        }
+        singles = times
+        others = ErasureFilter(every.filter { ErasedLetters.offsetCount(of: $0) == nil })
+        empty = state
         self.ledgers = ledgers
         filter = ErasureFilter(records)
         version = sum
     }
 
+    private static func offsetCount(of record: ErasureRecord) -> Int? {
+        guard case .messages(let offsets) = record.scope else { return nil }
+        return offsets.count
+    }
+
     /// Whether some erasures have made way for newer ones.
     var hasForgotten: Bool { ledgers.contains { ($0?.forgottenBefore ?? 0) > 0 } }
 
+    /// Its offset is not known, so it may be any message that was erased from its room afterwards.
+    private func covers(event: ErasureAnswer.ClientEvent) -> Bool {
+        let room = RoomName(event.room)
+        if let time = singles[room], event.timestamp < time { return true }
+        let sender = MessageBody.Sender(user: event.user[...], client: [], info: [])
+        let body: [UInt8] = MessageBody(payload: [], sender: sender).encoded()
+        let publication = Publication(offset: UInt64.max, timestamp: event.timestamp, body: body[...])
+        return others.messages(of: room, in: empty).covers(publication)
+    }
+
     func covers(_ letter: ErasureAnswer.Letter) -> Bool {
+        if let event = letter.event, covers(event: event) { return true }
         let body: [UInt8] = MessageBody(payload: ArraySlice(letter.outline.utf8)).encoded()
         return filter.covers(letter: Publication(offset: letter.offset, timestamp: letter.timestamp, body: body[...]))
     }

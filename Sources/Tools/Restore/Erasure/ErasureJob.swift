@@ -234,8 +234,9 @@ package struct ErasureJob {
         let name = ErasureJob.query(room: Hex.decode(Array(room.utf8)) ?? [])
         for start in stride(from: 0, to: offsets.count, by: ErasureJob.offsetsPerRequest) {
             let list: [String] = offsets[start...].prefix(ErasureJob.offsetsPerRequest).map { String($0) }
-            // With a second offset, which no message has, a room that has expired meanwhile is not an error.
-            let query = "\(name)&offsets=\(list.joined(separator: ",")),0"
+            // With a second offset, a room that has expired meanwhile is not an error. It stays in the record, where it
+            // tells `ErasedLetters` that nobody has asked for this one message.
+            let query = "\(name)&offsets=\(list.joined(separator: ",")),\(list[0])"
             _ = try await client.ask("erase", query, of: partition)
         }
     }

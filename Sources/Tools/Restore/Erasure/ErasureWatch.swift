@@ -54,16 +54,11 @@ struct ErasureWatch {
         let replicas = status.replicas.count { $0.purged < goal(of: $0.partition) }
         let unfinished = replicas + status.leftovers.count { goal(of: $0) > 0 }
         if unfinished > 0 { reasons.append("has yet to purge the files of \(unfinished) partitions") }
-        if status.hasCheckpoints, goals.values.contains(where: { $0 > 0 }) {
-            reasons.append("keeps files for a backup in progress")
-        }
-        // A script may have published to any room.
-        let hasErasures = goals.values.contains { $0 > 0 }
-        for file in status.diverged
-        where file.partition < status.partitions ? goal(of: file.partition) > 0 : hasErasures {
-            let lines: String = file.lines.map { String($0) }.joined(separator: ", ")
-            let place: String = (lines.isEmpty ? "" : "lines \(lines) of ") + "diverged/" + file.name
-            reasons.append("has writes that a forced promotion left behind: review and delete \(place)")
+        guard goals.values.contains(where: { $0 > 0 }) else { return reasons }
+        if status.hasCheckpoints { reasons.append("keeps files for a backup in progress") }
+        // Scripts and dead letters take a message to any partition, and a lost write has no offset to tell it by.
+        for name in status.diverged {
+            reasons.append("has writes that a forced promotion left behind: review and delete diverged/\(name)")
         }
         return reasons
     }

@@ -4,10 +4,12 @@ import EventLoops
 import Primitives
 
 /// Decides which replicas of keys may still have a command that published an erased message, and what to ask of them.
+/// Does the same for the former logs of all replicas: see `FormerLogProgress`.
 struct KeyPurgeWatch {
     struct Request: Equatable, Sendable {
         let node: String
         let partition: Int
+        /// 0 asks for the former log.
         let messages: UInt64
         let erasures: UInt64
     }
@@ -21,6 +23,8 @@ struct KeyPurgeWatch {
     private var goals: [Int: UInt64] = [:]
     /// The same for `countedAt`. A replica that has purged these needs no further purge until the next erasure.
     private var covering: [Int: UInt64] = [:]
+    /// By partition: the last reset that any replica has reported.
+    private var resets: [Int: LogIndex] = [:]
     private var sent: [Request] = []
     private var repeatAt = Instant.zero
     private var refusals: [ErasureWatch.Obstacle] = []
@@ -83,6 +87,29 @@ struct KeyPurgeWatch {
             }
             guard unfinished > 0 else { continue }
             let reason = "has yet to purge the files of \(unfinished) key partitions"
+            obstacles.append(ErasureWatch.Obstacle(node: report.node, reason: reason))
+        }
+        let former = reviewFormerLogs(reports)
+        return (obstacles + former.obstacles, requests + former.requests)
+    }
+
+    private mutating func reviewFormerLogs(_ reports: [ErasureClient.Report])
+        -> (obstacles: [ErasureWatch.Obstacle], requests: [Request])
+    {
+        let rows: [FormerLogProgress] = reports.compactMap(\.status).flatMap(\.formerLogs)
+        for row in rows where row.resetAt > resets[row.partition] ?? 0 { resets[row.partition] = row.resetAt }
+        var obstacles: [ErasureWatch.Obstacle] = []
+        var requests: [Request] = []
+        for report in reports {
+            guard let status = report.status else { continue }
+            var unfinished = 0
+            for partition in status.leftovers where resets[partition] != nil { unfinished += 1 }
+            for row in status.formerLogs where row.purged < resets[row.partition] ?? 0 {
+                unfinished += 1
+                requests.append(Request(node: report.node, partition: row.partition, messages: 0, erasures: 0))
+            }
+            guard unfinished > 0 else { continue }
+            let reason = "has yet to purge the former logs of \(unfinished) partitions"
             obstacles.append(ErasureWatch.Obstacle(node: report.node, reason: reason))
         }
         return (obstacles, requests)

@@ -177,17 +177,19 @@ final class PusherSession: ClientSession, SessionProtocol {
     {
         var request = request
         request.tags = event.tags(adding: request.tags)[...]
+        let origin: MessageBody.Sender? = sender(of: request)
         edge.rooms.publish(
             RequestToken(session: id, command: edge.nextRequestNumber()),
             pass,
-            body: request.encodedBody(from: sender(of: request)),
+            body: request.encodedBody(from: origin),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
         )
         asked()
         // Not after the broker's answer, which a client could evade by closing its connection.
-        webhook?.write(PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel))
+        let copy = PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel)
+        webhook?.write(copy, from: origin)
     }
 
     /// Pusher clients learn the sender from the tags. Rooms that are not shared only need the name, for erasure.

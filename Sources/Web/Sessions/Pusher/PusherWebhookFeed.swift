@@ -19,12 +19,17 @@ struct PusherWebhookFeed {
         self.context = context
     }
 
-    func write(_ event: PusherWebhookEvent) {
+    /// - Parameter sender: that of a client event, so that erasing the user reaches this copy.
+    func write(_ event: PusherWebhookEvent, from sender: MessageBody.Sender? = nil) {
         guard wants(event.name) else { return }
+        var body = MessageBody(payload: event.json[...])
+        if let sender, !sender.user.isEmpty {
+            body.sender = MessageBody.Sender(user: sender.user, client: sender.client, info: [])
+        }
         context.rooms.publish(
             .nobody,
             RoomPass(exempt: .webhook, app.settings.webhookRoom),
-            body: MessageBody(payload: event.json[...]).encoded()[...],
+            body: body.encoded()[...],
             producer: nil,
             idempotencyKey: [],
             author: .unknown

@@ -39,6 +39,33 @@ struct ErasingTests {
         return try page.publications.map { String(decoding: try MessageBody(decoding: $0.body).payload, as: UTF8.self) }
     }
 
+    @Test("an old primary drops its lost writes on request, although its new state has no erasure and no message")
+    func formerLog() throws {
+        let pair = try RegionPair(westNodes: 1)
+        try pair.east.publishNow("copied")
+        pair.run(500)
+        pair.cut()
+        try pair.east.publishNow("card-1")
+        pair.east.executeNow("SET key card-2")
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(1000)
+        pair.heal()
+        pair.run(2000)
+        #expect(pair.east.request(1, .region(.follow)) == .accepted)
+        pair.run(10_000)
+        for number: UInt32 in [0, 1] { pair.east.broker(1).purgeFormerLog(of: PartitionID(number)) }
+        pair.run(10_000)
+        let rows: [FormerLogProgress] = pair.east.broker(1).formerLogProgress
+        #expect(rows.count == 2)
+        for row in rows {
+            #expect(row.resetAt > 0 && row.purged == row.resetAt)
+            let group = GroupID(partition: PartitionID(UInt32(row.partition)))
+            let log: [UInt8] = pair.east.log(1, group).flatMap(\.data)
+            #expect(!String(decoding: log, as: UTF8.self).contains("card"))
+        }
+        #expect(pair.east.texts() == ["copied"])
+    }
+
     @Test("several erasures share one rewrite, after which no replica's log has their messages")
     func sharedRewrite() throws {
         let cluster = try start()

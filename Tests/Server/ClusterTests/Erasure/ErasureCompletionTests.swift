@@ -1,3 +1,4 @@
+import ClusterConfiguration
 import Primitives
 import TestKit
 import Testing
@@ -71,6 +72,40 @@ import Testing
         let marker = letter(#"{"channel":"a","data":null,"offset":2,"change":{"kind":"remove","message":2}}"#)
         #expect(ordinary == nil)
         #expect(marker == nil)
+    }
+
+    /// The copy of a client event of user 8 for the webhook of app 1, or a later dead letter of that copy.
+    private func clientEvent(at time: Timestamp, isDead: Bool) -> ErasureAnswer.Letter? {
+        var (configuration, app) = (ClusterConfiguration(), ClusterConfiguration.PusherApp())
+        app.id = "1"
+        configuration.pusherApps = [app]
+        let event = #"{"name":"client_event","channel":"presence-x","data":"card","user_id":"8"}"#
+        let dead = #"{"channel":"$pusher:webhook/1","offset":1,"id":"ab-1","data":\#(event)}"#
+        var body = MessageBody(payload: ArraySlice((isDead ? dead : event).utf8))
+        if isDead { body.key = Array("\(time)-01".utf8) }
+        let publication = Publication(offset: 1, timestamp: isDead ? 99 : time, body: body.encoded()[...])
+        let room: String = isDead ? "$webhook:pusher:1:clients" : app.webhookRoom
+        return DeadLetterRooms(configuration).letter(publication, in: RoomName(room))
+    }
+
+    @Test("a Pusher webhook's copy goes with its user, its room or an offset there", arguments: [false, true])
+    func clientEvents(isDead: Bool) throws {
+        let early = try #require(clientEvent(at: 1, isDead: isDead))
+        let late = try #require(clientEvent(at: 20, isDead: isDead))
+        let own = ErasureScope.user(UserKey(user: Array("$pusher:1:8".utf8)))
+        let other = ErasureScope.user(UserKey(user: Array("$pusher:1:7".utf8)))
+        // The last is what the search for another user has erased.
+        let scopes: [ErasureScope] = [own, .room, .messages([2]), other, .messages([2, 2])]
+        for (row, scope) in scopes.enumerated() {
+            var known = ErasureLedger()
+            known.add(ErasureRecord(room: RoomName("$pusher:1:presence-x"), scope: scope, epochs: [0xab], before: 10))
+            let erased = ErasedLetters([known], subject: nil)
+            let isCovered: Bool = row < 3
+            #expect(erased.covers(early) == isCovered)
+            #expect(!erased.covers(late))
+        }
+        let elsewhere = ErasedLetters([ledger(.messages([2]))], subject: nil)
+        #expect(!elsewhere.covers(early))
     }
 
     @Test("the log of a dead letter room is rewritten once for the erasures so far")

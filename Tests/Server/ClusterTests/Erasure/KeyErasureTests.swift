@@ -1,6 +1,4 @@
-import Keys
 import Primitives
-import Rooms
 import Testing
 
 @testable import BackupEngine
@@ -67,35 +65,29 @@ import Testing
         #expect(early.requests == [expected])
     }
 
-    private func file(_ entries: [[UInt8]]) -> [UInt8] {
-        var text = "{\"truncated\":true}\n"
-        for entry in entries {
-            let encoded = String(decoding: Base64.standard.encode(entry), as: UTF8.self)
-            text += "{\"entry\":\"\(encoded)\",\"index\":1}\n"
-        }
-        return Array(text.utf8)
+    @Test("a former log has to leave every replica, also if nothing was published or the replica lags behind")
+    func formerLog() {
+        var keys = watch()
+        var reports: [ErasureClient.Report] = [report("n1", published: 0), report("n2", published: 0)]
+        reports[0].status?.formerLogs = [FormerLogProgress(partition: 2, resetAt: 9, purged: 9)]
+        reports[1].status?.formerLogs = [FormerLogProgress(partition: 2, resetAt: 0, purged: 0)]
+        let result = keys.review(reports)
+        let expected = KeyPurgeWatch.Request(node: "n2", partition: 2, messages: 0, erasures: 0)
+        #expect(result.requests == [expected])
+        #expect(result.obstacles.count == 1)
     }
 
-    @Test("only the lines of diverged that name an erased room, or are damaged, stand in the way")
-    func divergedRooms() {
-        let entries: [[UInt8]] = [Array("..lobby..".utf8), Array("..desk".utf8), Array("..des".utf8)]
-        let text: [UInt8] = file(entries) + Array("{\"ent".utf8)
-        let sign = DivergedScan.Sign.rooms([Array("desk".utf8)])
-        #expect(DivergedScan.lines(in: text, with: sign) == [3, 5])
-        #expect(DivergedScan.Sign(nil) == DivergedScan.Sign.anything)
-    }
-
-    @Test("of keys, only the lines of diverged with a command that can publish stand in the way")
-    func divergedKeys() {
-        var entries: [[UInt8]] = []
-        for name in ["SET", "EvalSha", KeyPublication.command] {
-            var batch = KeyBatch(kind: .commands)
-            let arguments: [[UInt8]] = [Array(name.utf8), [97], [48]]
-            batch.items = [.command(database: 0, arguments: arguments)]
-            var writer = KeyEntryWriter(timestamp: 600, randomSeed: 1)
-            writer.batch(relay: RelayID(rawValue: 1), sequence: 1, acknowledgedBelow: 1, batch.encoded()[...])
-            entries.append(writer.bytes)
-        }
-        #expect(DivergedScan.lines(in: file(entries), with: .publishing) == [3, 4])
+    @Test("every file in diverged stands in the way once any partition has an erasure", arguments: [0, 1])
+    func diverged(erasures: Int) {
+        var status = ErasureStatus()
+        let count = UInt64(erasures)
+        status.replicas = [
+            ErasureProgress(partition: 0, isOwner: true, applied: count, purged: count, completeUntil: nil),
+            ErasureProgress(partition: 1, isOwner: true, applied: 0, purged: 0, completeUntil: nil),
+        ]
+        status.diverged = ["g1-p1-7.jsonl", "g1-p2-7.jsonl"]
+        var rooms = ErasureWatch(since: 0)
+        let obstacles = rooms.obstacles(in: [ErasureClient.Report(node: "n1", status: status)], partitions: 2)
+        #expect(obstacles.count == 2 * erasures)
     }
 }
