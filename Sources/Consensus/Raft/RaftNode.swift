@@ -456,6 +456,10 @@ package struct RaftNode: Sendable {
         guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
             return outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
         }
+        if log.hasCommitted(otherThan: request) {
+            if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
+            return
+        }
         if request.previousIndex < log.commit { return outbox.acknowledge(through: log.commit, to: sender, term: term) }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
             return outbox.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
@@ -463,10 +467,6 @@ package struct RaftNode: Sendable {
         // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
         if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
             let index = request.entries[conflict].index
-            guard index > log.commit else {
-                anomalies.refusedTruncations += 1
-                return
-            }
             if index <= log.lastIndex { storage.truncate(&log, after: index - 1) }
             log.append(request.entries[conflict...])
             applyQueue.noteAppended(request.entries[conflict...])

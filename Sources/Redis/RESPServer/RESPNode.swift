@@ -223,8 +223,8 @@ package final class RESPNode: Sendable {
     var users: UserRegistry { state.withLock { $0.users } }
 
     /// Applies changes to the cluster's users. Always called on the same thread.
-    package func setUsers(_ changes: [RESPUserChange], revision: UInt64) {
-        guard revision > users.revision else { return }
+    package func setUsers(_ changes: [RESPUserChange], revision: UInt64, overrules: Bool = false) {
+        guard overrules || revision > users.revision else { return }
         let changes = parsed(changes)
         // Each shard has its own registry, so that a change need not copy all users.
         let shards = state.withLock { state in

@@ -91,10 +91,10 @@ struct NodeRuntime: Sendable {
             members.adopt(MemberList(nodes: nodes, former: former, featureLevel: level), version: controlVersion)
         case .cluster(let cluster): learn(cluster)
         case .caughtUp(let shard): if storage.directory.caughtUp(shard, of: inboxes.indices.count) { endDoubt() }
-        case .records(let records):
+        case .records(let records, let overrules):
             // Users stored in a backup must not be able to log in to the node that inspects it.
             guard !setup.showsBackup else { break }
-            self.records.adopt(records)
+            self.records.adopt(records, overrules: overrules)
             takeover.recordsChanged()
         case .agreed(let settings): agreement.adopt(settings)
         case .leave:

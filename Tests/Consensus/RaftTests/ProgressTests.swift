@@ -59,6 +59,15 @@ struct ProgressTests {
         #expect(progress.next == 6)
     }
 
+    @Test("a probe that cannot step back is not repeated before the next heartbeat")
+    func refusedAtMatch() {
+        var progress = fresh
+        expect(progress.acceptedThrough(7))
+        progress.sent(count: 0, bytes: 0, commit: 0)
+        expect(!progress.refused(7, hint: 6))
+        #expect(progress.isProbeSent)
+    }
+
     @Test("replicating is optimistic, and acceptance is remembered once")
     func replicate() {
         var progress = fresh

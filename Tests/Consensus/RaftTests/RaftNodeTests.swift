@@ -252,6 +252,22 @@ struct RaftNodeTests {
         #expect(candidate.role == .leader)
     }
 
+    @Test("a follower that has committed other entries than its leader reports that, and acknowledges nothing")
+    func contradictedCommit() {
+        var follower = node(restored(last: 3, commit: 3))
+        var ready = Ready()
+        follower.step(append(term: 2, after: 1, 1, [Entry(term: 2, index: 2)]))
+        follower.step(append(term: 2, after: 2, 1, [Entry(term: 2, index: 3), Entry(term: 2, index: 4)]))
+        follower.step(append(term: 2, after: 3, 2, []))
+        follower.takeReady(into: &ready)
+        #expect(follower.anomalies.refusedTruncations == 3)
+        #expect(ready.messages.isEmpty && ready.messagesAfterAppend.isEmpty)
+        // A late append of the same entries is no contradiction.
+        follower.step(append(term: 2, after: 2, 1, [Entry(term: 1, index: 3), Entry(term: 2, index: 4)]))
+        follower.takeReady(into: &ready)
+        #expect(follower.anomalies.refusedTruncations == 3 && ready.messagesAfterAppend.count == 1)
+    }
+
     // MARK: - Storage contract
 
     @Test("a reply that depends on an unfinished write waits for it")

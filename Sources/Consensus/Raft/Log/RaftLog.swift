@@ -126,6 +126,16 @@ package struct RaftLog: Sendable {
         return true
     }
 
+    /// Whether the leader has other entries than those that this log has committed. That happens if the voters' disks
+    /// were restored to an earlier time than this one.
+    func hasCommitted(otherThan request: AppendRequest) -> Bool {
+        guard request.previousIndex <= commit else { return false }
+        // If two logs agree on an entry, they agree on all before it.
+        let index = min(request.lastIndex, commit)
+        let leaders = request.entries.dropLast(Int(request.lastIndex - index)).last?.term ?? request.previousTerm
+        return term(at: index).map { $0 != leaders } ?? false
+    }
+
     /// The reply to an append whose previous entry is not in this log.
     func rejection(of request: AppendRequest) -> AppendReply {
         let hint = lastPossibleMatch(index: request.previousIndex, term: request.previousTerm)

@@ -88,7 +88,8 @@ package struct Progress: Sendable {
             guard rejected > match else { return false }
             next = match + 1
         case .probe:
-            guard rejected == next - 1 else { return false }
+            // If it refuses what it has confirmed, the same probe would follow at once, over and over.
+            guard rejected == next - 1, rejected > match else { return false }
             next = max(min(rejected, hint + 1), match + 1)
         case .snapshot:
             return false

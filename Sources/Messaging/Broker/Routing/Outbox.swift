@@ -158,7 +158,10 @@ package enum BrokerDecision: Sendable {
     /// All logs of the shard have caught up with their leaders. Comes once, after a start with `BrokerSettings.doubt`.
     case caughtUp(shard: Int)
     /// What the cluster remembers. Comes from the control group's shard whenever its state changes.
-    case records(ClusterRecords)
+    ///
+    /// - Parameter overrules: the records that came before had changes that the cluster has lost. These replace them,
+    ///   although their revision may be no higher.
+    case records(ClusterRecords, overrules: Bool = false)
     /// The settings that the cluster has agreed on. Comes from the control group's shard whenever its state changes.
     case agreed(AgreedSettings)
     /// This node no longer belongs to the cluster.

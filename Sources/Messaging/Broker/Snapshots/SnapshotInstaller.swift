@@ -117,6 +117,9 @@ final class SnapshotInstaller {
             seed: context.random.next()
         )
         replaceState(replica, transfer.descriptor)
+        if replica.group == .control, status.anomalies.refusedTruncations > 0 {
+            context.outbox.decisions.append(.records(context.control.records, overrules: true))
+        }
         filled(bytes: transfer.byteCount)
     }
 

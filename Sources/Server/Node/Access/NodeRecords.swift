@@ -41,8 +41,8 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     private var known: ClusterRecords
-    /// The revision on the disk, or on its way there.
-    private var savedRevision: UInt64
+    /// `known` is on the disk, or on its way there.
+    private var isSaved = true
     private var isSaving = false
     private var nextSave = Instant.zero
     private var pending: [UInt64: Pending] = [:]
@@ -58,7 +58,6 @@ final class NodeRecords: @unchecked Sendable {
 
     init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ events: EventLog, _ logger: Logger) {
         known = storage.records
-        savedRevision = storage.records.revision
         writer = storage.writer
         self.inboxes = inboxes
         self.events = events
@@ -73,13 +72,13 @@ final class NodeRecords: @unchecked Sendable {
 
     /// Adopts the records from the control group. A replica that replays its log after a restart reports old ones
     /// first.
-    func adopt(_ records: ClusterRecords) {
-        guard records.revision > known.revision else { return }
+    func adopt(_ records: ClusterRecords, overrules: Bool = false) {
+        guard overrules || records.revision > known.revision else { return }
         let changes = records.changes(since: known)
         reportBackups(BackupHistory(records), since: BackupHistory(known))
-        known = records
+        (known, isSaved) = (records, false)
         save(at: MonotonicClock.now())
-        share(changes)
+        share(changes, overrules: overrules)
         for (number, row) in pending {
             // The leader accepts one change per revision. After a failover, the accepted change may be another node's.
             if row.requested != nil, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
@@ -105,9 +104,8 @@ final class NodeRecords: @unchecked Sendable {
     /// Saves the records if they have changed. They are rewritten in full on the disk that the log uses, so saving is
     /// throttled to a tenth of the time.
     private func save(at now: Instant) {
-        guard known.revision != savedRevision, !isSaving, now >= nextSave else { return }
-        isSaving = true
-        savedRevision = known.revision
+        guard !isSaved, !isSaving, now >= nextSave else { return }
+        (isSaving, isSaved) = (true, true)
         var bytes = ByteWriter()
         known.encode(into: &bytes)
         writer.writeMeta(NodeRecords.file, bytes.bytes) { [self] result in
@@ -127,11 +125,11 @@ final class NodeRecords: @unchecked Sendable {
 
     static func revocations(in records: ClusterRecords) -> Revocations { Revocations(records.revocationTimes) }
 
-    private func share(_ changes: [ClusterRecords.Change.Row]) {
+    private func share(_ changes: [ClusterRecords.Change.Row], overrules: Bool = false) {
         let users = changes.filter { $0.name.starts(with: RecordPrefix.users) }.map { row in
             RESPUserChange(name: Array(row.name.dropFirst(RecordPrefix.users.count)), rules: row.value)
         }
-        redis?.setUsers(users, revision: known.revision)
+        redis?.setUsers(users, revision: known.revision, overrules: overrules)
         let history = BackupHistory(known)
         backups.withLock { $0 = history }
         guard changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) else { return }

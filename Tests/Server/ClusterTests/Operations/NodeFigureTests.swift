@@ -44,6 +44,15 @@ import Testing
         }
     }
 
+    @Test func `records that the cluster has lost make way for older ones`() async throws {
+        try await NodeScene().run { node in
+            let rows = BackupHistory.rows(for: .init(finished: 9000, milliseconds: 1500, bytes: 7), .success)
+            node.records.adopt(try #require(ClusterRecords().changed(by: .init(revision: 0, rows: rows))))
+            node.records.adopt(ClusterRecords(), overrules: true)
+            #expect(node.records.backups.withLock { $0.success == nil })
+        }
+    }
+
     @Test func `the figures of backups, Redis clients and the process`() async throws {
         try await NodeScene().run { node in
             let rows = BackupHistory.rows(for: .init(finished: 9000, milliseconds: 1500, bytes: 7), .success)

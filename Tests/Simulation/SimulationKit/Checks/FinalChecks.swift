@@ -46,7 +46,9 @@ struct FinalChecks {
     }
 
     private func awaitQuiet() -> Bool {
-        simulation.wait(.seconds(120), "the cluster is quiet") { cluster.isQuiet && clients.allSatisfy(\.isIdle) }
+        // A sweep that moves each message in an entry of its own can take a minute, and the next may follow.
+        let limit = Interval.seconds(cluster.swarm.broker.moveBytes == 1 ? 600 : 120)
+        return simulation.wait(limit, "the cluster is quiet") { cluster.isQuiet && clients.allSatisfy(\.isIdle) }
     }
 
     /// Every room has to accept a publish, from any node that is left.

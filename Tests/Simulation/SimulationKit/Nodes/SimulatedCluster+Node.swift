@@ -387,7 +387,7 @@ extension SimulatedCluster {
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
         case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)
-        case .records(let records): node.records.adopt(records, at: node)
+        case .records(let records, let overrules): node.records.adopt(records, overrules: overrules, at: node)
         case .cluster, .leave: break
         }
     }
@@ -403,6 +403,9 @@ extension SimulatedCluster {
                 sometimes.note(.replicaRepaired)
             }
         case .replicaFaulty: sometimes.note(.replicaFaulty)
+        case .replicaOutvoted(_, node.id) where oracle.mayRewind:
+            // A restored learner may have committed entries that all voters have lost.
+            break
         case .replicaOutvoted(let group, let outvoted):
             if changedLog?.group != group || changedLog?.node != outvoted {
                 fail("node \(node.id): \(outvoted)'s replica of \(group) is said to differ, and nobody changed it")

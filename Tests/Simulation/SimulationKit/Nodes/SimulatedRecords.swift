@@ -9,8 +9,8 @@ final class SimulatedRecords {
 
     func serve(_ node: SimulatedNode) { share(known.changes(since: ClusterRecords()), at: node) }
 
-    func adopt(_ records: ClusterRecords, at node: SimulatedNode) {
-        guard records.revision > known.revision else { return }
+    func adopt(_ records: ClusterRecords, overrules: Bool, at node: SimulatedNode) {
+        guard overrules || records.revision > known.revision else { return }
         let changes = records.changes(since: known)
         known = records
         share(changes, at: node)
