@@ -326,14 +326,16 @@ extension SimulatedCluster {
     /// Lets the node's brokers settle and carries out everything that they ask for.
     func drain(_ node: SimulatedNode) {
         for broker in node.brokers { broker.resumeApplying() }
-        var (isBusy, turns) = (true, 0)
+        var (isBusy, turns, cutShort) = (true, 0, 0)
         while isBusy, node.isRunning, simulation.failures.isEmpty {
             (isBusy, turns) = (false, turns + 1)
             if turns > 10_000 { return fail("node \(node.id) is never done with one event: a livelock") }
             for shard in node.brokers.indices {
                 let broker = node.brokers[shard]
                 broker.settle()
-                if broker.isCutShort { return fail("node \(node.id) is never done with one turn: a livelock") }
+                // Reading a long history from the shard's own cache, a message at a time, takes several turns.
+                if broker.isCutShort { (isBusy, cutShort) = (true, cutShort + 1) }
+                if cutShort > 16 { return fail("node \(node.id) is never done with one turn: a livelock") }
                 guard !broker.outbox.isEmpty else { continue }
                 isBusy = true
                 let box = broker.outbox

@@ -4,21 +4,12 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { runInThisContext } from "node:vm";
+import { BrowserSocket } from "../browser_socket.mjs";
 
 const [plan, sdk] = process.argv.slice(2).map((path) => readFileSync(path, "utf8"));
 const { urls, events, texts } = JSON.parse(plan);
 const below = (count) => Math.floor(Math.random() * count);
 runInThisContext(sdk);
-
-/** A browser fires `close` after a refused connection, and the SDK waits for that. Node 20 fires only `error`. */
-class BrowserSocket extends globalThis.WebSocket {
-  constructor(...options) {
-    super(...options);
-    const refused = () => this.dispatchEvent(new globalThis.Event("close"));
-    this.addEventListener("error", refused, { once: true });
-    this.addEventListener("open", () => this.removeEventListener("error", refused));
-  }
-}
 
 /** Resolves to whether the page has seen the end, or else was reloaded. */
 function load(room, whole) {

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { runInThisContext } from "node:vm";
+import { BrowserSocket } from "../browser_socket.mjs";
 
 const [url, channel, option, sdk] = process.argv.slice(2);
 const options = {
@@ -11,7 +12,7 @@ const options = {
 };
 
 runInThisContext(readFileSync(sdk, "utf8"));
-const client = new globalThis.Centrifuge(url, { maxReconnectDelay: 1000 });
+const client = new globalThis.Centrifuge(url, { websocket: BrowserSocket, maxReconnectDelay: 1000 });
 const subscription = client.newSubscription(channel, options[option]);
 subscription
   .on("subscribed", () => process.stdout.write("subscribed\n"))
