@@ -89,7 +89,10 @@ final class GuaranteedRound {
             own: ownProcessorMicroseconds(), time: Clock.now()
         )
         isMeasuring = true
-        publish(loop, publishers, seconds: load.seconds)
+        // On a busy machine, a short round can fall between two acknowledgements.
+        repeat {
+            publish(loop, publishers, seconds: load.seconds)
+        } while acknowledged == before.acknowledged && closed == 0 && Clock.seconds(since: before.time) < 10
         isMeasuring = false
         let elapsed = Clock.seconds(since: before.time)
         let cpu = Double(deployment.processorMicroseconds() - before.cpu)
