@@ -125,6 +125,16 @@ struct ForwardingTests {
         #expect(began == [2, 22, 42])
     }
 
+    @Test("a purge waits until the messages have left the backlog, which its snapshot would keep")
+    func purgeAfterForwarding() {
+        var schedule = KeyPurgeSchedule()
+        schedule.request(messages: 2, erasures: 1)
+        let began = [UInt64(1), 2].map {
+            schedule.begins(forwarded: $0, keyBytes: 0, at: .zero, delay: .zero, cleanup: .zero)
+        }
+        #expect(began == [false, true])
+    }
+
     @Test("messages outlast an unreachable room and their owner, in order, and hold up no other room")
     func unreachableRoom() throws {
         let scene = try KeyScene(level: FeatureLevel.keyEffects)
