@@ -107,7 +107,7 @@ package final class Simulation {
 
     /// Runs until `condition` holds. Fails the run if that takes longer than `limit`.
     @discardableResult
-    func wait(_ limit: Interval, _ what: String, _ condition: () -> Bool) -> Bool {
+    func wait(_ limit: Interval, _ what: @autoclosure () -> String, _ condition: () -> Bool) -> Bool {
         let end = now + limit
         while failures.isEmpty, now < end {
             if condition() { return failures.isEmpty }
@@ -116,7 +116,7 @@ package final class Simulation {
         guard failures.isEmpty else { return false }
         let states = clients.filter { !$0.state.isEmpty }.map { "client \($0.number): \($0.state)" }
         let lines = clusters.map { $0.describe() } + states
-        fail("\(what): not within \(limit.seconds) virtual seconds\n\(lines.joined(separator: "\n"))")
+        fail("\(what()): not within \(limit.seconds) virtual seconds\n\(lines.joined(separator: "\n"))")
         return false
     }
 

@@ -46,8 +46,9 @@ struct FinalChecks {
     }
 
     private func awaitQuiet() -> Bool {
-        // A sweep that moves each message in an entry of its own can take a minute, and the next may follow.
-        let limit = Interval.seconds(cluster.swarm.broker.moveBytes == 1 ? 600 : 120)
+        // A sweep or a snapshot that takes a round trip for each entry can last minutes, and the next may follow.
+        let settings = cluster.swarm.broker
+        let limit = Interval.seconds(settings.moveBytes == 1 || settings.snapshotChunkBytes <= 1000 ? 600 : 120)
         return simulation.wait(limit, "the cluster is quiet") { cluster.isQuiet && clients.allSatisfy(\.isIdle) }
     }
 

@@ -118,8 +118,12 @@ final class Eraser: Client {
         let partition = cluster.swarm.partition(of: Eraser.room)
         let nodes = simulation.clusters.flatMap(\.nodes).filter { !$0.isOutside && !$0.isAbandoned }
         let goal: UInt64 = cluster.nodes.compactMap { progress(of: partition, at: $0)?.applied }.max() ?? 0
-        let isComplete = simulation.wait(.seconds(120), "the erasures leave the disks") {
-            nodes.allSatisfy { hasPurged(partition, upTo: goal, at: $0) }
+        var slow = ""
+        let isComplete = simulation.wait(.seconds(120), "erasure \(goal) leaves the disk of \(slow)") {
+            guard let node = nodes.first(where: { !hasPurged(partition, upTo: goal, at: $0) }) else { return true }
+            let purged: UInt64? = progress(of: partition, at: node)?.purged
+            slow = "\(node.cluster.name) node \(node.id), which reports \(purged.map { "\($0)" } ?? "no replica")"
+            return false
         }
         guard isComplete else { return }
         let texts: [String] = isWhole ? ["\"secret-"] : erased.map { Eraser.text($0) }
