@@ -197,6 +197,7 @@ package final class Broker {
         if nextControl <= now {
             nextControl = now + settings.controlInterval
             for replica in context.replicas.all { memberships.tick(replica) }
+            context.replicas.retryDiscards()
             controlAgent.tick()
             replicaCount.tick()
             reporter.updateReadiness()

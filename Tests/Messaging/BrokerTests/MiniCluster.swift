@@ -72,6 +72,8 @@ final class MiniCluster {
     private var slowCommands: [() -> Void] = []
     private(set) var garbageFreed = 0
     var skipsIdleTicks = false
+    /// Replicas cannot be removed from the disk.
+    var failsDiscards = false
     /// Links that are cut, by (from, to).
     var cut: Set<[NodeID]> = []
     /// Messages that do not arrive, though their links are whole.
@@ -259,8 +261,8 @@ final class MiniCluster {
             logs[id]?[group]?.removeAll { $0.index < below }
             broker.onPurged(group: group, isComplete: true)
         case .discard(let group):
-            logs[id]?[group] = nil
-            broker.onDiscarded(group: group, succeeded: true)
+            if !failsDiscards { logs[id]?[group] = nil }
+            broker.onDiscarded(group: group, succeeded: !failsDiscards)
         }
     }
 

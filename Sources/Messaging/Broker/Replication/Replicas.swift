@@ -18,6 +18,8 @@ final class Replicas {
     private var orphans: [(group: GroupID, replica: RestoredReplica)] = []
     /// Groups whose replica is being removed from the disk.
     private var discarding: Set<GroupID> = []
+    /// Groups for which that has failed, for example on a full disk.
+    private var undiscarded: [GroupID] = []
 
     init(_ context: ShardContext) {
         self.context = context
@@ -169,20 +171,30 @@ final class Replicas {
         rows[replica.row] = nil
         all = rows.compactMap { $0 }
         replica.isRemoved = true
-        discarding.insert(group)
         let status = replica.raft.status()
         var left = RestoredReplica(hardState: HardState(term: status.term, vote: status.vote, commit: 0))
         left.isFaulty = true
         left.isRemoved = true
         orphans.append((group, left))
-        context.outbox.storage.append(.discard(group: group))
+        discard(group)
         return replica
     }
 
-    /// The outcome of the removal on disk. If it failed, the replica exists again after the next start, and asks again.
+    private func discard(_ group: GroupID) {
+        discarding.insert(group)
+        context.outbox.storage.append(.discard(group: group))
+    }
+
+    /// Repeats the removals that have failed, unless the node has got the group again.
+    func retryDiscards() {
+        for group in undiscarded where self[group] == nil && !discarding.contains(group) { discard(group) }
+        undiscarded = []
+    }
+
+    /// The outcome of the removal on disk. A replica that is still there at the next start asks again.
     func discarded(_ group: GroupID, succeeded: Bool) {
         discarding.remove(group)
-        if succeeded { context.outbox.events.append(.replicaRemoved(group)) }
+        if succeeded { context.outbox.events.append(.replicaRemoved(group)) } else { undiscarded.append(group) }
         if let partition = group.partition, let table = context.control.placement { ensure(partition, table) }
     }
 }

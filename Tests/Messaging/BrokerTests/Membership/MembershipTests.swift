@@ -91,6 +91,20 @@ import Testing
         load.check()
     }
 
+    @Test("a replica that could not be removed from the disk is removed later, without a restart")
+    func failedRemoval() throws {
+        let cluster = try MiniCluster(nodes: 3, partitions: 8)
+        func removals() -> Int { cluster.events.count { if case .replicaRemoved = $0.1 { true } else { false } } }
+        cluster.run(milliseconds: 1500)
+        cluster.failsDiscards = true
+        try cluster.join(4)
+        cluster.run(milliseconds: 20_000)
+        #expect(cluster.isPlaced(on: [1, 2, 3, 4]) && removals() == 0)
+        cluster.failsDiscards = false
+        cluster.run(milliseconds: 5000)
+        #expect(removals() == replicas(try #require(cluster.broker(4).placement), of: 4) && removals() > 0)
+    }
+
     @Test("the remains of a removed replica are not reported as damaged, and are filled if needed again")
     func remains() throws {
         var left = RestoredReplica(hardState: HardState(term: 3, vote: NodeID(1), commit: 0), isFaulty: true)
