@@ -1,5 +1,4 @@
 import Cluster
-import Primitives
 import SWIM
 import Testing
 
@@ -42,22 +41,9 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
 
     @Test("a keyring rejects two keys with the same fingerprint, because packets identify keys by it")
     func collision() throws {
-        // Search for a collision. With 4-byte fingerprints, the birthday bound is about 2^16 keys.
-        var seen: [KeyFingerprint: GossipKey] = [:]
-        var pair: (GossipKey, GossipKey)?
-        var random = Xoshiro256(seed: 3)
-        for _ in 0..<400_000 {
-            let bytes = (0..<4).flatMap { _ in
-                let word = random.next()
-                return (0..<8).map { UInt8(truncatingIfNeeded: word >> UInt64(8 * $0)) }
-            }
-            let drawn = try GossipKey(bytes)
-            if let other = seen.updateValue(drawn, forKey: drawn.fingerprint) {
-                pair = (other, drawn)
-                break
-            }
-        }
-        let (a, b) = try #require(pair)
+        // The first two numbers whose fingerprints collide.
+        let zeros = String(repeating: "0", count: 58)
+        let (a, b) = (try GossipKey(hex: zeros + "001d39"), try GossipKey(hex: zeros + "014b12"))
         var ring = GossipKeyring(primary: a)
         #expect(throws: KeyringError.sameFingerprint(a.fingerprint)) { try ring.install(b) }
     }

@@ -19,7 +19,7 @@ struct HistoryCheckerTests {
 
     @Test("each mutation of a history is caught by the intended check", arguments: Mutation.all)
     func mutationIsCaught(mutation: Mutation) {
-        for seed in 1...Effort.of(UInt64(2), thorough: 8) {
+        for seed in 1...Effort.of(UInt64(1), thorough: 8) {
             var run = SyntheticRun(seed: seed)
             mutation.apply(&run)
             let report = run.check()

@@ -82,7 +82,7 @@ struct ComparisonTests {
         try await Pair.run { both in
             var random = Xoshiro256(seed: 12)
             func below(_ bound: Int) -> Int { Int(random.below(UInt64(bound))) }
-            for round in 0..<Effort.of(120, thorough: 500) {
+            for round in 0..<Effort.of(60, thorough: 500) {
                 both("DEL h i")
                 both("PFADD h " + (0..<below([30, 3000][round % 2])).map { "\(round):\($0)" }.joined(separator: " "))
                 for _ in 0...below(3) {

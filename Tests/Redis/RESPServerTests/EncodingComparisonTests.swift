@@ -26,7 +26,7 @@ struct EncodingComparisonTests {
     @Test(
         "values that grow and shrink over the limits of their encodings give the same replies",
         arguments: 1...Effort.of(UInt64(1), thorough: 8),
-        [RedisProcess.executable].compactMap { $0 } + RedisProcess.currentServers
+        [RedisProcess.executable].compactMap { $0 } + Effort.of([], thorough: RedisProcess.currentServers)
     )
     func borders(seed: UInt64, reference: String) async throws {
         let server = try await LocalRESPServer.start()

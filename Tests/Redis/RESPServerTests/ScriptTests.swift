@@ -121,7 +121,7 @@ struct ScriptTests {
         let server = try await LocalRESPServer.start()
         let (ours, theirs) = (try RESPClient(server), try RESPClient(redis.port))
         var random = Xoshiro256(seed: 11)
-        for step in 0..<1500 {
+        for step in 0..<Effort.of(600, thorough: 1500) {
             var script = "local r = {}\n"
             for _ in 0..<Int(random.below(6)) + 1 {
                 let call = ScriptTests.calls[Int(random.below(UInt64(ScriptTests.calls.count)))]

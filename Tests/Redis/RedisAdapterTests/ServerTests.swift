@@ -281,7 +281,7 @@ import Testing
     @Test(
         "three real Sentinels report the master, and traffic fails over after a crash",
         .timeLimit(.minutes(5)),
-        arguments: Server.here
+        arguments: Effort.of(Array(Server.here.prefix(1)), thorough: Server.here)
     )
     func sentinels(_ kind: Server) async throws {
         try await kind.runReplicated { nodes in

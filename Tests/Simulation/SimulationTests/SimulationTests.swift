@@ -28,9 +28,21 @@ struct SimulationTests {
         let environment = ProcessInfo.processInfo.environment
         let count = environment["VENCEJO_SIMULATION_SEEDS"].flatMap { UInt64($0) } ?? Effort.of(50, thorough: 600)
         let seeds = environment["VENCEJO_SEED"].flatMap { UInt64($0) }.map { [$0] } ?? Array(0..<count)
-        let scenarios = seeds.map { Scenario(seed: $0) }
+        let all = seeds.map { Scenario(seed: $0) }
+        let isQuick = environment["VENCEJO_SIMULATION_SEEDS"] == nil && Effort.of(true, thorough: false)
+        let scenarios = isQuick ? Array(all.prefix(12)) : all
         var coverage = Coverage()
         for (scenario, result) in zip(scenarios, await run(scenarios)) { coverage.add(result, of: scenario) }
+        // Of the other seeds, the quick run takes those that have a new fault, or a feature that was not used yet.
+        var names = Set(scenarios.flatMap(\.names))
+        for scenario in all.dropFirst(scenarios.count) {
+            let unused = Feature.allCases.filter { coverage.sometimes[$0.witness] == 0 }
+            guard unused.contains(where: { scenario.has($0) }) || !names.isSuperset(of: scenario.names) else {
+                continue
+            }
+            names.formUnion(scenario.names)
+            for result in await run([scenario]) { coverage.add(result, of: scenario) }
+        }
         guard seeds.count >= 50 else { return }
         #expect(Feature.allCases.filter { coverage.sometimes[$0.witness] == 0 } == [])
         guard seeds.count >= 600 else { return }
@@ -53,7 +65,7 @@ struct SimulationTests {
     @Test("two runs of a seed are identical, and different seeds differ")
     func determinism() async {
         let features = Feature.allCases.map { "\($0)" }
-        let others = (1...Effort.of(2, thorough: 20)).map { Scenario(seed: $0) }
+        let others = (1...Effort.of(1, thorough: 20)).map { Scenario(seed: $0) }
         let scenarios = [Scenario(seed: 0, only: features + ["kill"])] + others
         let (first, second) = (await run(scenarios).map(\.traceHash), await run(scenarios).map(\.traceHash))
         #expect(first == second)

@@ -7,7 +7,9 @@ import Testing
 
 @Suite(.ownThread(nice: 5)) struct DeterminismTests {
     /// `VENCEJO_LUA_PROGRAMS` asks for more.
-    private let count = ProcessInfo.processInfo.environment["VENCEJO_LUA_PROGRAMS"].flatMap { UInt64($0) } ?? 400
+    private let count =
+        ProcessInfo.processInfo.environment["VENCEJO_LUA_PROGRAMS"].flatMap { UInt64($0) }
+        ?? Effort.of(120, thorough: 400)
     private let frame: LuaScript
 
     init() throws { frame = try LuaScript(Array(KnownAnswers.frame.utf8), name: "frame") }

@@ -48,8 +48,9 @@ struct CrashTests {
     func everyBoundary(seed: UInt64) throws {
         for boundary in try CrashTests.boundaries(seed: seed, steps: 80) {
             let number = UInt64(boundary.operation) &* 31 &+ seed
-            // Two of the four kinds at each boundary; the neighbours get the others.
-            for survival in CrashTests.survivals(number)[boundary.operation % 2 == 0 ? 0..<2 : 2..<4] {
+            // Some of the four kinds at each boundary; the neighbours get the others.
+            let kinds = Effort.of(1, thorough: 2)
+            for survival in CrashTests.survivals(number).dropFirst(boundary.operation * kinds % 4).prefix(kinds) {
                 let label = "seed \(seed), operation \(boundary.operation), \(survival)"
                 let disk = boundary.disk.fork()
                 disk.crash(keeping: survival)
@@ -90,7 +91,10 @@ struct CrashTests {
         try #require(refusal == nil, "\(label), second crash: \(refusal ?? "")")
     }
 
-    @Test("a store that crashes again and again keeps every synced entry", arguments: [UInt64](1...4))
+    @Test(
+        "a store that crashes again and again keeps every synced entry",
+        arguments: 1...Effort.of(UInt64(2), thorough: 4)
+    )
     func manyLives(seed: UInt64) throws {
         let disk = SimulatedDisk()
         var workload = Workload(seed: seed)

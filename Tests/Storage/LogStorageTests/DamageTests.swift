@@ -80,7 +80,7 @@ struct DamageTests {
         let sample = try DamageTests.sample()
         for file in sample.files where !file.hasSuffix("spare") {
             let size = try #require(sample.bytes(of: file)).count
-            for byte in stride(from: 3, to: size, by: 97) {
+            for byte in stride(from: 3, to: size, by: Effort.of(3 * 97, thorough: 97)) {
                 let disk = sample.fork()
                 disk.flipBit(of: file, byte: byte, bit: byte % 8)
                 try DamageTests.verify(disk, "\(file) byte \(byte)")

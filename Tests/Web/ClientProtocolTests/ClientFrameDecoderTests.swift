@@ -1,4 +1,5 @@
 import Primitives
+import TestKit
 import Testing
 
 @testable import ClientProtocol
@@ -239,7 +240,7 @@ struct ClientFrameDecoderTests {
         let interesting = ascii("{}[]\",:\\u0-e.\n abcid") + [0, 0x7F, 0x80, 0xFF]
         var random = Xoshiro256(seed: 23)
         var decoded = 0
-        for _ in 0..<20_000 {
+        for _ in 0..<Effort.of(5000, thorough: 20_000) {
             var mutant = bytes
             for _ in 0...random.below(3) {
                 let index = Int(random.below(UInt64(mutant.count)))

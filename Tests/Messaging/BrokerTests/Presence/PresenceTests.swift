@@ -346,7 +346,7 @@ import Testing
 
     @Test(
         "when random faults have ended, all lists and what all watchers know are exact",
-        arguments: 1...Effort.of(UInt64(4), thorough: 12)
+        arguments: 1...Effort.of(UInt64(3), thorough: 12)
     )
     func randomRun(seed: UInt64) throws {
         var random = Xoshiro256(seed: seed)

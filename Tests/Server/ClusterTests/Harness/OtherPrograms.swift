@@ -8,8 +8,11 @@ enum Python {
     static let executable =
         ProcessInfo.processInfo.environment["VENCEJO_PYTHON"] ?? Checkout.root + "/.build/venv/bin/python"
 
-    /// Whether Python is installed and has the named modules.
-    static func has(_ modules: String) -> Bool { succeeds(executable, ["-c", "import \(modules)"]) }
+    /// Whether Python is installed and has the named modules. Importing them would take up to a second.
+    static func has(_ modules: String) -> Bool {
+        let check = "import importlib.util, sys; sys.exit(not all(map(importlib.util.find_spec, sys.argv[1:])))"
+        return succeeds(executable, ["-c", check] + modules.components(separatedBy: ", "))
+    }
 
     static let hasRedis = has("redis")
 

@@ -2,6 +2,8 @@ import Admin
 import Broker
 import Foundation
 import LogFormat
+import LogStorage
+import Node
 import Primitives
 import TestKit
 import Testing
@@ -74,8 +76,33 @@ extension ProcessCluster {
         try Data(MetaFormat.encode(name: "directory", bytes: record)).write(to: file)
     }
 
-    /// Waits until the others have saved each node's progress.
-    func awaitMarks() async throws { try await Task.sleep(for: .milliseconds(1700)) }
+    /// Waits until the running nodes have saved that the others are further than their images.
+    func awaitMarks() async throws {
+        let running = nodes.indices.filter { child($0).map { $0.exit == nil } ?? false }
+        for index in running where FileManager.default.fileExists(atPath: image(index)) {
+            let (node, record) = try await lastRecord(inImage: index)
+            let isSaved = try await eventually(within: 60) {
+                running.allSatisfy { $0 == index || (savedMark(of: node, at: $0)?.record ?? 0) > record }
+            }
+            if !isSaved { throw ClusterFailure("the progress of \(nodes[index].id) was not saved") }
+        }
+    }
+
+    private func lastRecord(inImage index: Int) async throws -> (node: NodeID, record: UInt64) {
+        // Opening a log may repair it.
+        let path = image(index) + "-opened"
+        try await copy(image(index), to: path)
+        defer { try? FileManager.default.removeItem(atPath: path) }
+        let store = try LogStore.open(disk: PosixDisk(), directory: path, seed: 1, beginsWriting: false).store
+        defer { try? store.close() }
+        return (try NodeIdentity.load(from: store).node, store.durableLSN)
+    }
+
+    private func savedMark(of node: NodeID, at index: Int) -> DiskWatermark? {
+        let stored = FileManager.default.contents(atPath: nodes[index].data + "/marks") ?? Data()
+        let bytes = try? stored.withUnsafeBytes { try MetaFormat.decode(name: "marks", $0) }
+        return PeerWatermarks(decoding: bytes ?? [])[node]
+    }
 
     /// Starts all nodes, and waits until they have agreed on the newest feature level and saved that.
     func startAtNewestLevel() async throws {

@@ -338,24 +338,29 @@ final class ProcessCluster: Sendable {
     /// node exits.
     func awaitReady(_ indices: [Int]? = nil, within seconds: Double = 60) async throws {
         let seconds = seconds * Executable.slowdown
-        var reasons = ""
+        var reason = ""
         let isReady = try await eventually(within: seconds) {
-            var missing: [String] = []
-            for index in indices ?? Array(nodes.indices) {
+            let awaited = indices ?? Array(nodes.indices)
+            for index in awaited {
                 if let exit = child(index)?.exit {
                     let last = log(index).suffix(2).joined(separator: " ↵ ")
                     throw ClusterFailure("\(nodes[index].id) exited with \(exit): \(last)")
                 }
-                if let reason = await admin(index).unreadiness() {
-                    missing.append("\(nodes[index].id): \(reason)")
-                } else if let row = try? await status(index).partitions.first(where: { $0.owner == nil }) {
-                    missing.append("\(nodes[index].id): partition \(row.id) has no owner")
-                }
             }
-            reasons = missing.joined(separator: "; ")
-            return missing.isEmpty
+            // A status is expensive, so nobody is asked for one until all are ready.
+            for index in awaited {
+                guard let text = await admin(index).unreadiness() else { continue }
+                reason = "\(nodes[index].id): \(text)"
+                return false
+            }
+            for index in awaited {
+                guard let row = try? await status(index).partitions.first(where: { $0.owner == nil }) else { continue }
+                reason = "\(nodes[index].id): partition \(row.id) has no owner"
+                return false
+            }
+            return true
         }
-        if !isReady { throw ClusterFailure("not ready within \(seconds) s: \(reasons)") }
+        if !isReady { throw ClusterFailure("not ready within \(seconds) s: \(reason)") }
     }
 
     /// For `Options.sections`: a starved node keeps its partitions. One that is killed still loses them at once.
@@ -442,6 +447,15 @@ extension AdminClient {
     func get(_ path: String) async throws -> HTTPExchange.Response { try await get(path, timeout: .seconds(20)) }
 
     func status() async throws -> StatusReport { try await status(timeout: .seconds(20)) }
+
+    func unreadiness() async -> String? {
+        do {
+            let response = try await get("/health/ready")
+            return response.status == 200 ? nil : response.text
+        } catch {
+            return AdminClient.explain(error)
+        }
+    }
 }
 
 /// Why a cluster did not do what a test needs.

@@ -13,6 +13,9 @@ enum RunMode: String, CaseIterable, CustomTestStringConvertible {
         RedisProcess.isInstalled ? Effort.of([.cluster, .redis], thorough: allCases) : [.cluster, .shim]
     }
 
+    /// For a test of a client protocol, whose edge is the same on every backplane.
+    static var forProtocols: [RunMode] { Effort.of([.cluster], thorough: here) }
+
     var options: ProcessCluster.Options {
         var options = ProcessCluster.Options()
         options.mode = rawValue

@@ -221,10 +221,11 @@ extension RealProcesses {
         @Test("the files of a server are imported: an RDB file, and a multi-part AOF", .timeLimit(.minutes(3)))
         func files() async throws {
             try await withSource(redisClients(), ["--appendonly", "yes"]) { cluster, source in
+                let count = Effort.of(240, thorough: 1000)
                 let writer = try await RedisSocket.connect(source.port)
-                _ = try await writer.pipeline(Self.writes(0, 1000))
+                _ = try await writer.pipeline(Self.writes(0, count))
                 try await writer.call("BGREWRITEAOF")
-                for round in 1..<5 { _ = try await writer.pipeline(Self.writes(round, 1000)) }
+                for round in 1..<5 { _ = try await writer.pipeline(Self.writes(round, count)) }
                 try await writer.call("SAVE")
                 for name in ["dump.rdb", "appendonlydir"] {
                     let result = try await Executable.run([
@@ -258,7 +259,7 @@ extension RealProcesses {
         func damagedFiles() async throws {
             try await withSource(redisClients(), ["--appendonly", "yes"]) { cluster, source in
                 let writer = try await RedisSocket.connect(source.port)
-                _ = try await writer.pipeline(Self.writes(0, 1000))
+                _ = try await writer.pipeline(Self.writes(0, Effort.of(240, thorough: 1000)))
                 try await writer.call("SAVE")
                 let target = try await RedisSocket.connect(cluster.nodes[0].resp)
                 try await target.call("SET", "precious", "1")

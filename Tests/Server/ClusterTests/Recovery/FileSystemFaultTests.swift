@@ -64,8 +64,11 @@ extension RealProcesses {
                 let touch = ["find", cluster.nodes[0].data, "-exec", "touch", "-c", "{}", "+"]
                 try Self.set("stale", true, cluster)
                 #expect(try await eventually(within: 20) { cluster.log(0).contains { $0.contains("trying again") } })
+                // The fifth failed check would end the node, and a busy machine can take as long for the touch.
+                cluster.pause(0)
                 _ = try await Executable.run("/usr/bin/env", touch)
                 try Self.set("stale", false, cluster)
+                cluster.resume(0)
                 // The node checks once a second.
                 try await Task.sleep(for: .milliseconds(1200))
                 #expect(try await cluster.publishOnce().offset == 2)

@@ -90,7 +90,7 @@ extension RealProcesses {
             "redis-py's RedisCluster, sync and asyncio: slots, MOVED, CROSSSLOT, pipelines, shard channels",
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
-            arguments: [2, 3]
+            arguments: Effort.of([3], thorough: [2, 3])
         )
         func redisCluster(_ version: Int) async throws {
             try await ProcessCluster.run(redisClients(keyPartitions: 4)) { cluster in

@@ -12,7 +12,7 @@ extension RealProcesses {
         @Test(
             "curl resumes at another node, and every node and shard forwards commands in JSON and Protobuf",
             .enabled(if: Python.has("json") && installed("curl") != nil, "needs Python and curl"),
-            arguments: RunMode.here
+            arguments: RunMode.forProtocols
         )
         func wire(mode: RunMode) async throws {
             try await ProcessCluster.run(mode.options) { cluster in
@@ -30,7 +30,7 @@ extension RealProcesses {
                 "needs Python, Chromium and nginx"
             ),
             .timeLimit(.minutes(5)),
-            arguments: Effort.of([RunMode.cluster], thorough: RunMode.here)
+            arguments: RunMode.forProtocols
         )
         func browser(mode: RunMode) async throws {
             try await ProcessCluster.run(mode.options) { cluster in

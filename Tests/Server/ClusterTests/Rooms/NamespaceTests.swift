@@ -29,9 +29,12 @@ extension RealProcesses {
     /// faults`, which creates the namespaces.
     @Suite(.enabled(if: Namespaces.areMissing == nil, "\(Namespaces.areMissing ?? "")"))
     struct NamespaceTests {
+        /// The load does not wait for the nodes. If they cannot keep up, their backlog outlasts the run.
+        private static let interval = Effort.of("250", thorough: "60")
+
         private static func arguments(_ cells: String, victims: String = "owner") -> [String] {
             [
-                "faults", "--nodes", "3", "--cells", cells, "--victims", victims, "--quick", "--interval-ms", "60",
+                "faults", "--nodes", "3", "--cells", cells, "--victims", victims, "--quick", "--interval-ms", interval,
                 "--threads", "2",
             ]
         }
@@ -52,7 +55,8 @@ extension RealProcesses {
                 let delivery = line.delivery
                 #expect(delivery?.lost == 0 && delivery?.duplicated == 0 && delivery?.reordered == 0, "\(line)")
                 #expect(delivery?.delivered == line.attempted)
-                #expect(line.silenceMilliseconds ?? 0 > 0 && line.silenceMilliseconds ?? 1e9 < 20_000, "\(line)")
+                let (silence, limit) = (line.silenceMilliseconds ?? 0, Effort.of(60_000.0, thorough: 20_000))
+                #expect(silence > 0 && silence < limit, "\(line)")
             }
             let comparison = report.cell("The nodes' logs").first ?? ""
             #expect(comparison.contains(" groups, ") && comparison.contains(": 0 pairs differ"), "\(comparison)")

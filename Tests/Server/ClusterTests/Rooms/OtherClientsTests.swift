@@ -34,7 +34,7 @@ extension RealProcesses {
             "centrifuge-python: cut off by kill -9 of its node, it resumes and misses nothing",
             .enabled(if: hasPython, "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
-            arguments: RunMode.here
+            arguments: RunMode.forProtocols
         )
         func centrifuge(_ mode: RunMode) async throws {
             try await ProcessCluster.run(mode.options) { cluster in
@@ -84,7 +84,7 @@ extension RealProcesses {
             .thorough,
             .enabled(if: hasPython, "needs Python with centrifuge-python; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(5)),
-            arguments: RunMode.here
+            arguments: RunMode.forProtocols
         )
         func centrifugeDrained(_ mode: RunMode) async throws {
             try await ProcessCluster.run(mode.options) { cluster in
@@ -194,7 +194,7 @@ extension RealProcesses {
             "the websockets library speaks /ws across nodes",
             .enabled(if: hasPython, "needs Python with websockets; see VENCEJO_PYTHON"),
             .timeLimit(.minutes(3)),
-            arguments: RunMode.here
+            arguments: RunMode.forProtocols
         )
         func websockets(_ mode: RunMode) async throws {
             try await ProcessCluster.run(mode.options) { cluster in

@@ -57,7 +57,7 @@ extension RealProcesses {
         @Test(
             "pusher and pysher use every kind of channel at any node, through kill -9 and a drain",
             .enabled(if: Python.has("pusher, pysher"), "needs a Python with pusher and pysher"),
-            arguments: RunMode.here
+            arguments: RunMode.forProtocols
         )
         func python(_ mode: RunMode) async throws {
             let receiver = String(freePort())

@@ -1,5 +1,6 @@
 import Primitives
 import RESP
+import TestKit
 import Testing
 
 @testable import Keys
@@ -172,7 +173,7 @@ import Testing
     @Test("the nearest or farthest matches come first, in order, however many are wanted")
     func ranking() {
         var random = Xoshiro256(seed: 6)
-        for round in 0..<3000 {
+        for round in 0..<Effort.of(600, thorough: 3000) {
             let count = Int(random.below(round % 10 == 0 ? 2000 : 60))
             let distances = (0..<count).map { _ in Double(random.below(round % 2 == 0 ? 20 : 1_000_000)) }
             let wanted = 1 + Int(random.below(UInt64(count + 5)))

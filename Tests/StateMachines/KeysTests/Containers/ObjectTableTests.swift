@@ -1,4 +1,5 @@
 import Primitives
+import TestKit
 import Testing
 
 @testable import Keys
@@ -45,7 +46,10 @@ import Testing
         }
     }
 
-    @Test("a database holds what a dictionary holds, whatever is done to it", arguments: [1, 2, 3] as [UInt64])
+    @Test(
+        "a database holds what a dictionary holds, whatever is done to it",
+        arguments: 1...Effort.of(UInt64(1), thorough: 3)
+    )
     func model(seed: UInt64) {
         var random = Xoshiro256(seed: seed)
         var table = ObjectTable(seed: seed)

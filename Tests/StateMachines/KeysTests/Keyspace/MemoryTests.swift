@@ -1,5 +1,6 @@
 import Primitives
 import RESP
+import TestKit
 import Testing
 
 @testable import Keys
@@ -27,7 +28,8 @@ import Testing
         #expect(pair(".configure \(compact) notify-keyspace-events KEA") == "OK")
         if seed != 7 { pair.limit(6000, policy) }
         var snapshots = 0
-        for step in 0..<4000 {
+        let steps = Effort.of(1500, thorough: 4000)
+        for step in 0..<steps {
             pair.time += pair.random.below(300)
             let words = pair.random.chance(1, in: 12) ? commands.nonsense() : commands.next()
             guard let command = KeyspaceSession.command(words), command.accepts(argumentCount: words.count) else {
@@ -62,7 +64,7 @@ import Testing
                 snapshots += 1
             }
         }
-        #expect(snapshots == 8)
+        #expect(snapshots == steps / 500)
         // Whatever the random commands have left, these are too many.
         _ = pair("FLUSHALL")
         for number in 0..<200 { _ = pair("SET more\(number) x PX 1000000") }

@@ -50,7 +50,8 @@ import Testing
         var frozen: (keys: Keyspace, digest: [UInt8])?
         var now: Int64 = 1_700_000_000_000
         var steps = 0
-        for step in 0..<6000 {
+        let count = Effort.of(2400, thorough: 6000)
+        for step in 0..<count {
             now += Int64(random.below(40))
             let words = random.chance(1, in: 10) ? commands.nonsense() : commands.next()
             guard KeyspaceSession.command(words)?.accepts(argumentCount: words.count) == true else { continue }
@@ -85,7 +86,7 @@ import Testing
             }
             steps += 1
         }
-        #expect(steps > 5000)
+        #expect(steps > count * 5 / 6)
         #expect(digest(try #require(fresh)) == digest(old))
     }
 
@@ -177,7 +178,7 @@ import Testing
         var commands = RandomCommands(seed: seed)
         var session = KeyspaceSession(version: seed % 2 == 0 ? 2 : 3)
         try? session.keys.configurationSet("proto-max-bulk-len", "1mb")
-        for step in 0..<20_000 {
+        for step in 0..<Effort.of(7000, thorough: 20_000) {
             session.keys.now += Int64(step % 7)
             session.keys.random = Xoshiro256(seed: UInt64(step))
             let words = step % 3 == 0 ? commands.next() : commands.nonsense()

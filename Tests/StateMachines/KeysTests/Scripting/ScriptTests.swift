@@ -229,7 +229,7 @@ import Testing
 
     @Test(
         "a replica that starts from a snapshot runs scripts as the others do",
-        arguments: 1...Effort.of(UInt64(3), thorough: 8)
+        arguments: 1...Effort.of(UInt64(1), thorough: 8)
     )
     func replicas(seed: UInt64) throws {
         var (commands, random) = (RandomCommands(seed: seed), Xoshiro256(seed: seed))
