@@ -142,6 +142,7 @@ targets["Sources/Messaging"] = [
     pure("FanOut"),
     pure("HistoryChecker", ["Primitives"]),
     pure("Hubs", ["Rooms"]),
+    pure("PostgresOutbox", ["Hubs"]),
     pure("Tracing", ["JSON", "Rooms"]),
     pure("PeerProtocol", ["Keys", "Placement", "Raft", "Rooms"]),
     pure("Broker", ["BackupFormat", "Hubs", "JSON", "PeerProtocol"]),
@@ -151,7 +152,7 @@ targets["Sources/Web"] = [
     pure("ClientProtocol", ["JSON"]),
     shell("HTTPClient", ["CCurl", "EventLoops", "HTTP"]),
     pure("WebSocket", ["CZLib", "HTTP"]),
-    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "Tracing", "WebSocket"]),
+    pure("Sessions", ["Access", "ClientProtocol", "FanOut", "Hubs", "PostgresOutbox", "Tracing", "WebSocket"]),
     shell("Tokens", ["Access", "ClientProtocol", "Locks", "SystemOpenSSL"]),
     shell("VencejoClient", ["Channels", "ClientProtocol", "WebSocket"]),
     shell("Gateway", ["HTTPClient", "Sessions", "Tokens"]),
@@ -169,7 +170,11 @@ targets["Sources/Server"] = [
     shell("BackupLogs", ["Broker", "LogStorage", "SystemOpenSSL"]),
     shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration", "Sessions"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
-    shell("Node", ["Assets", "BackupEngine", "Cluster", "Gateway", "RESPGateway", "RedisAdapter", "RedisTakeover"]),
+    shell("Postgres", ["EventLoops", "PostgresOutbox"]),
+    shell(
+        "Node",
+        ["Assets", "BackupEngine", "Cluster", "Gateway", "Postgres", "RESPGateway", "RedisAdapter", "RedisTakeover"]
+    ),
 ]
 targets["Sources/Tools"] = [
     shell("CommandKit", ["LogStorage"]),
@@ -207,7 +212,7 @@ targets["Tests/StateMachines"] = [
     suite("RoomsTests", ["Rooms"]),
 ]
 targets["Tests/Messaging"] = [
-    suite("BrokerTests", ["Broker", "TestKit"]),
+    suite("BrokerTests", ["Broker", "PostgresOutbox", "TestKit"]),
     suite("FanOutTests", ["FanOut", "Primitives"]),
     suite("HistoryCheckerTests", ["HistoryChecker", "TestKit"]),
     suite("PeerProtocolTests", ["PeerProtocol"]),

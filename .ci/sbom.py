@@ -10,8 +10,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-# libcurl is loaded on first use, so the program's headers do not list it.
-LOADED_LATER = ["libcurl.so.4"]
+# These are loaded on first use, so the program's headers do not list them.
+LOADED_LATER = ["libcurl.so.4", "libpq.so.5"]
 
 
 def output(*command):

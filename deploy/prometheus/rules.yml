@@ -533,6 +533,28 @@ groups:
           command: "vencejo events --kind webhook"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#webhookfailing"
 
+      - alert: VencejoPostgresOutboxStalled
+        expr: |-
+          postgres_outbox_lag_seconds{job="vencejo"} > 30
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "PostgreSQL outbox {{ $labels.outbox }} is more than 30 seconds behind"
+          command: "vencejo events --kind outbox"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#postgresoutboxstalled"
+
+      - alert: VencejoPostgresOutboxRowsFailed
+        expr: |-
+          increase(postgres_outbox_failed_rows_total{job="vencejo"}[5m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "PostgreSQL outbox {{ $labels.outbox }} had rows that can never be published"
+          command: "vencejo rooms"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#postgresoutboxrowsfailed"
+
       - alert: VencejoRedisUnavailable
         expr: |-
           ((backplane_up{job="vencejo"} < 1)

@@ -745,6 +745,36 @@ tests:
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoWebhookFailing", node="n1"}', value: 1}]
 
+  - name: PostgresOutboxStalled
+    interval: 30s
+    input_series:
+      - series: 'postgres_outbox_lag_seconds{job="vencejo", instance="n1:9000", node="n1", outbox="a"}'
+        values: 29+0x13 31+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 540s
+        exp_samples: [{labels: '{alertname="VencejoPostgresOutboxStalled", node="n1"}', value: 1}]
+
+  - name: PostgresOutboxRowsFailed
+    interval: 30s
+    input_series:
+      - series: 'postgres_outbox_failed_rows_total{job="vencejo", instance="n1:9000", node="n1", outbox="a"}'
+        values: 3+0x13 4+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoPostgresOutboxRowsFailed", node="n1"}', value: 1}]
+
   - name: RedisUnavailable
     interval: 30s
     input_series:

@@ -41,6 +41,8 @@ package final class Hub {
     /// The publishes of this turn, which no relay has added to the backlog yet.
     private var uncounted = Backlog.Amount()
     private var pacing = PublishPacing()
+    /// Set during `stamp`, until the request is sent.
+    private var stamping: (token: RequestToken, stamp: OutboxStamp)?
 
     private let context: HubContext
     private let registry: SessionRegistry
@@ -436,7 +438,15 @@ package final class Hub {
 
     /// Sends a command to the log of the room's partition.
     private func send(_ command: [UInt8], to room: RoomName, _ token: RequestToken, isCounted: Bool = false) {
-        let partition = context.partition(of: room)
+        var command = command
+        if let wanted = stamping, wanted.token == token {
+            command = wanted.stamp.encoded(before: command)
+            stamping = nil
+        }
+        send(command, toPartition: context.partition(of: room), token, isCounted: isCounted)
+    }
+
+    private func send(_ command: [UInt8], toPartition partition: PartitionID, _ token: RequestToken, isCounted: Bool) {
         uncounted = Backlog.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
         let request = RoomRequest.publish(
             hub: context.settings.shard,
@@ -501,6 +511,24 @@ package final class Hub {
     package func scheduled(_ token: RequestToken, room: RoomName, after position: SchedulePosition, limit: Int) {
         guard acceptsOperations else { return context.emit(.channels(token, .failure(.operationsUnsupported))) }
         channels(token, query: .scheduled(room.compacted(), after: position, limit: min(limit, SchedulePage.limitMax)))
+    }
+
+    // MARK: PostgreSQL outboxes
+
+    /// They have the same feature level as edits.
+    package var acceptsOutboxes: Bool { supportsEdits && acceptsOperations }
+
+    /// Sends a stamp that is not a step. Answered by `.published`.
+    package func send(_ stamp: OutboxStamp, to partition: PartitionID, _ token: RequestToken) {
+        send(stamp.encoded(), toPartition: partition, token, isCounted: false)
+    }
+
+    /// Stamps the command that `body` sends to a log with this token. Returns false if there is none.
+    package func stamp(_ token: RequestToken, with stamp: OutboxStamp, during body: () -> Void) -> Bool {
+        stamping = (token, stamp)
+        body()
+        defer { stamping = nil }
+        return stamping == nil
     }
 
     // MARK: Keyed rooms

@@ -239,8 +239,8 @@ package struct StatusReport: AdminReport, Sendable {
         /// All kinds of events.
         package static let kinds = [
             "backup", "breaker", "clock", "condition", "control", "damage", "disk", "drain", "gossip", "health", "load",
-            "member", "memory", "node", "owner", "peer", "placement", "quorum", "reconnects", "recovery", "redis",
-            "refusals", "region", "settings", "slow_clients", "snapshot", "webhook",
+            "member", "memory", "node", "outbox", "owner", "peer", "placement", "quorum", "reconnects", "recovery",
+            "redis", "refusals", "region", "settings", "slow_clients", "snapshot", "webhook",
         ]
 
         /// Milliseconds since 1970.

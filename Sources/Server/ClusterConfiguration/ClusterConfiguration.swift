@@ -18,6 +18,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var apiKeys: [APIKey] = []
     package var webhooks: [Webhook] = []
     package var mirrors: [Mirror] = []
+    package var postgresOutboxes: [PostgresOutboxSection] = []
     package var pusherApps: [PusherApp] = []
     /// The three built-in profiles and those of the file, sorted by name.
     package var heartbeats: [HeartbeatProfile] = HeartbeatProfile.builtIn

@@ -51,6 +51,10 @@ package enum SettingsReference {
         """,
         "webhook": "Each `[[webhook]]` table posts a room's messages to a URL (docs/web/webhooks.md).",
         "mirror": "Each `[[mirror]]` table exposes Redis keys as a keyed room (docs/web/keyed-rooms.md).",
+        "postgres_outbox": """
+        Each `[[postgres_outbox]]` table publishes the rows that an application inserts into a PostgreSQL table. \
+        Changes need a restart. Not available in Redis mode.
+        """,
         "api_key": """
         Each `[[api_key]]` table adds a key for the HTTP API, beside `auth.api_key`. Nodes reload them on SIGHUP \
         (docs/operations/rotating-secrets.md).

@@ -9,6 +9,7 @@ extension ClusterConfiguration {
         if roles != other.roles { keys.append("role") }
         if webhooks != other.webhooks { keys.append("webhook") }
         if mirrors != other.mirrors { keys.append("mirror") }
+        if postgresOutboxes != other.postgresOutboxes { keys.append("postgres_outbox") }
         if apiKeys != other.apiKeys { keys.append("api_key") }
         if pusherApps != other.pusherApps { keys.append("pusher_app") }
         if heartbeats != other.heartbeats { keys.append("heartbeat") }
@@ -28,6 +29,9 @@ extension ClusterConfiguration {
         all += lines(roles, Role.settings) { "role[\(SettingText.quote($0.name))]" }
         all += lines(webhooks, Webhook.settings) { "webhook[\(SettingText.quote($0.name))]" }
         all += lines(mirrors, Mirror.settings) { "mirror[\(SettingText.quote($0.room))]" }
+        all += lines(postgresOutboxes, PostgresOutboxSection.settings) {
+            "postgres_outbox[\(SettingText.quote($0.name))]"
+        }
         all += lines(apiKeys, APIKey.settings) { "api_key[\(SettingText.quote($0.name))]" }
         all += lines(pusherApps, PusherApp.settings) { "pusher_app[\(SettingText.quote($0.id))]" }
         all += lines(keyCategories, KeyCategory.settings) { "key_category[\(SettingText.quote($0.prefix))]" }
@@ -43,6 +47,9 @@ extension ClusterConfiguration {
         all += Role.settings.flatMap { $0.descriptions(prefix: "role[].", section: Role()) }
         all += Webhook.settings.flatMap { $0.descriptions(prefix: "webhook[].", section: Webhook()) }
         all += Mirror.settings.flatMap { $0.descriptions(prefix: "mirror[].", section: Mirror()) }
+        all += PostgresOutboxSection.settings.flatMap {
+            $0.descriptions(prefix: "postgres_outbox[].", section: PostgresOutboxSection())
+        }
         all += APIKey.settings.flatMap { $0.descriptions(prefix: "api_key[].", section: APIKey()) }
         all += PusherApp.settings.flatMap { $0.descriptions(prefix: "pusher_app[].", section: PusherApp()) }
         all += KeyCategory.settings.flatMap { $0.descriptions(prefix: "key_category[].", section: KeyCategory()) }

@@ -70,6 +70,8 @@ extension NodeService {
             MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
         )
         try await sessions.open()
+        let outboxes = try await NodeOutbox.start(node, shards)
+        parts.add(.outboxes) { for outbox in outboxes { await outbox.stop() } }
         let control = NodeControl(members: members, records: node.records, inboxes: inboxes, report: report)
         let founding = FoundingRequest(node, stopRequest)
         let probes = shards.runtimes.map {
@@ -97,6 +99,7 @@ extension NodeService {
             probe: { await report.probe() },
             takeover: takeoverRoute(node, report),
             region: NodeRegion(node),
+            outboxes: outboxes,
             gossip: gossip,
             relay: relay
         )

@@ -30,6 +30,7 @@ struct NodeBackplane: Sendable {
     var probe: (@Sendable () async -> DeliveryProbe.Problem?)?
     var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
     var region: NodeRegion?
+    var outboxes: [NodeOutbox] = []
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

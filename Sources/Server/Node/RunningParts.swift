@@ -4,6 +4,7 @@ struct RunningParts {
     enum Part: Int, CaseIterable {
         /// Stops first, so that other nodes send no more clients here.
         case gossip
+        case outboxes
         case listeners
         /// Stops after the clients have gone, so that operators can watch the drain.
         case admin

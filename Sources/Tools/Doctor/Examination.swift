@@ -53,6 +53,7 @@ package struct Examination {
         findings += [openFiles] + kernel.sysctls + [KernelChecks.timeService]
         if configuration.mode == .cluster { findings += await peers(status, wait: wait) }
         findings += RemoteService.all(in: configuration).map { $0.finding(names) }
+        findings += configuration.postgresOutboxes.flatMap { PostgresChecks(outbox: $0).findings }
         return DoctorReport(node: own.id, user: ServiceAccount.currentUser, findings: findings)
     }
 

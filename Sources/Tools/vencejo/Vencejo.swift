@@ -21,7 +21,7 @@ struct Vencejo: AsyncParsableCommand {
                 name: "Setup",
                 subcommands: [
                     ClusterCommand.self, InitCommand.self, ConfigCommand.self, DoctorCommand.self, ServeCommand.self,
-                    BootstrapCommand.self,
+                    BootstrapCommand.self, PostgresCommand.self,
                 ]
             ),
             CommandGroup(

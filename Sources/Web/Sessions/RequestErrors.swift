@@ -101,7 +101,8 @@ extension PublishOutcome {
                     + "partition; remove some keys"
             )
         case .changeRefused(let reason, let number): reason.clientError(number)
-        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream: .badRequest
+        case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied: .badRequest
         }
     }
 
@@ -114,6 +115,16 @@ extension PublishOutcome {
         // A client has removed a key that was not there.
         case .unmet: (nil, false)
         default: nil
+        }
+    }
+}
+
+extension OutboxDeferral {
+    fileprivate var text: String {
+        switch self {
+        case .fenced: "another node has begun to read the outbox"
+        case .outOfOrder: "an earlier row has not reached the room's partition"
+        case .full: "too many rows have passed the table's first row, or the cluster has too many outboxes"
         }
     }
 }

@@ -411,8 +411,8 @@ struct RandomMessages {
         return [
             .appended(at), .duplicate(at), .duplicateUnknownOffset, .sequenceGap(expected: number()),
             .fenced(currentGeneration: number()), .unknownProducer, .limitReached, .scheduled(number()), .scheduleFull,
-            .tooManyRoomsOfUser,
+            .tooManyRoomsOfUser, .deferred(.fenced), .copied(applied: at.epoch, byStandby: at.offset),
             .removed(number()), .changeRefused(.wrongVersion, number: at.offset),
-        ][Int(random.below(12))]
+        ][Int(random.below(14))]
     }
 }

@@ -223,6 +223,7 @@ import Testing
         for (name, fixed, varying) in [
             ("api_key", "name = 'a'", "key = '?'"), ("api_key", "name = 'a'; key = 'k'", "prefixes = ['?']"),
             ("mirror", "room = 'r'", "key_prefix = '?'"), ("role", "name = 'r'", "cluster_connections = ?"),
+            ("postgres_outbox", "url = 'host=db'", "batch_size = ?"),
             ("pusher_app", "id = 1; key = 'k'", "secret = '?'"),
             ("webhook", "name = 'w'; room = 'r'; url = 'http://b'", "secret = '0123456789abcdef?'"),
         ] {

@@ -13,6 +13,7 @@ package enum Feature: CaseIterable, Sendable {
     /// Clients rest until nodes fall asleep, and a fault wakes them.
     case idle
     case erasure
+    case outbox
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -37,6 +38,7 @@ package enum Feature: CaseIterable, Sendable {
         case .upgrade: .upgraded
         case .idle: .faultWhileAsleep
         case .erasure: .erasedFromDisks
+        case .outbox: .outboxExact
         }
     }
 }
@@ -105,6 +107,7 @@ package struct Scenario: Equatable, Sendable {
         let faultShare: UInt64 = random.pick(isAlone ? [4, 8] : [1, 2, 4, 8])
         let features = Feature.allCases.filter { (feature: Feature) -> Bool in
             if feature == .edits { return SplitMix64.mix(seed &+ 5) % 16 < featureShare }
+            if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
             return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }
         let faults = Fault.allCases.filter { fault in

@@ -149,6 +149,14 @@ final class RegionPartition {
 
     // MARK: Retention and status
 
+    /// The last entry of this log that the standby is known to have applied, or 0.
+    var copiedIndex: LogIndex {
+        guard let feed = sender?.feed, feed.isLive, let position = lastPull?.position,
+            position.generation == feed.position.generation, position.index <= feed.position.index
+        else { return 0 }
+        return position.index
+    }
+
     /// The first entry that the other region or the diverged tail needs, and the bytes that are kept only for that.
     func wantedLog(_ state: RegionState) -> (from: LogIndex, bytes: Int)? {
         let copy = owner.copy

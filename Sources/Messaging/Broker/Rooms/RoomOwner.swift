@@ -238,7 +238,7 @@ final class RoomOwner: Owner {
             return needsRooms ? rooms.add(publication, in: room, epoch: epoch, audience) : 0
         }
         for effect in effects {
-            guard case .published(let relay, let sequence, let room, let outcome, let publication) = effect else {
+            guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
                 switch effect {
                 case .roomsDeleted: deletions.ended()
                 case .moved(let upTo): continueSweep(from: upTo)
@@ -259,6 +259,9 @@ final class RoomOwner: Owner {
                 receivers = UInt32(clamping: spread(publication, in: room, position.epoch))
             } else if case .duplicate = outcome {
                 context.counters.duplicates += 1
+            } else if case .copied = outcome {
+                let copied: LogIndex = context.control.region?.peer == nil ? .max : replica.region?.copiedIndex ?? 0
+                outcome = .copied(applied: withState { $0.applied }, byStandby: copied)
             }
             let result = PublishedResults.Result(sequence: sequence, outcome: outcome, receivers: receivers)
             if let row = results.indices.first(where: { results[$0].relay == relay }) {

@@ -229,7 +229,7 @@ final class RoomRelay: Relay {
             }
             let answer: Result<PublishOutcome, RequestError>
             switch result.outcome {
-            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream:
+            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied:
                 answer = .success(result.outcome)
             default:
                 // The command was refused because of a limit, or because of earlier commands of its producer.

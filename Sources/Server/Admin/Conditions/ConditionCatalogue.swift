@@ -393,6 +393,22 @@ package enum ConditionCatalogue {
             for: 90,
             run: "vencejo events --kind webhook"
         ),
+        Condition(
+            "PostgresOutboxStalled",
+            .critical,
+            "PostgreSQL outbox {outbox} is more than 30 seconds behind",
+            when: .metric("postgres_outbox_lag_seconds").above(30),
+            for: 60,
+            run: "vencejo events --kind outbox"
+        ),
+        Condition(
+            "PostgresOutboxRowsFailed",
+            .warning,
+            "PostgreSQL outbox {outbox} had rows that can never be published",
+            when: .increase("postgres_outbox_failed_rows_total", window: 300).above(0),
+            for: 0,
+            run: "vencejo rooms"
+        ),
     ]
 
     private static let redis: [Condition] = [

@@ -63,6 +63,10 @@ extension ClusterConfiguration {
             return settings.map { $0.line(app.id, app) } + [app.secret.text, app.previousSecret.text]
         }.joined(separator: "\n")
         values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")
+        // Each node may reach the database in its own way.
+        let shared = PostgresOutboxSection.settings.filter { !$0.isSecret }
+        values["postgres_outbox"] = postgresOutboxes.flatMap { outbox in shared.map { $0.line(outbox.name, outbox) } }
+            .joined(separator: "\n")
         return values
     }
 }

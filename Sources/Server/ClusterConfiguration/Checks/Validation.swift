@@ -20,6 +20,7 @@ extension ClusterConfiguration {
         validateAPIKeys(&problems)
         validateQuotas(&problems)
         validateEvents(&problems)
+        validatePostgresOutboxes(for: reader, &problems)
         validatePusherApps(&problems)
         validateLimits(&problems)
         validateTimers(&problems)

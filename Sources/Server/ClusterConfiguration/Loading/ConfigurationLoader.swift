@@ -111,6 +111,9 @@ extension ClusterConfiguration {
         roles = arrays.read("role", Role(), Role.settings, &variables, &problems)
         webhooks = arrays.read("webhook", Webhook(), Webhook.settings, &variables, &problems)
         mirrors = arrays.read("mirror", Mirror(), Mirror.settings, &variables, &problems)
+        let outbox = PostgresOutboxSection()
+        postgresOutboxes = arrays.read("postgres_outbox", outbox, PostgresOutboxSection.settings, &variables, &problems)
+            .map(\.withDefaults)
         apiKeys = arrays.read("api_key", APIKey(), APIKey.settings, &variables, &problems)
         pusherApps = arrays.read("pusher_app", PusherApp(), PusherApp.settings, &variables, &problems)
         for index in nodes.indices where nodes[index].bind.isEmpty { nodes[index].bind = nodes[index].host }

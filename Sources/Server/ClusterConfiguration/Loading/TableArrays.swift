@@ -6,7 +6,9 @@ import TOML
 struct TableArrays {
     typealias Node = ClusterConfiguration.Node
 
-    static let names = ["node", "namespace", "role", "webhook", "mirror", "key_category", "pusher_app", "api_key"]
+    static let names = [
+        "node", "namespace", "role", "webhook", "mirror", "key_category", "pusher_app", "api_key", "postgres_outbox",
+    ]
     private static let maxTables = 1024
 
     /// The top level of the file.
@@ -25,8 +27,9 @@ struct TableArrays {
     ) -> [Element] {
         let array = file.first { $0.key == name }?.value ?? .array([])
         guard case .array(let written) = array else {
-            // A misplaced `api_key = "..."` is a secret.
-            problems.add(name, value: name == "api_key" ? nil : array, "must be an array of tables, [[\(name)]]")
+            // A misplaced `api_key = "..."` is a secret, and so is a database's address.
+            let isSecret = name == "api_key" || name == "postgres_outbox"
+            problems.add(name, value: isSecret ? nil : array, "must be an array of tables, [[\(name)]]")
             return []
         }
         var tables = prepare(written)

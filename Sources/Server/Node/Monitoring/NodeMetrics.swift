@@ -46,6 +46,7 @@ package enum NodeMetrics {
             ),
             ("Replication", ClusterMetrics.replication.map(\.description)),
             ("Regions", RegionMetrics.all.map(\.description)),
+            ("PostgreSQL outboxes", NodeOutbox.metrics.map(\.description)),
             ("Backups", ClusterMetrics.backups.map(\.description)),
             ("The log", log.map(\.description)),
             ("Keys", keys.map(\.description)),

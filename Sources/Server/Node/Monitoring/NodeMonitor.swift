@@ -49,6 +49,9 @@ struct NodeMonitor: Sendable {
             metrics.add(NodeMetrics.rooms, of: await backplane.sessions.largestRooms(limit))
         }
         if let region = await backplane.region?.inspect() { metrics.add(RegionMetrics.all, of: region) }
+        var outboxes: [NodeOutbox.Sample] = []
+        for outbox in backplane.outboxes { if let sample = await outbox.sample() { outboxes.append(sample) } }
+        if !outboxes.isEmpty { metrics.add(NodeOutbox.metrics, of: outboxes) }
         if let gossip = await backplane.gossip?.figures() { metrics.add(NodeMetrics.gossip, of: gossip) }
         return metrics
     }

@@ -166,6 +166,7 @@ package struct RoomEntryWriter {
         command.withUnsafeBytes { raw in
             if (try? PlainPublish(raw)) != nil { return true }
             if RoomPart.isEncoded(in: raw) { return (try? RoomPart(decoding: raw, of: command)) != nil }
+            if OutboxStamp.isEncoded(in: raw) { return (try? StampedCommand(decoding: raw, of: command)) != nil }
             if RoomOperation.isEncoded(in: raw) { return (try? RoomOperation(decoding: raw)) != nil }
             return (try? PublishCommand(decoding: raw, of: command)) != nil
         }

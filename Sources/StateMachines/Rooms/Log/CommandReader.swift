@@ -83,6 +83,13 @@ struct CommandReader {
                     }
                     continue
                 }
+                if OutboxStamp.isEncoded(in: bytes) {
+                    let stamped = try StampedCommand(decoding: bytes, of: data[start..<(start + count)])
+                    guard case .publish(let publish) = stamped.content else { continue }
+                    publishes += 1
+                    if let wanted, publish.room != RoomName(wanted) { continue }
+                    return .publish(ordinal: publishes - 1, publish)
+                }
                 if RoomOperation.isStreamCommand(bytes) { batch = try StreamBatchReader(command) }
                 if RoomOperation.isEncoded(in: bytes) { continue }
                 defer { publishes += 1 }

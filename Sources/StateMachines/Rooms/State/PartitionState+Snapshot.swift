@@ -18,6 +18,7 @@ extension PartitionState {
     /// - 7 adds how far the streams of key partitions have got.
     /// - 8 adds the folded messages of editable rooms.
     /// - 9 adds the erasures.
+    /// - 10 adds the claims and receipts of PostgreSQL outboxes.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -113,6 +114,7 @@ extension PartitionState {
         case .deduplication:
             relays.encode(into: &writer)
             if format >= PartitionState.forwardFormat { forwarded.encode(into: &writer) }
+            if format >= PartitionState.outboxFormat { outboxes.encode(into: &writer) }
             writer.writeVarint(UInt64(rejected.count))
             for row in rejected {
                 writer.writeVarint(row.index)
@@ -245,6 +247,7 @@ extension PartitionState {
         if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
         relays = try RelayStreams(from: &reader)
         if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
+        if format >= PartitionState.outboxFormat { outboxes = try OutboxLedger(from: &reader) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {
             rejected.append(
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))

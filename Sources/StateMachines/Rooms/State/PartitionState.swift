@@ -35,7 +35,9 @@ package struct PartitionState: Sendable {
     static let editFormat: UInt8 = 8
     /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
     static let erasureFormat: UInt8 = 9
-    package static let newestFormat = erasureFormat
+    /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
+    static let outboxFormat: UInt8 = 10
+    package static let newestFormat = outboxFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -70,6 +72,7 @@ package struct PartitionState: Sendable {
     var eras = RoomEras()
     var relays = RelayStreams<PublishOutcome>()
     var forwarded = ForwardedMessages()
+    var outboxes = OutboxLedger()
     var schedule = Schedule()
     var receipts = ScheduleReceipts()
     var tables = KeyedRoomTables()
@@ -252,6 +255,11 @@ package struct PartitionState: Sendable {
                     if !part.publications.isEmpty { movedRuns += 1 }
                     continue
                 }
+                if OutboxStamp.isEncoded(in: bytes) {
+                    let command = try StampedCommand(decoding: bytes, of: data[start..<(start + count)])
+                    applyStamped(command, from: origin, index: index, ordinal: &ordinal, into: &effects)
+                    continue
+                }
                 if RoomOperation.isEncoded(in: bytes) {
                     let operation = try RoomOperation(decoding: bytes)
                     applyOperation(operation, from: origin, index: index, ordinal: &ordinal, into: &effects)
@@ -370,8 +378,9 @@ package struct PartitionState: Sendable {
         return slot < rooms.count && rooms[slot].epoch != 0 && rooms[slot].name.equals(name) ? slot : nil
     }
 
-    private mutating func applyPublish(
+    mutating func applyPublish(
         _ command: PublishCommand,
+        stamp: OutboxStamp? = nil,
         from origin: Origin,
         index: LogIndex,
         ordinal: UInt32,
@@ -392,7 +401,11 @@ package struct PartitionState: Sendable {
         }
         let outcome: PublishOutcome
         var publication: Publication?
-        if let stamp = command.forward, let verdict = forwarded.admit(stamp) {
+        var known: PublishOutcome?
+        if let stamp { known = outboxes.admit(stamp) }
+        if let known {
+            outcome = known
+        } else if let forward = command.forward, let verdict = forwarded.admit(forward) {
             outcome = verdict
         } else if command.changeTerms != nil, !contains(command.room), let refusal = editRefusal(of: command) {
             outcome = refusal
@@ -420,6 +433,7 @@ package struct PartitionState: Sendable {
         } else {
             outcome = refusalOfRoom(by: command.author) ?? .limitReached
         }
+        if let stamp, known == nil { outboxes.record(outcome, of: stamp) }
         if publication == nil { rejected.append(Rejected(index: index, ordinal: ordinal)) }
         record(outcome, from: origin)
         effects.append(origin.effect(in: command.room, outcome, publication))

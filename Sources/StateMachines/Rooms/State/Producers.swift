@@ -34,6 +34,11 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     case stream(StreamReceipt)
     /// A message was not changed. Since feature level 5.
     case changeRefused(ChangeRefusal, number: UInt64 = 0)
+    /// A command of a PostgreSQL outbox was not looked at. Since feature level 5.
+    case deferred(OutboxDeferral)
+    /// How far the partition has got, and how far its copy in the standby. Replicas decide zeros, and the owner fills
+    /// in its figures. Since feature level 5.
+    case copied(applied: LogIndex, byStandby: LogIndex)
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -72,6 +77,12 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             writer.write(UInt8(14))
             writer.write(reason.rawValue)
             writer.writeVarint(number)
+        case .deferred(let reason):
+            writer.write(UInt8(15))
+            writer.write(reason.rawValue)
+        case .copied(let applied, let byStandby):
+            writer.write(UInt8(16))
+            writer.writeVarints(applied, byStandby)
         }
     }
 
@@ -95,6 +106,10 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case 14:
             guard let reason = ChangeRefusal(rawValue: try reader.readByte()) else { throw .malformed("refusal") }
             self = .changeRefused(reason, number: try reader.readVarint())
+        case 15:
+            guard let reason = OutboxDeferral(rawValue: try reader.readByte()) else { throw .malformed("deferral") }
+            self = .deferred(reason)
+        case 16: self = .copied(applied: try reader.readVarint(), byStandby: try reader.readVarint())
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -1,12 +1,18 @@
 import Hubs
 
+/// Makes calls of the server API through a session at the broker.
+protocol APICaller: AnyObject {
+    var session: SessionID? { get }
+    func take(_ reply: ServerCalls.Answer, to number: UInt64)
+}
+
 /// Maps the broker's session ids to the client sessions and HTTP connections that own them.
 final class SessionRegistry {
     private let context: EdgeContext
     /// Indexed by the slot of the session at the broker.
     private var sessions: ContiguousArray<ClientSession?> = []
-    /// HTTP connections that call the server API, by the slot of their session at the broker.
-    private var apiCallers: [UInt32: HTTPExchange] = [:]
+    /// HTTP connections and outboxes that call the server API, by the slot of their session at the broker.
+    private var apiCallers: [UInt32: any APICaller] = [:]
 
     init(context: EdgeContext) {
         self.context = context
@@ -48,14 +54,14 @@ final class SessionRegistry {
 
     // MARK: Callers of the server API
 
-    func apiCaller(of id: SessionID) -> HTTPExchange? {
-        apiCallers[id.slot].flatMap { $0.session == id ? $0 : nil }
+    func apiCaller(of id: SessionID) -> (any APICaller)? {
+        guard let caller = apiCallers[id.slot], caller.session == id else { return nil }
+        return caller
     }
 
-    /// Opens a session for an HTTP connection that calls the server API.
-    func openAPISession(for exchange: HTTPExchange) -> SessionID? {
+    func openAPISession(for caller: any APICaller) -> SessionID? {
         guard let session = context.broker.openSession() else { return nil }
-        apiCallers[session.slot] = exchange
+        apiCallers[session.slot] = caller
         return session
     }
 

@@ -6,7 +6,7 @@ import Primitives
 
 /// The HTTP side of one connection. It reads one request at a time, passes it to the `HTTPRouter`, and writes the
 /// response. Handlers reach it through their `HTTPRequest`.
-final class HTTPExchange {
+final class HTTPExchange: APICaller {
     private enum Phase {
         /// Waits for the head of a request. `isFirst` means that nothing was received yet, `isResting` that the last
         /// request is finished.

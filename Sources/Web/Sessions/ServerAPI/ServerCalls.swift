@@ -110,6 +110,13 @@ struct ServerCalls {
         return ServerCalls.outcome(of: run.call, from: &outcomes)
     }
 
+    /// Sends one step, for a caller that keeps track of the answers itself.
+    mutating func start(_ step: ServerCall, by identity: Identity, _ token: RequestToken) throws(Failure) {
+        var step = step
+        name(&step)
+        try ask(step, by: identity, token)
+    }
+
     /// Assigns an id to a scheduled message that has none. Using the idempotency key makes a retry identical to the
     /// original request.
     private func name(_ step: inout ServerCall) {

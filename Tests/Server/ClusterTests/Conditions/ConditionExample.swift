@@ -113,6 +113,8 @@ struct ConditionExample {
         webhook_receiver_failures_total,webhook=a +1; webhook_receiver_events_total,webhook=a +5 +0
         webhook_receiver_events_total,webhook=b +5
         """,
+        "PostgresOutboxStalled": "postgres_outbox_lag_seconds,outbox=a 29 31",
+        "PostgresOutboxRowsFailed": "postgres_outbox_failed_rows_total,outbox=a 3 4",
         "RedisUnavailable": "backplane_up 1 0; node_info,mode=redis 1; backplane_breaker,state=open 0 1",
         "KeysEvicted": "keys_evicted_total +240 +260; keys 10000",
         "RedisClientsGrowing": "connected_clients 200 +20",

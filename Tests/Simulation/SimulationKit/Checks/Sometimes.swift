@@ -108,6 +108,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case foldedExact = "a browser's folded messages found exact"
     case mirrorExact = "the mirror found to have the keys"
     case scheduleReleased = "scheduled message published"
+    case outboxExact = "every row of a PostgreSQL outbox found once and in order"
     case keyAnswered = "command on a key answered"
     case lockTaken = "lock taken"
     case webhookDelivered = "webhook delivered"

@@ -57,6 +57,7 @@ enum Workload {
         case .backups: return [BackupOperator(simulation)]
         case .standby, .upgrade, .idle: return []
         case .erasure: return [Eraser(simulation)]
+        case .outbox: return [OutboxWriter(simulation)]
         }
     }
 }

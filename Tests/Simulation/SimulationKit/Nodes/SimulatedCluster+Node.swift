@@ -6,6 +6,7 @@ import Hubs
 import Keys
 import LogStorage
 import PeerProtocol
+import PostgresOutbox
 import Primitives
 import RESPServer
 import Raft
@@ -159,6 +160,7 @@ extension SimulatedCluster {
         for edge in node.edges { edge.redis.start() }
         node.records.serve(node)
         for case let backend as WebhookBackend in simulation.clients { backend.install(on: node) }
+        for case let writer as OutboxWriter in simulation.clients { writer.install(on: node) }
     }
 
     private func noteRecovery(_ node: SimulatedNode, _ report: RecoveryReport) {
@@ -283,6 +285,9 @@ extension SimulatedCluster {
                     sometimes.note(.lightTick)
                 }
                 node.edges[broker.settings.hub.shard].webhook?.tick()
+                if let outbox = node.edges[broker.settings.hub.shard].outbox {
+                    outbox.tick(isOwner: broker.owns(outbox.settings.failedRoom))
+                }
             }
             exchangeWatermarks(node)
             followRoutes(of: node)

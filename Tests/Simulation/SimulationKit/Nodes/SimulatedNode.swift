@@ -6,6 +6,7 @@ import DiskSimulation
 import Hubs
 import LogStorage
 import PeerProtocol
+import PostgresOutbox
 import Primitives
 import RESPServer
 import Raft
@@ -18,6 +19,7 @@ struct ShardEdges {
     var redis: RESPEdge
     var log: SimulatedDirectLog
     var webhook: SimulatedWebhook?
+    var outbox: OutboxReader?
 }
 
 /// One node: a process that comes and goes, and a disk that stays.
@@ -177,6 +179,7 @@ final class SimulatedNode {
 
     /// Discards the process's in-memory state.
     func die() {
+        for edge in edges { edge.outbox?.stop() }
         life += 1
         brokers = []
         duplicates = DuplicateCheck()

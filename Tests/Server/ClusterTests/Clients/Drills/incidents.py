@@ -15,6 +15,8 @@ from lab import BACKEND, Client, Lab, until
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}
 WEBHOOK = f'[[webhook]]\nname = "billing"\nurl = "{BACKEND}"\nroom = "orders"\n'
+DATABASE = "postgresql://postgres@127.0.0.1:5432/postgres"
+OUTBOX = f'[[postgres_outbox]]\nurl = "{DATABASE}"\n'
 
 
 def drill(name, cause, also=(), needs_prometheus=False):
@@ -351,6 +353,25 @@ def break_the_receiver(lab):
     lab.backend(status=503)
     lab.cluster(tables=WEBHOOK)
     lab.publish("orders")
+
+
+@drill("PostgresOutboxStalled", "vencejo_outbox is delayed: .*refused")
+def omit_the_database(lab: Lab) -> None:
+    lab.cluster(tables=OUTBOX)
+
+
+@drill("PostgresOutboxRowsFailed", "outbox-failed:vencejo_outbox")
+def insert_bad_rows(lab: Lab) -> None:
+    tools = max(Path("/usr/lib/postgresql").glob("*/bin/postgres")).parent
+    as_user = f"unshare --map-user=1 --map-group=1 {tools}"  # PostgreSQL refuses to run as root.
+    lab.run(f"{as_user}/initdb --no-sync --no-locale --auth=trust --username=postgres database")
+    lab.spawn("postgres", f"{as_user}/postgres -D database -h 127.0.0.1 --unix_socket_directories=".split())
+    psql = f"{tools}/psql -X {DATABASE}"
+    until(lambda: "(1 row)" in lab.run(f"{psql} -c 'SELECT 1'", check=False), "PostgreSQL")
+    Path("schema.sql").write_text(lab.run("vencejo postgres schema"))
+    lab.run(f"{psql} -f schema.sql")
+    lab.cluster(tables=OUTBOX)
+    lab.every(5, lambda: lab.run(f"{psql} -c \"INSERT INTO vencejo_outbox (method, payload) VALUES ('no', '1')\""))
 
 
 @drill("RedisUnavailable", "refused|closed|reset")

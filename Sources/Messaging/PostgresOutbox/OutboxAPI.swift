@@ -1,0 +1,49 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Why a row, or one of its steps, was not carried out.
+package struct OutboxRefusal: Error, Sendable {
+    package let reason: String
+    /// A later attempt may succeed.
+    package let isTemporary: Bool
+    let isFenced: Bool
+
+    package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
+        self.reason = reason
+        self.isTemporary = isTemporary
+        isFenced = cause == .refused(.deferred(.fenced))
+    }
+}
+
+/// The answer to a request. Only writes to rooms have an outcome.
+package typealias OutboxAnswer = Result<PublishOutcome?, OutboxRefusal>
+
+/// One request of a row, such as one room of a broadcast.
+package struct OutboxStep {
+    /// The room that it writes to, or nil if it does something else.
+    let room: RoomName?
+    let start: (RequestToken) -> OutboxRefusal?
+
+    /// - Parameter start: sends the request, or returns why not. If it is sent, it is answered once.
+    package init(room: RoomName?, start: @escaping (RequestToken) -> OutboxRefusal?) {
+        self.room = room
+        self.start = start
+    }
+}
+
+/// The server API of the reader's shard.
+package protocol OutboxAPI: AnyObject {
+    var now: Instant { get }
+    /// Opens a session at the hub, or returns nil at the limit. `receive` gets the answers to all of its requests.
+    func open(_ receive: @escaping (_ command: UInt64, OutboxAnswer) -> Void) -> SessionID?
+    func close()
+    func steps(of row: OutboxRow) -> Result<[OutboxStep], OutboxRefusal>
+}
+
+/// A connection to the table.
+package protocol OutboxSource: AnyObject {
+    /// One at a time. `done` is called once, later, on the reader's thread. After `close`, it need not be.
+    func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void)
+    func close()
+}

@@ -1,0 +1,177 @@
+import DequeModule
+import Hubs
+import JSON
+import Primitives
+import Rooms
+
+/// Carries out the rows of one read, in order and many at a time. A step that cannot be decided now holds back the
+/// later ones for its room, and a later batch tries them again.
+final class OutboxBatch {
+    /// What has been decided about a row. It outlives the batch, so that no step is repeated for the sake of another.
+    final class Progress {
+        /// By step. Empty until the row is decoded.
+        fileprivate var isDecided: [Bool] = []
+        fileprivate var undecided = 0
+        /// The first reason why a step can never be carried out.
+        fileprivate(set) var failure: String?
+        /// The row may be deleted.
+        fileprivate(set) var isDone = false
+    }
+
+    typealias Row = (row: OutboxRow, progress: Progress)
+
+    private static let window = Backlog.Amount(commands: 1024, bytes: 1 << 20)
+    /// How much of a failed row's payload is published.
+    private static let excerptBytes = 16 << 10
+
+    let rows: [Row]
+    /// Nil unless a step was held back. Empty if it only waits for a claim.
+    private(set) var problem: String?
+
+    private let partitions: OutboxPartitions
+    private let api: any OutboxAPI
+    private let failedRoom: RoomName
+    private var onEnd: ((OutboxBatch) -> Void)?
+    /// The number of rows that have been decoded.
+    private var decoded = 0
+    /// The steps of the last of them that have not started. Their indices are those of `Progress.isDecided`.
+    private var steps: ArraySlice<OutboxStep> = []
+    /// Failed rows that have yet to be reported.
+    private var failed: Deque<Row> = []
+    private var heldRooms: Set<RoomName> = []
+    private var inFlight = Backlog.Amount()
+    /// The step in flight is for no room, so it runs alone.
+    private var isExclusive = false
+    private var isAdvancing = false
+
+    /// - Parameter onEnd: called once, when nothing more can be done.
+    init(
+        _ rows: [Row],
+        _ partitions: OutboxPartitions,
+        _ api: any OutboxAPI,
+        failedRoom: RoomName,
+        onEnd: @escaping (OutboxBatch) -> Void
+    ) {
+        self.rows = rows
+        self.partitions = partitions
+        self.api = api
+        self.failedRoom = failedRoom
+        self.onEnd = onEnd
+    }
+
+    func advance() {
+        guard !isAdvancing else { return }
+        isAdvancing = true
+        while inFlight.commands == 0 || hasSpace {
+            guard startNext() else { break }
+        }
+        isAdvancing = false
+        if inFlight.commands == 0 { onEnd.take()?(self) }
+    }
+
+    private var hasSpace: Bool {
+        !isExclusive && inFlight.commands < OutboxBatch.window.commands && inFlight.bytes < OutboxBatch.window.bytes
+            && !partitions.hub.isBackedUp
+    }
+
+    /// Returns false if nothing can start now.
+    private func startNext() -> Bool {
+        if let row = failed.popFirst() {
+            report(row)
+            return true
+        }
+        guard let step = steps.first else { return decodeNext() }
+        let (row, index) = (rows[decoded - 1], steps.startIndex)
+        if !row.progress.isDecided[index] {
+            // It may depend on any earlier row, as when a client is disconnected after a last message.
+            if step.room == nil, inFlight.commands > 0 || problem != nil { return false }
+            steps.removeFirst()
+            perform(step, number: index + 1, of: row.row) { [self] refusal in
+                if let refusal, row.progress.failure == nil {
+                    row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
+                }
+                row.progress.isDecided[index] = true
+                row.progress.undecided -= 1
+                conclude(row)
+            }
+        } else {
+            steps.removeFirst()
+        }
+        return true
+    }
+
+    private func decodeNext() -> Bool {
+        guard decoded < rows.count else { return false }
+        let row = rows[decoded]
+        decoded += 1
+        steps = []
+        switch api.steps(of: row.row) {
+        case .failure(let refusal): row.progress.failure = refusal.reason
+        case .success(let all):
+            steps = all[...]
+            if row.progress.isDecided.isEmpty {
+                row.progress.isDecided = Array(repeating: false, count: all.count)
+                row.progress.undecided = all.count
+            }
+        }
+        conclude(row)
+        return true
+    }
+
+    private func conclude(_ row: Row) {
+        guard row.progress.undecided == 0 else { return }
+        if row.progress.failure == nil { row.progress.isDone = true } else { failed.append(row) }
+    }
+
+    /// Calls `decided` with nil or with a lasting refusal, unless the step has to be tried again.
+    private func perform(
+        _ step: OutboxStep,
+        number: Int,
+        of row: OutboxRow,
+        decided: @escaping (OutboxRefusal?) -> Void
+    ) {
+        let (room, bytes) = (step.room, row.payload.count)
+        if let room, heldRooms.contains(room) { return }
+        inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
+        isExclusive = room == nil
+        let receipt = OutboxReceipt(id: row.key.id, digest: row.key.digest, step: number)
+        partitions.perform(step, as: receipt) { [self] refusal in
+            inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
+            isExclusive = false
+            if let refusal, refusal.isTemporary { hold(room, because: refusal.reason) } else { decided(refusal) }
+            advance()
+        }
+    }
+
+    private func hold(_ room: RoomName?, because reason: String) {
+        if problem?.isEmpty != false { problem = reason }
+        if let room {
+            heldRooms.insert(room)
+        } else {
+            decoded = rows.count
+            steps = []
+        }
+    }
+
+    /// Publishes the row and its reason to the room of failed rows, as the row's step 0.
+    private func report(_ row: Row) {
+        let excerpt = row.row.payload.prefix(OutboxBatch.excerptBytes)
+        var json = Array(#"{"id":\#(row.row.key.id),"method":"#.utf8)
+        JSONWriter.append(text: String(decoding: row.row.method.utf8.prefix(255), as: UTF8.self), to: &json)
+        json += #","reason":"#.utf8
+        JSONWriter.append(text: row.progress.failure ?? "", to: &json)
+        json += #","payload":"#.utf8
+        JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
+        let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
+        json += #","truncated":\#(isTruncated)}"#.utf8
+        let (hub, room, body) = (partitions.hub, failedRoom, MessageBody(payload: json[...]).encoded())
+        let step = OutboxStep(room: room) { token in
+            hub.publish(token, room: room, body: body[...])
+            return nil
+        }
+        perform(step, number: 0, of: row.row) { refusal in
+            if let refusal { row.progress.failure?.append("; \(room) has refused it too: \(refusal.reason)") }
+            row.progress.isDone = true
+        }
+    }
+}

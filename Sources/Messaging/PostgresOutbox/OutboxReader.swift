@@ -1,0 +1,246 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Reads the table of a PostgreSQL outbox, has its rows carried out, and deletes them.
+///
+/// Every node has a reader, but only the one on the owner of `failedRoom` is active. That merely avoids needless work:
+/// the partitions fence all readers but one, and recognize the rows that they have seen (`OutboxStamp`).
+///
+/// Confined to its hub's thread.
+package final class OutboxReader {
+    package struct Settings: Sendable {
+        package let name: String
+        package let failedRoom: RoomName
+        package var pollInterval = Interval.milliseconds(300)
+        package var batchSize = 1000
+        package var payloadLimit = 1 << 20
+        package var waitsForStandby = false
+
+        package init(name: String, failedRoom: RoomName) {
+            self.name = name
+            self.failedRoom = failedRoom
+        }
+    }
+
+    package enum Event: Equatable, Sendable {
+        case started
+        case stopped
+        /// Rows have to wait for this reason.
+        case delayed(String)
+        case rowFailed(id: Int64, reason: String)
+    }
+
+    package struct Figures: Sendable {
+        package var isReading = false
+        package var rows: UInt64 = 0
+        package var failedRows: UInt64 = 0
+        package var errors: UInt64 = 0
+        /// The age of the oldest waiting row. While the table cannot be read, any row since the last read may wait.
+        package var lag = Interval.zero
+    }
+
+    /// The state of one period of activity.
+    private final class Tenure {
+        let source: any OutboxSource
+        let partitions: OutboxPartitions
+        /// An exchange or a batch is under way.
+        var isBusy = false
+        var isNotified = false
+        var nextRead = Instant.zero
+        /// The earliest time at which a notification leads to a read.
+        var earliestRead = Instant.zero
+        var setbacks = 0
+        /// The rows of the last batch that are not done.
+        var unfinished: [OutboxRowKey: OutboxBatch.Progress] = [:]
+        /// Done, but the standby may lack them. It is being asked about the first `awaited`.
+        var kept: [OutboxRowKey] = []
+        var awaited = 0
+        var deleting: [OutboxRowKey] = []
+        var lastRead: Instant
+        /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
+        var age: Interval?
+
+        init(_ source: any OutboxSource, _ partitions: OutboxPartitions, at now: Instant) {
+            self.source = source
+            self.partitions = partitions
+            lastRead = now
+        }
+    }
+
+    private static let pageBytes = 4 << 20
+    /// Each read names the rows that are kept for the standby.
+    private static let keptLimit = 50_000
+    private static let pauses = Backoff(first: .milliseconds(10), longest: .seconds(1))
+    /// A row that is held back must not delay new ones for other rooms by the full pause.
+    private static let notifiedPause = Interval.milliseconds(50)
+
+    package let settings: Settings
+    private let hub: Hub
+    private let api: any OutboxAPI
+    private let connect: () -> any OutboxSource
+    private let report: (Event) -> Void
+    private var random: Xoshiro256
+    private var counts = Figures()
+    private var tenure: Tenure?
+
+    /// The caller settles the hub's broker after each call to the reader, and after each answer of the source.
+    ///
+    /// - Parameter seed: must differ between all readers that ever run.
+    package init(
+        _ settings: Settings,
+        hub: Hub,
+        api: any OutboxAPI,
+        seed: UInt64,
+        connect: @escaping () -> any OutboxSource,
+        report: @escaping (Event) -> Void
+    ) {
+        self.settings = settings
+        self.hub = hub
+        self.api = api
+        self.connect = connect
+        self.report = report
+        random = Xoshiro256(seed: seed)
+    }
+
+    package var figures: Figures {
+        var figures = counts
+        figures.isReading = tenure != nil
+        if let tenure, let age = tenure.age { figures.lag = age + (api.now - tenure.lastRead) }
+        return figures
+    }
+
+    // MARK: Inputs
+
+    /// Call it at every tick of the shard. An active reader has a session, which keeps the shard from sleeping.
+    ///
+    /// - Parameter isOwner: this shard owns `failedRoom`, and may write to it.
+    package func tick(isOwner: Bool) {
+        guard isOwner, hub.acceptsOutboxes else { return stop() }
+        guard let tenure = self.tenure ?? start() else { return }
+        tenure.partitions.claim(at: api.now)
+        if !tenure.kept.isEmpty { followStandby(tenure) }
+        readIfDue(tenure)
+    }
+
+    /// The table may have new rows.
+    package func notify() {
+        guard let tenure else { return }
+        tenure.isNotified = true
+        readIfDue(tenure)
+    }
+
+    /// The next reader finds the rows that are not deleted yet.
+    package func stop() {
+        guard let ended = tenure.take() else { return }
+        ended.partitions.abandon()
+        ended.source.close()
+        api.close()
+        report(.stopped)
+    }
+
+    private func start() -> Tenure? {
+        let opened = api.open { [weak self] command, answer in self?.tenure?.partitions.receive(answer, to: command) }
+        guard let session = opened else { return nil }
+        let partitions = OutboxPartitions(name: settings.name, hub: hub, session: session, seed: random.next())
+        partitions.onClaim = { [weak self] in self?.tenure?.isNotified = true }
+        tenure = Tenure(connect(), partitions, at: api.now)
+        report(.started)
+        return tenure
+    }
+
+    // MARK: Reading
+
+    private func readIfDue(_ tenure: Tenure) {
+        guard !tenure.isBusy, api.now >= (tenure.isNotified ? tenure.earliestRead : tenure.nextRead) else { return }
+        tenure.isNotified = false
+        guard tenure.kept.count < OutboxReader.keptLimit else {
+            return pause(tenure, because: "\(tenure.kept.count) rows wait for the standby (wait_for_standby)")
+        }
+        tenure.isBusy = true
+        tenure.partitions.beginBatch()
+        let request = OutboxRequest(
+            deleting: tenure.deleting,
+            skipping: tenure.kept.map(\.id),
+            limit: settings.batchSize,
+            bytes: OutboxReader.pageBytes,
+            payloadLimit: settings.payloadLimit
+        )
+        tenure.source.exchange(request) { [weak self, weak tenure] result in
+            guard let self, let tenure, tenure === self.tenure else { return }
+            switch result {
+            case .success(let page): take(page, after: request, tenure)
+            case .failure(let failure): pause(tenure, because: failure.reason)
+            }
+        }
+    }
+
+    private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {
+        if let first = page.rows.first, request.deleting.contains(first.key) {
+            return pause(
+                tenure,
+                because: "DELETE has left row \(first.key.id): check the table's policies and triggers"
+            )
+        }
+        let now = api.now
+        tenure.deleting.removeFirst(request.deleting.count)
+        tenure.lastRead = now
+        // The limit keeps an absurd `created_at` from overflowing.
+        tenure.age = page.rows.map(\.ageMilliseconds).max().map { Interval.milliseconds(min($0, 1 << 40)) }
+        tenure.partitions.noteFloor(page.lowestID, at: now)
+        let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.unfinished[$0.key] ?? OutboxBatch.Progress()) }
+        let batch = OutboxBatch(rows, tenure.partitions, api, failedRoom: settings.failedRoom) { [weak self] batch in
+            self?.finish(batch)
+        }
+        batch.advance()
+    }
+
+    private func finish(_ batch: OutboxBatch) {
+        guard let tenure else { return }
+        tenure.unfinished = [:]
+        for (row, progress) in batch.rows {
+            guard progress.isDone else {
+                tenure.unfinished[row.key] = progress
+                continue
+            }
+            tenure.setbacks = 0
+            if settings.waitsForStandby { tenure.kept.append(row.key) } else { tenure.deleting.append(row.key) }
+            if let reason = progress.failure {
+                counts.failedRows += 1
+                report(.rowFailed(id: row.key.id, reason: reason))
+            } else {
+                counts.rows += 1
+            }
+        }
+        if let problem = batch.problem { return pause(tenure, because: problem) }
+        tenure.isBusy = false
+        tenure.setbacks = 0
+        tenure.earliestRead = .zero
+        tenure.nextRead = batch.rows.isEmpty ? api.now + settings.pollInterval : .zero
+        readIfDue(tenure)
+    }
+
+    private func pause(_ tenure: Tenure, because reason: String) {
+        let (now, delay) = (api.now, OutboxReader.pauses.pause(doubled: tenure.setbacks))
+        tenure.isBusy = false
+        tenure.setbacks = min(tenure.setbacks + 1, 16)
+        tenure.nextRead = now + delay
+        tenure.earliestRead = now + min(delay, OutboxReader.notifiedPause)
+        if tenure.age == nil { tenure.age = Interval.zero }
+        guard !reason.isEmpty else { return }
+        counts.errors += 1
+        report(.delayed(reason))
+    }
+
+    private func followStandby(_ tenure: Tenure) {
+        if tenure.partitions.isCopied {
+            if tenure.awaited > 0 { tenure.isNotified = true }
+            tenure.deleting += tenure.kept.prefix(tenure.awaited)
+            tenure.kept.removeFirst(tenure.awaited)
+            tenure.awaited = tenure.kept.count
+            guard tenure.awaited > 0 else { return }
+            tenure.partitions.awaitStandby()
+        }
+        tenure.partitions.probe(at: api.now)
+    }
+}

@@ -1,0 +1,70 @@
+/// Identifies a row of a PostgreSQL outbox. The ID alone does not, since a restored database uses IDs again.
+package struct OutboxRowKey: Hashable, Sendable {
+    package var id: Int64
+    /// 16 bytes, which PostgreSQL computes from the ID, the time of creation, the method and the payload.
+    package var digest: [UInt8]
+
+    package init(id: Int64, digest: [UInt8]) {
+        self.id = id
+        self.digest = digest
+    }
+}
+
+package struct OutboxRow: Sendable {
+    package var key: OutboxRowKey
+    package var method: String
+    /// Cut at ``OutboxRequest/payloadLimit``.
+    package var payload: [UInt8]
+    package var isTruncated: Bool
+    /// By the database's clock.
+    package var ageMilliseconds: UInt64
+
+    package init(key: OutboxRowKey, method: String, payload: [UInt8], isTruncated: Bool, ageMilliseconds: UInt64) {
+        self.key = key
+        self.method = method
+        self.payload = payload
+        self.isTruncated = isTruncated
+        self.ageMilliseconds = ageMilliseconds
+    }
+}
+
+/// One exchange with the table: delete some rows durably, and then read the first ones by ID.
+package struct OutboxRequest: Sendable {
+    package var deleting: [OutboxRowKey]
+    /// The IDs of rows that are published, and kept until the standby has them.
+    package var skipping: [Int64]
+    /// The most rows to read.
+    package var limit: Int
+    /// The most bytes of payload to read, which does not apply to the first row.
+    package var bytes: Int
+    package var payloadLimit: Int
+
+    package init(deleting: [OutboxRowKey], skipping: [Int64], limit: Int, bytes: Int, payloadLimit: Int) {
+        self.deleting = deleting
+        self.skipping = skipping
+        self.limit = limit
+        self.bytes = bytes
+        self.payloadLimit = payloadLimit
+    }
+}
+
+package struct OutboxPage: Sendable {
+    /// In the order of their IDs.
+    package var rows: [OutboxRow]
+    /// Of the whole table in the snapshot of `rows`, skipped rows included. The deletions were durable before it.
+    package var lowestID: Int64?
+
+    package init(rows: [OutboxRow], lowestID: Int64?) {
+        self.rows = rows
+        self.lowestID = lowestID
+    }
+}
+
+package struct OutboxFailure: Error, Sendable {
+    /// Holds no secrets.
+    package var reason: String
+
+    package init(reason: String) {
+        self.reason = reason
+    }
+}

@@ -1,0 +1,168 @@
+import Admin
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Hubs
+import Logging
+import NIOCore
+import Postgres
+import PostgresOutbox
+import Primitives
+import Rooms
+import Sessions
+
+/// Runs the reader of one `[[postgres_outbox]]` on the shard of its room for failed rows. Confined to that shard's
+/// loop, except for its asynchronous methods.
+final class NodeOutbox: @unchecked Sendable {
+    typealias Sample = (name: String, figures: OutboxReader.Figures)
+
+    /// A starting node does not know the cluster's feature level yet.
+    private static let patience = Interval.seconds(5)
+
+    private let section: PostgresOutboxSection
+    private let runtime: ShardRuntime
+    private let events: EventLog
+    private let logger: Logger
+    /// Nil before the start and after the stop.
+    private var reader: OutboxReader?
+    /// When this node was last seen reading, or without the duty to.
+    private var lastInOrder = MonotonicClock.now()
+    private var delayLine = LogThrottle()
+    private var rowLine = LogThrottle()
+
+    private init(_ section: PostgresOutboxSection, _ runtime: ShardRuntime, _ node: NodeRuntime) {
+        self.section = section
+        self.runtime = runtime
+        events = node.events
+        logger = node.logger
+    }
+
+    /// Call it when the shards can serve every method of the server API.
+    static func start(_ node: NodeRuntime, _ shards: BrokerShards) async throws -> [NodeOutbox] {
+        guard !node.setup.showsBackup else { return [] }
+        let map = shards.runtimes[0].broker.settings.hub.map
+        var outboxes: [NodeOutbox] = []
+        for section in node.configuration.postgresOutboxes {
+            let runtime = shards.runtimes[map.shard(of: map.partition(of: RoomName(section.failedRoom)))]
+            let outbox = NodeOutbox(section, runtime, node)
+            try await runtime.shard.loop.submit { outbox.begin() }.get()
+            outboxes.append(outbox)
+        }
+        return outboxes
+    }
+
+    func stop() async {
+        _ = try? await runtime.shard.loop.submit { self.reader.take()?.stop() }.get()
+    }
+
+    func sample() async -> Sample? {
+        guard let figures = try? await runtime.shard.loop.submit({ self.reader?.figures }).get() else { return nil }
+        return (section.name, figures)
+    }
+
+    private func begin() {
+        let (edge, shard) = (runtime.gateway.edge, runtime.shard)
+        var settings = OutboxReader.Settings(name: section.name, failedRoom: RoomName(section.failedRoom))
+        settings.pollInterval = section.pollInterval
+        settings.batchSize = section.batchSize
+        settings.payloadLimit = edge.configuration.httpBody
+        settings.waitsForStandby = section.waitsForStandby
+        reader = OutboxReader(
+            settings,
+            hub: runtime.broker.hub,
+            api: OutboxCalls(edge, name: section.name),
+            seed: UInt64.random(in: .min ... .max),
+            connect: { [self] in PostgresSource(section, on: shard) { self.reader?.notify() } },
+            report: { [self] event in log(event) }
+        )
+        shard.atEveryTick { [weak self] now, _ in self?.tick(now) }
+    }
+
+    private func tick(_ now: Instant) {
+        guard let reader else { return }
+        let isOwner = runtime.broker.owns(reader.settings.failedRoom)
+        reader.tick(isOwner: isOwner)
+        if !isOwner || reader.figures.isReading {
+            lastInOrder = now
+        } else if now - lastInOrder > NodeOutbox.patience {
+            log(.delayed("it needs feature level 5, rooms that are not in Redis, and a free session"))
+        }
+    }
+
+    private func log(_ event: OutboxReader.Event) {
+        let (subject, now) = ("PostgreSQL outbox \(section.name)", MonotonicClock.now())
+        switch event {
+        case .started: logger.notice("\(subject) is read by this node")
+        case .stopped: logger.notice("\(subject) is no longer read by this node")
+        case .delayed(let reason):
+            guard let unwritten = delayLine.take(at: now) else { return }
+            events.append(kind: "outbox", "\(subject) is delayed: \(reason)")
+            logger.warning("\(subject) is delayed", metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"])
+        case .rowFailed(let id, let reason):
+            guard let unwritten = rowLine.take(at: now) else { return }
+            logger.warning(
+                "\(subject) cannot publish a row",
+                metadata: [
+                    "id": "\(id)", "reason": "\(reason)", "room": "\(section.failedRoom)",
+                    "since_last": "\(unwritten)",
+                ]
+            )
+        }
+    }
+
+    static var metrics: [Metric<[Sample]>] {
+        func metric<Number: MetricNumber>(
+            _ name: String,
+            _ kind: PrometheusText.Kind,
+            _ help: String,
+            _ value: @escaping (OutboxReader.Figures) -> Number
+        ) -> Metric<[Sample]> {
+            Metric("postgres_outbox_" + name, kind, help, by: "outbox") { (all: [Sample]) -> [(String, Number)] in
+                all.map { ($0.name, value($0.figures)) }
+            }
+        }
+        return [
+            metric("reading", .gauge, "1 on the node that reads the table.") { figures -> Int in
+                figures.isReading ? 1 : 0
+            },
+            metric("rows_total", .counter, "Rows that this node has published.") { $0.rows },
+            metric("failed_rows_total", .counter, "Rows that can never be published.") { $0.failedRows },
+            metric("errors_total", .counter, "Attempts to read or publish that must be repeated.") { $0.errors },
+            metric("lag_seconds", .gauge, "Age of the oldest waiting row. Grows while the table cannot be read.") {
+                $0.lag.seconds
+            },
+        ]
+    }
+}
+
+/// Brings the callbacks of a `PostgresTable` to a shard's loop, to which it is otherwise confined.
+private final class PostgresSource: OutboxSource, @unchecked Sendable {
+    private let shard: Shard
+    private let onNotify: () -> Void
+    private var table: PostgresTable?
+    private var done: ((Result<OutboxPage, OutboxFailure>) -> Void)?
+
+    init(_ section: PostgresOutboxSection, on shard: Shard, onNotify: @escaping () -> Void) {
+        self.shard = shard
+        self.onNotify = onNotify
+        table = PostgresTable(url: section.url.text, table: section.table, channel: section.channel) { [self] in
+            onLoop { self.onNotify() }
+        }
+    }
+
+    func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
+        self.done = done
+        table?.exchange(request) { [self] result in onLoop { self.done.take()?(result) } }
+    }
+
+    func close() { table.take()?.close() }
+
+    private func onLoop(_ body: @escaping @Sendable () -> Void) {
+        shard.loop.execute { [self] in
+            guard table != nil else { return }
+            body()
+            shard.setNeeds(.step)
+        }
+    }
+}

@@ -1,0 +1,138 @@
+import Primitives
+
+/// What a partition knows about the PostgreSQL outboxes: who reads each, and the outcomes of the steps whose rows may
+/// still be in its table. Nothing expires with time.
+struct OutboxLedger: Sendable {
+    private struct Outbox: Sendable {
+        let name: UInt64
+        var claim: UInt64 = 0
+        var batch: UInt64 = 0
+        /// The number of the batch's last step that was admitted.
+        var steps: UInt64 = 0
+        var receipts: [OutboxReceipt: PublishOutcome] = [:]
+        /// Derived: the lowest ID among the receipts.
+        var lowest = Int64.max
+
+        /// Every receipt is from a read before the batch's, so its row was committed by then. If the row is below the
+        /// floor, it has been deleted, and the fence keeps older reads from presenting it again.
+        mutating func begin(_ stamp: OutboxStamp) {
+            (batch, steps) = (stamp.batch, 0)
+            guard lowest < stamp.floor else { return }
+            receipts = receipts.filter { $0.key.id >= stamp.floor }
+            lowest = receipts.keys.reduce(Int64.max) { min($0, $1.id) }
+        }
+
+        mutating func add(_ receipt: OutboxReceipt, _ outcome: PublishOutcome) {
+            receipts[receipt] = outcome
+            lowest = min(lowest, receipt.id)
+        }
+    }
+
+    private static let outboxLimit = 256
+    /// For each outbox. Receipts pile up while one row stays in the table and later ones pass it.
+    private static let receiptLimit = 100_000
+
+    /// In the order of their first claims.
+    private var outboxes: [Outbox] = []
+
+    init() {}
+
+    var receiptCount: Int { outboxes.reduce(0) { $0 + $1.receipts.count } }
+
+    /// Returns the command's outcome, or nil if it is a new step, which the caller must decide and `record`.
+    mutating func admit(_ stamp: OutboxStamp) -> PublishOutcome? {
+        if stamp.action == .probe { return .copied(applied: 0, byStandby: 0) }
+        if stamp.action == .claim { return claim(stamp) }
+        guard let row = outboxes.firstIndex(where: { $0.name == stamp.outbox }), outboxes[row].claim == stamp.claim
+        else { return .deferred(.fenced) }
+        guard stamp.batch >= outboxes[row].batch else { return .deferred(.outOfOrder) }
+        if stamp.batch > outboxes[row].batch { outboxes[row].begin(stamp) }
+        guard case .step(let number, let receipt) = stamp.action else { return .removed(0) }
+        guard number == outboxes[row].steps + 1 else { return .deferred(.outOfOrder) }
+        let first = outboxes[row].receipts[receipt]
+        // Only the table's first row can raise the floor, so it is always admitted.
+        guard first != nil || outboxes[row].receipts.count < OutboxLedger.receiptLimit || receipt.id == stamp.floor
+        else { return .deferred(.full) }
+        outboxes[row].steps = number
+        if case .appended(let position)? = first { return .duplicate(position) }
+        return first
+    }
+
+    private mutating func claim(_ stamp: OutboxStamp) -> PublishOutcome {
+        if let row = outboxes.firstIndex(where: { $0.name == stamp.outbox }) {
+            outboxes[row].claim = stamp.claim
+            outboxes[row].batch = 0
+            return .removed(0)
+        }
+        if outboxes.count == OutboxLedger.outboxLimit {
+            guard let unused = outboxes.firstIndex(where: { $0.receipts.isEmpty }) else { return .deferred(.full) }
+            outboxes.remove(at: unused)
+        }
+        outboxes.append(Outbox(name: stamp.outbox, claim: stamp.claim))
+        return .removed(0)
+    }
+
+    /// Refusals are kept too. Otherwise a row that was reported as failed could still take effect.
+    mutating func record(_ outcome: PublishOutcome, of stamp: OutboxStamp) {
+        guard case .step(_, let receipt) = stamp.action,
+            let row = outboxes.firstIndex(where: { $0.name == stamp.outbox })
+        else { return }
+        outboxes[row].add(receipt, outcome)
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(outboxes.count))
+        for outbox in outboxes {
+            writer.writeVarints(outbox.name, outbox.claim, outbox.batch, outbox.steps, UInt64(outbox.receipts.count))
+            for (receipt, outcome) in outbox.receipts.sorted(by: { $0.key < $1.key }) {
+                receipt.encode(into: &writer)
+                outcome.encode(into: &writer)
+            }
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        for _ in 0..<(try reader.readCount(limit: OutboxLedger.outboxLimit, "outboxes")) {
+            var outbox = Outbox(name: try reader.readVarint())
+            outbox.claim = try reader.readVarint()
+            outbox.batch = try reader.readVarint()
+            outbox.steps = UInt64(try reader.readCount(limit: Int(Int32.max), "steps"))
+            for _ in 0..<(try reader.readCount(limit: reader.remaining, "receipts")) {
+                let receipt = try OutboxReceipt(from: &reader)
+                outbox.add(receipt, try PublishOutcome(from: &reader))
+            }
+            outboxes.append(outbox)
+        }
+    }
+}
+
+extension PartitionState {
+    /// The number of steps of PostgreSQL outboxes that the partition would recognize.
+    package var outboxReceiptCount: Int { outboxes.receiptCount }
+
+    /// - Parameter ordinal: the number of the entry's publishes so far.
+    mutating func applyStamped(
+        _ command: StampedCommand,
+        from origin: Origin,
+        index: LogIndex,
+        ordinal: inout UInt32,
+        into effects: inout [Effect]
+    ) {
+        adopt(PartitionState.outboxFormat)
+        let stamp = command.stamp
+        switch command.content {
+        case .nothing:
+            applyOnce(in: RoomName(""), from: origin, into: &effects) { $0.outboxes.admit(stamp) ?? .removed(0) }
+        case .publish(let publish):
+            applyPublish(publish, stamp: stamp, from: origin, index: index, ordinal: ordinal, into: &effects)
+            ordinal += 1
+        case .operation(let operation):
+            applyOnce(in: operation.room, from: origin, into: &effects) { state in
+                if let known = state.outboxes.admit(stamp) { return known }
+                let outcome = state.decide(operation)
+                state.outboxes.record(outcome, of: stamp)
+                return outcome
+            }
+        }
+    }
+}

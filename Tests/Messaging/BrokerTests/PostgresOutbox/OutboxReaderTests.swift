@@ -1,0 +1,118 @@
+import Broker
+import Hubs
+import PostgresOutbox
+import Primitives
+import Rooms
+import TestKit
+import Testing
+
+/// A table and a server API around the reader of a single node. A row's method is the room to which it publishes.
+private final class OutboxScene: OutboxAPI, OutboxSource {
+    let cluster: MiniCluster
+    var table: [OutboxRow] = []
+    var isDown = false
+    var busyRoom = ""
+    private(set) var reads = 0
+    private(set) var now = Instant.zero
+    private var receive: ((UInt64, OutboxAnswer) -> Void)?
+    private var exchanges: [() -> Void] = []
+
+    init(_ methods: [String]) throws {
+        cluster = try MiniCluster(nodes: 1)
+        for (index, method) in methods.enumerated() {
+            let key = OutboxRowKey(id: Int64(index + 1), digest: [UInt8](repeating: 0, count: 16))
+            let payload = Array("\(key.id)".utf8)
+            table.append(OutboxRow(key: key, method: method, payload: payload, isTruncated: false, ageMilliseconds: 0))
+        }
+        cluster.announceLevels([1: 5])
+        cluster.run(milliseconds: 2000)
+    }
+
+    private var hub: Hub { cluster.broker(1).hub }
+
+    func makeReader(seed: UInt64) -> OutboxReader {
+        let settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
+        return OutboxReader(settings, hub: hub, api: self, seed: seed, connect: { self }, report: { _ in })
+    }
+
+    func run(_ reader: OutboxReader, milliseconds: Int) {
+        for _ in 0..<milliseconds / 10 {
+            now = now + .milliseconds(10)
+            reader.tick(isOwner: true)
+            exchanges.popLast()?()
+            cluster.run(milliseconds: 10)
+            for (directive, _) in cluster.takeEdge(1) {
+                guard case .published(let token, let result) = directive else { continue }
+                switch result {
+                case .success(let outcome): receive?(token.command, .success(outcome))
+                case .failure(let error):
+                    receive?(token.command, .failure(OutboxRefusal("\(error)", isTemporary: true, cause: error)))
+                }
+            }
+        }
+    }
+
+    func messages(in name: String) throws -> [String] {
+        let (room, broker) = (RoomName(name), cluster.broker(1))
+        let state = try #require(broker.partitionState(broker.partition(of: room)))
+        guard case .publications(let all) = state.read(room, from: 1, limit: 9, maxBytes: .max) else { return ["?"] }
+        return try all.map { String(decoding: try MessageBody(decoding: $0.body).payload, as: UTF8.self) }
+    }
+
+    func open(_ receive: @escaping (_ command: UInt64, OutboxAnswer) -> Void) -> SessionID? {
+        self.receive = receive
+        return hub.openSession()
+    }
+
+    func close() { exchanges = [] }
+
+    func steps(of row: OutboxRow) -> Result<[OutboxStep], OutboxRefusal> {
+        guard row.method != "bad" else { return .failure(OutboxRefusal("unknown", isTemporary: false)) }
+        let step = OutboxStep(room: RoomName(row.method)) { [self] token in
+            guard row.method != busyRoom else { return OutboxRefusal("busy", isTemporary: true) }
+            hub.publish(token, room: RoomName(row.method), body: MessageBody(payload: row.payload[...]).encoded()[...])
+            return nil
+        }
+        return .success([step])
+    }
+
+    func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
+        reads += 1
+        exchanges.append { [self] in
+            if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
+            table.removeAll { request.deleting.contains($0.key) }
+            done(.success(OutboxPage(rows: table, lowestID: table.first?.key.id)))
+        }
+    }
+}
+
+@Suite(.ownThread(nice: 5)) struct OutboxReaderTests {
+    @Test("rows that a reader could not delete are not published or reported again by the next one")
+    func takeOver() throws {
+        let scene = try OutboxScene(["a", "bad", "a"])
+        let (first, second) = (scene.makeReader(seed: 1), scene.makeReader(seed: 2))
+        scene.isDown = true
+        scene.run(first, milliseconds: 500)
+        #expect(scene.table.count == 3 && first.figures.errors > 0 && first.figures.lag > .zero)
+        first.stop()
+        scene.isDown = false
+        scene.run(second, milliseconds: 500)
+        #expect(scene.table.isEmpty && second.figures.lag == .zero)
+        #expect(try scene.messages(in: "a") == ["1", "3"])
+        let report = #"{"id":2,"method":"bad","reason":"unknown","payload":"2","truncated":false}"#
+        #expect(try scene.messages(in: "failed") == [report])
+    }
+
+    @Test("a room that refuses for a while holds up only its own rows, and the reader does not spin")
+    func busyRoom() throws {
+        let scene = try OutboxScene(["a", "b", "a", "b"])
+        let reader = scene.makeReader(seed: 1)
+        scene.busyRoom = "a"
+        scene.run(reader, milliseconds: 2000)
+        #expect(scene.table.map(\.key.id) == [1, 3] && scene.reads < 20)
+        scene.busyRoom = ""
+        scene.run(reader, milliseconds: 1500)
+        #expect(try scene.messages(in: "a") == ["1", "3"])
+        #expect(scene.table.isEmpty && reader.figures.rows == 4)
+    }
+}

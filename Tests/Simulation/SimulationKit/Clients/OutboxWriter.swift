@@ -1,0 +1,226 @@
+import Broker
+import Hubs
+import PostgresOutbox
+import Primitives
+import Rooms
+import Sessions
+
+/// An application with a PostgreSQL outbox, and a model of its table. Transactions overlap, commit late or roll back.
+/// Until the faults end, the database has outages, loses replies and notifications, and uses IDs again.
+final class OutboxWriter: Client {
+    /// A reader's connection, in one life of its node.
+    private final class Source: OutboxSource {
+        unowned let writer: OutboxWriter
+        unowned let node: SimulatedNode
+        let shard: Int
+        let life: UInt32
+
+        init(_ writer: OutboxWriter, _ node: SimulatedNode, shard: Int) {
+            self.writer = writer
+            self.node = node
+            self.shard = shard
+            life = node.life
+        }
+
+        func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
+            writer.exchange(request) { result in self.post { _ in done(result) } }
+        }
+
+        func close() { writer.sources.removeAll { $0 === self } }
+
+        func post(_ body: @escaping (ShardEdges) -> Void) {
+            let time = writer.simulation.now + writer.delay()
+            writer.simulation.schedule(.edge(shard: shard, body), at: node, life: life, time: time)
+        }
+    }
+
+    private struct Transaction {
+        let begin: Instant
+        var commit: Instant?
+    }
+
+    private static let rooms = ["outbox:a", "outbox:b", "outbox:c"]
+    /// Above the numbers of all other messages.
+    private static let firstNumber: UInt64 = 1 << 41
+
+    private let settings: OutboxReader.Settings
+    private var random: Xoshiro256
+    private var sources: [Source] = []
+    private var isOver = false
+
+    /// The committed rows, by ID.
+    private var table: [OutboxRow] = []
+    private var lastID: Int64 = 0
+    private var downUntil = Instant.zero
+    private var openTransactions = 0
+    private var transactions: [Transaction] = []
+    /// The transaction of each message, from `firstNumber` on.
+    private var origins: [Int] = []
+    /// The committed messages of each room, and the number of committed rows that can never be published.
+    private var expected: [String: Set<UInt64>] = [:]
+    private var badRows = 0
+
+    override var isIdle: Bool { openTransactions == 0 }
+    override var state: String { table.first.map { "the outbox has \(table.count) rows, from \($0.key.id) on" } ?? "" }
+
+    override init(_ simulation: Simulation) {
+        var random = Xoshiro256(seed: SplitMix64.mix(simulation.scenario.seed &+ 7))
+        var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("outbox:failed"))
+        settings.batchSize = random.pick([2, 7, 1000])
+        settings.waitsForStandby = random.chance(1, in: 2)
+        self.settings = settings
+        self.random = random
+        super.init(simulation)
+    }
+
+    override func begin() {
+        for node in simulation.clusters.flatMap(\.nodes) { install(on: node) }
+        step()
+    }
+
+    /// Does what `NodeOutbox` does.
+    func install(on node: SimulatedNode) {
+        guard !isOver, !node.edges.isEmpty else { return }
+        let map = node.brokers[0].settings.hub.map
+        let shard = map.shard(of: map.partition(of: settings.failedRoom))
+        guard node.edges[shard].outbox == nil else { return }
+        let reader = OutboxReader(
+            settings,
+            hub: node.brokers[shard].hub,
+            api: OutboxCalls(node.edges[shard].browsers, name: settings.name),
+            seed: random.next(),
+            connect: { [unowned self, unowned node] () -> any OutboxSource in
+                let source = Source(self, node, shard: shard)
+                self.sources.append(source)
+                return source
+            },
+            report: { [unowned node] event in node.cluster.log { "node \(node.id), outbox: \(event)" } }
+        )
+        node.edges[shard].outbox = reader
+    }
+
+    // MARK: The application
+
+    private func step() {
+        guard !isStopped else { return }
+        if random.chance(1, in: 40) { downUntil = simulation.now + random.milliseconds(50...800) }
+        // Readers name the rows that they keep for the standby by their IDs alone.
+        if table.isEmpty, openTransactions == 0, !settings.waitsForStandby, random.chance(1, in: 3) { lastID = 0 }
+        write()
+        after(random.around(.milliseconds(60))) { [unowned self] in step() }
+    }
+
+    private func write() {
+        let transaction = transactions.count
+        transactions.append(Transaction(begin: simulation.now))
+        openTransactions += 1
+        var rows: [(row: OutboxRow, message: UInt64, rooms: [String])] = []
+        for _ in 0...random.below(3) {
+            let message = OutboxWriter.firstNumber + UInt64(origins.count)
+            origins.append(transaction)
+            var rooms = [random.pick(OutboxWriter.rooms)]
+            var (method, payload) = ("publish", #"{"channel":"\#(rooms[0])","data":{"n":\#(message)}}"#)
+            switch random.below(16) {
+            case 0: (method, rooms) = ("unheard_of", [])
+            case 1: (payload, rooms) = ("{", [])
+            case 2, 3:
+                (method, rooms) = ("broadcast", OutboxWriter.rooms)
+                payload = #"{"channels":\#(rooms),"data":{"n":\#(message)}}"#
+            default: break
+            }
+            lastID += 1
+            let key = OutboxRowKey(id: lastID, digest: Array(SimulatedLoop.digest(Array("\(message)".utf8)).prefix(16)))
+            let bytes = Array(payload.utf8)
+            let row = OutboxRow(key: key, method: method, payload: bytes, isTruncated: false, ageMilliseconds: 0)
+            rows.append((row, message, rooms))
+        }
+        simulation.after(random.around(.milliseconds(40))) { [unowned self, rows] in
+            openTransactions -= 1
+            guard !random.chance(1, in: 10) else { return }
+            transactions[transaction].commit = simulation.now
+            for (row, message, rooms) in rows {
+                table.append(row)
+                if rooms.isEmpty { badRows += 1 }
+                for room in rooms { expected[room, default: []].insert(message) }
+            }
+            table.sort { $0.key.id < $1.key.id }
+            for source in sources where random.chance(7, in: 8) { source.post { $0.outbox?.notify() } }
+        }
+    }
+
+    // MARK: The database
+
+    private func delay() -> Interval {
+        !isStopped && random.chance(1, in: 30) ? random.milliseconds(50...1000) : random.microseconds(100...3000)
+    }
+
+    /// Takes effect even if the reader has gone meanwhile.
+    private func exchange(_ request: OutboxRequest, _ reply: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
+        simulation.after(delay()) { [unowned self] in
+            guard simulation.now >= downUntil else { return reply(.failure(OutboxFailure(reason: "an outage"))) }
+            table.removeAll { request.deleting.contains($0.key) }
+            if !isStopped, random.chance(1, in: 12) { return reply(.failure(OutboxFailure(reason: "a lost reply"))) }
+            let rows = table.filter { !request.skipping.contains($0.key.id) }.prefix(request.limit)
+            reply(.success(OutboxPage(rows: Array(rows), lowestID: table.first?.key.id)))
+        }
+    }
+
+    // MARK: The end
+
+    override func check(in cluster: SimulatedCluster) {
+        defer { stopReaders() }
+        guard !simulation.mayHaveLostWrites else { return }
+        // An abandoned node may keep the feature level down, or read the table without reaching every partition.
+        let mustDrain = !simulation.clusters.flatMap(\.nodes).contains(where: \.isAbandoned)
+        if mustDrain {
+            let isDrained = simulation.wait(.seconds(120), "the outbox is empty, and its receipts are gone") {
+                table.isEmpty && !hasReceipts(cluster)
+            }
+            guard isDrained else { return }
+        }
+        simulation.examineLogs()
+        for room in OutboxWriter.rooms { checkMessages(of: room, isComplete: mustDrain) }
+        let reports = simulation.messages.messages(of: settings.failedRoom).count
+        if reports > badRows || mustDrain && reports < badRows {
+            simulation.fail("the outbox has reported \(reports) failed rows of \(badRows)")
+        }
+        if mustDrain, !expected.isEmpty { simulation.sometimes.note(.outboxExact) }
+    }
+
+    private func hasReceipts(_ cluster: SimulatedCluster) -> Bool {
+        for partition in cluster.swarm.partitionIDs {
+            for node in cluster.replicas(of: partition) where node.state(of: partition)?.outboxReceiptCount ?? 0 > 0 {
+                return true
+            }
+        }
+        return false
+    }
+
+    private func checkMessages(of room: String, isComplete: Bool) {
+        var missing = expected[room] ?? []
+        var latestBegin = Instant.zero
+        var lastOfTransaction: [Int: UInt64] = [:]
+        for message in simulation.messages.messages(of: RoomName(room)) {
+            guard missing.remove(message) != nil else {
+                return simulation.fail("\(room) has message \(message) twice, or of no committed row")
+            }
+            let origin = origins[Int(message - OutboxWriter.firstNumber)]
+            let before = lastOfTransaction.updateValue(message, forKey: origin) ?? 0
+            guard before < message, (transactions[origin].commit ?? .zero) >= latestBegin else {
+                return simulation.fail("message \(message) of the outbox was overtaken in \(room)")
+            }
+            latestBegin = max(latestBegin, transactions[origin].begin)
+        }
+        if isComplete, let first = missing.min() { simulation.fail("\(room) lacks message \(first) of the outbox") }
+    }
+
+    private func stopReaders() {
+        isOver = true
+        for node in simulation.clusters.flatMap(\.nodes) {
+            for shard in node.edges.indices {
+                node.edges[shard].outbox?.stop()
+                node.edges[shard].outbox = nil
+            }
+        }
+    }
+}

@@ -1,0 +1,72 @@
+import Primitives
+import Rooms
+import Testing
+
+extension Partition {
+    fileprivate mutating func claim(_ claim: UInt64) throws {
+        let outcome = try send(OutboxStamp(outbox: 1, claim: claim, batch: 0, floor: 0, .claim).encoded())
+        #expect(outcome == .removed(0))
+    }
+
+    /// Publishes the row's ID to the room "a", unless there is another command.
+    fileprivate mutating func step(
+        _ number: UInt64,
+        row: Int64,
+        digest: UInt8 = 0,
+        claim: UInt64 = 1,
+        batch: UInt64,
+        floor: Int64 = 1,
+        command: [UInt8]? = nil
+    ) throws -> PublishOutcome? {
+        let receipt = OutboxReceipt(id: row, digest: [UInt8](repeating: digest, count: 16), step: 1)
+        let stamp = OutboxStamp(outbox: 1, claim: claim, batch: batch, floor: floor, .step(number: number, receipt))
+        let body = MessageBody(payload: Array("\(row)".utf8)[...]).encoded()
+        return try send(
+            stamp.encoded(before: command ?? PublishCommand(room: RoomName("a"), body: body[...]).encoded())
+        )
+    }
+}
+
+@Suite struct OutboxLedgerTests {
+    @Test("a row is stored once, however late and by whichever reader it is repeated, but its ID may be used again")
+    func receipts() throws {
+        var partition = try Partition(tail: 0)
+        try partition.claim(1)
+        _ = try partition.step(1, row: 1, batch: 1)
+        partition.now += 365 * 24 * 3_600_000
+        try partition.entry { $0.housekeeping() }
+        partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
+        try partition.claim(2)
+        #expect(try partition.step(2, row: 2, batch: 1) == .deferred(.fenced))
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        #expect(try partition.step(1, row: 1, claim: 2, batch: 1) == .duplicate(first))
+        _ = try partition.step(2, row: 1, digest: 9, claim: 2, batch: 1)
+        _ = try partition.step(3, row: 3, claim: 2, batch: 1)
+        #expect(try partition.read("a", from: 1).map(\.1) == ["1", "1", "3"])
+    }
+
+    @Test("a step waits for those before it, and a later batch ends the earlier ones and forgets deleted rows")
+    func batches() throws {
+        var partition = try Partition()
+        try partition.claim(1)
+        #expect(try partition.step(2, row: 2, batch: 1) == .deferred(.outOfOrder))
+        _ = try partition.step(1, row: 1, batch: 2)
+        _ = try partition.step(2, row: 2, batch: 2)
+        _ = try partition.send(OutboxStamp(outbox: 1, claim: 1, batch: 3, floor: 2, .forget).encoded())
+        #expect(partition.state.outboxReceiptCount == 1)
+        #expect(try partition.step(1, row: 1, batch: 2) == .deferred(.outOfOrder))
+        #expect(try partition.read("a", from: 1).map(\.1) == ["1", "2"])
+    }
+
+    @Test("a repeated row does not clear a history again")
+    func operations() throws {
+        var partition = try Partition()
+        let clear = RoomOperation.clear(RoomName("a")).encoded()
+        try partition.claim(1)
+        for batch in 1...2 as ClosedRange<UInt64> {
+            #expect(try partition.step(1, row: 1, batch: batch, command: clear) == .removed(0))
+            _ = try partition.step(2, row: 2, batch: batch)
+        }
+        #expect(try partition.read("a", from: 1).map(\.1) == ["2"])
+    }
+}
