@@ -7,7 +7,7 @@ import Rooms
 /// The correlation id is the publisher's `correlation_id` tag, or else a digest of the room and the payload. Every node
 /// derives the same one, so nothing has to travel with the messages that nobody traces.
 package struct TracedMessage: Sendable {
-    private static let idBytesMax = 128
+    static let idBytesMax = 128
 
     package let room: RoomName
     package let correlationID: String
@@ -34,10 +34,7 @@ package struct TracedMessage: Sendable {
         locate(at: Position(epoch: publication.origin(in: epoch), offset: publication.offset))
     }
 
-    package mutating func locate(at position: Position) {
-        guard position.epoch != 0, position.offset != 0 else { return }
-        messageID = "\(String(position.epoch, radix: 16))-\(position.offset)"
-    }
+    package mutating func locate(at position: Position) { messageID = position.messageID ?? messageID }
 
     /// Milliseconds since the room's owner accepted the message.
     package func age(at time: Timestamp) -> UInt64 { time - min(time, acceptedAt ?? time) }
@@ -53,4 +50,9 @@ package struct TracedMessage: Sendable {
         }
         return String(decoding: id.prefix(idBytesMax), as: UTF8.self)
     }
+}
+
+extension Position {
+    /// Nil unless the message is stored.
+    var messageID: String? { epoch != 0 && offset != 0 ? "\(String(epoch, radix: 16))-\(offset)" : nil }
 }

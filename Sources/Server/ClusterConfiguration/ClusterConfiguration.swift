@@ -37,6 +37,7 @@ package struct ClusterConfiguration: Sendable, Equatable {
     package var region = Region()
     package var gossip = Gossip()
     package var slo = ServiceLevels()
+    package var openTelemetry = OpenTelemetry()
     package var redis = Redis()
     package var keys = Keys()
     package var resp = RESP()

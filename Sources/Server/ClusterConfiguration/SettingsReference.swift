@@ -86,6 +86,7 @@ package enum SettingsReference {
         """,
         "auth": "Who may connect and publish (docs/operations/security.md).",
         "http_client": "Requests to hooks, webhooks and identity providers (docs/operations/outgoing-http.md).",
+        "opentelemetry": "Trace context and spans (docs/operations/opentelemetry.md).",
         "tls": """
         TLS for WebSocket, HTTP and Redis clients. Plaintext clients use the same ports. For TLS between nodes, \
         see `[mesh]`.

@@ -7,6 +7,7 @@ import Primitives
 import Rooms
 import Sessions
 import Tokens
+import Tracing
 
 /// Calls a backend about the connected clients of one shard, as Centrifugo's proxies do. Confined to the shard's loop.
 /// Source: https://centrifugal.dev/docs/server/proxy
@@ -38,7 +39,7 @@ package final class HTTPHook: BackendHook {
 
     package func call(_ request: HookRequest, _ done: @escaping (Result<HookResult, ConnectRefusal>) -> Void) {
         let (caller, key) = (request.caller, apiKey())
-        var headers = caller.headers
+        var headers = request.trace.headers + caller.headers
         headers.append(("Content-Type", "application/json"))
         if !key.isEmpty { headers.append(("X-API-Key", key)) }
         // A user gains nothing by opening more connections.
@@ -70,6 +71,7 @@ package final class HTTPHook: BackendHook {
             let change = #"{"kind":"\#(target.kind.rawValue)","message":\#(target.offset)}"#
             members.add("change", json: ArraySlice(change.utf8))
         }
+        for (name, value) in request.trace.members { members.add(name, ArraySlice(value.utf8)) }
         members.add("meta", json: caller.identity.meta[...])
         return members.body
     }

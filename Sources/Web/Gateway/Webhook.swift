@@ -5,6 +5,7 @@ import JSON
 import Primitives
 import Sessions
 import SystemOpenSSL
+import Tracing
 
 /// Posts a room's messages to a URL, signed according to Standard Webhooks. Confined to the shard's loop.
 /// Source: https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md
@@ -62,7 +63,8 @@ package final class Webhook: EventReceiver {
         // The client's timer has its own clock, and may fire slightly earlier.
         let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
         let permanent = settings.permanentStatuses
-        let headers = settings.headers + [("Content-Type", "application/json")] + signed
+        let trace = events.count == 1 ? events[0].trace.headers : []
+        let headers: HTTPHeaders = trace + settings.headers + [("Content-Type", "application/json")] + signed
         client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [self] result in
             switch result {
             case .success(let response) where mayRetry && mayBlameSignature(response.status):

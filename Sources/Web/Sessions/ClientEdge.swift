@@ -288,6 +288,7 @@ package final class ClientEdge {
     package func handle(_ directives: [EdgeDirective]) {
         readClocks()
         if let tracer = diagnostics.publishes { for directive in directives { tracer.observe(directive) } }
+        if let tracer = diagnostics.spans { for directive in directives { tracer.observe(directive) } }
         // With many Redis clients, most directives are for the RESP server. Checking this without copying the directive
         // costs nothing.
         for index in directives.indices {

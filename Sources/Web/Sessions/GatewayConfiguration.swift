@@ -118,6 +118,8 @@ package struct GatewayConfiguration: Sendable {
     package var refreshHook: HookEndpoint?
     package var forwardedHeaders = ForwardedHeaders()
     package var forwardsHeadersToRPC = false
+    /// `TraceTags` pass from HTTP requests to their messages, and from messages to hooks and webhooks.
+    package var passesTraces = false
     /// The edge's `HookBackends` needs a backend for each of these.
     package var hookEndpoints: Set<HookEndpoint> {
         Set(namespaces.flatMap(\.hooks.all) + [refreshHook].compactMap { $0 })

@@ -77,6 +77,7 @@ extension ClusterConfiguration {
         configuration.httpClient.readProxyVariables(environment)
         for section in SectionBinding.all { section.override(&variables, &configuration, &problems) }
         if configuration.redisEnabled { configuration.redis.readParameters(&problems) }
+        if reader == .node { configuration.openTelemetry.readVariables(environment, &problems) }
         // Decode the namespaces after the overrides, because they inherit the log's retention.
         configuration.decodeNamespaces(arrays, &variables, &problems)
         configuration.overrideHeartbeats(&variables, &problems)

@@ -57,6 +57,7 @@ struct SectionBinding: Sendable {
         SectionBinding("resp", \.resp, ClusterConfiguration.RESP.settings),
         SectionBinding("redis", \.redis, ClusterConfiguration.Redis.settings),
         SectionBinding("slo", \.slo, ClusterConfiguration.ServiceLevels.settings),
+        SectionBinding("opentelemetry", \.openTelemetry, ClusterConfiguration.OpenTelemetry.settings),
     ]
 
     /// Reads one table. Unknown keys, missing required keys and invalid values are reported as problems. Settings that

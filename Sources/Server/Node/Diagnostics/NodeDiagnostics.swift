@@ -1,6 +1,7 @@
 import Admin
 import ClusterConfiguration
 import EventLoops
+import Gateway
 import Logging
 import Primitives
 import Tracing
@@ -12,6 +13,8 @@ actor NodeDiagnostics {
     private let setup: NodeSetup
     /// One for each shard.
     let probes: [ShardProbe]
+    /// Nil if the node exports no spans.
+    nonisolated let spans: SpanExporter?
     private let events: EventLog
     /// Kept apart, so that clients cannot push out the history of the cluster.
     private let clientEvents: EventLog
@@ -22,6 +25,7 @@ actor NodeDiagnostics {
     init(_ setup: NodeSetup, _ probes: [ShardProbe], _ events: EventLog) {
         (self.setup, self.probes, self.events) = (setup, probes, events)
         clientEvents = EventLog(setup, file: .clients)
+        spans = SpanExporter.start(setup, probes)
     }
 
     /// Runs until it is cancelled.
@@ -36,11 +40,12 @@ actor NodeDiagnostics {
         }
     }
 
-    /// Writes the last events of a node that shuts down.
+    /// Writes the last events and spans of a node that shuts down.
     func finish() async {
         await summarizeIncidents(isLast: true)
         events.append(kind: "node", EventLog.shutdown)
         for log in [events, clientEvents] { log.flush() }
+        await spans?.flush()
     }
 
     private func summarizeIncidents(isLast: Bool) async {

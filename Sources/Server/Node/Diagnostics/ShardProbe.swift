@@ -10,9 +10,9 @@ import Rooms
 import Sessions
 import Tracing
 
-/// Attaches traces and rate measurements to a shard, and detaches itself as soon as there are none.
+/// Attaches traces, spans and rate measurements to a shard, and detaches itself as soon as there are none.
 ///
-/// Confined to the shard's loop, except for `run`.
+/// Confined to the shard's loop, except for `shard`, `run` and `exportSpans`.
 final class ShardProbe: PublishObserver, @unchecked Sendable {
     typealias Traffic = [RoomName: (messages: Int, bytes: Int)]
 
@@ -28,6 +28,7 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
     private let recorder: TraceRecorder
     private var measurements: [UInt64: Traffic] = [:]
     private var diagnostics: EdgeDiagnostics { gateway.edge.diagnostics }
+    var shard: Shard { gateway.loop }
 
     init(_ gateway: GatewayShard, hub: Hub, broker: Broker? = nil, resp: RESPShard? = nil, shards: Int) {
         (self.gateway, self.hub, self.broker, self.resp) = (gateway, hub, broker, resp?.edge)
@@ -44,9 +45,10 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
     /// shard's ticks, because polling would wake idle shards.
     func watch(onIncidents: @escaping @Sendable () -> Void) {
         var due = Instant.zero
-        gateway.loop.atEveryTick { [self] now, _ in
+        gateway.loop.atEveryTick { [self] now, wall in
             guard now >= due else { return }
             due = now + .seconds(2)
+            diagnostics.spans?.expire(at: wall)
             if recorder.isActive { expireTraces() }
             if !diagnostics.incidents.isEmpty || resp?.incidents.isEmpty == false { onIncidents() }
         }
@@ -74,13 +76,20 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
         return page
     }
 
+    func exportSpans(to sink: any SpanSink, ratio: Double?) {
+        shard.loop.execute { [self] in
+            diagnostics.spans = SpanTracer(gateway.edge, to: sink, ratio: ratio, hasOwners: broker != nil)
+            updateAttachments()
+        }
+    }
+
     private func expireTraces() {
         recorder.expire(at: MonotonicClock.now())
         updateAttachments()
     }
 
     private func updateAttachments() {
-        hub.observer = recorder.isActive || !measurements.isEmpty ? self : nil
+        hub.observer = recorder.isActive || !measurements.isEmpty || diagnostics.spans != nil ? self : nil
         if !recorder.isActive {
             diagnostics.stopTracing()
             resp?.tracer = nil
@@ -125,10 +134,12 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
     func willPublish(_ body: ArraySlice<UInt8>, to room: RoomName, _ token: RequestToken, isAnswered: Bool) {
         if broker == nil { count(bytes: body.count, in: room) }
         diagnostics.publishes?.willPublish(body, to: room, token, isAnswered: isAnswered)
+        diagnostics.spans?.willPublish(body, to: room, token, isAnswered: isAnswered)
     }
 
     func didOrder(_ publication: Publication, in room: RoomName, epoch: UInt64, nodes: Int, subscribers: Int) {
         count(bytes: publication.body.count, in: room)
         diagnostics.publishes?.didOrder(publication, in: room, epoch: epoch, nodes: nodes, subscribers: subscribers)
+        diagnostics.spans?.didOrder(publication, in: room, epoch: epoch, nodes: nodes, subscribers: subscribers)
     }
 }

@@ -53,6 +53,7 @@ package enum NodeMetrics {
             ("Redis clients", redisClients.map(\.description) + RedisInfoMetrics.all.map(\.description)),
             ("Links between nodes", links.map(\.description)),
             ("Gossip", gossip.map(\.description)),
+            ("OpenTelemetry", SpanExporter.metrics.map(\.description)),
             ("An external Redis", RedisBridge.metrics.map(\.description)),
         ]
     }

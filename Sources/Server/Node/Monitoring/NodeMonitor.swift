@@ -2,6 +2,7 @@ import Admin
 import Broker
 import ClusterConfiguration
 import EventLoops
+import Gateway
 import PeerProtocol
 import Primitives
 import RESPGateway
@@ -45,6 +46,7 @@ struct NodeMonitor: Sendable {
         metrics.add(QuotaReport.metrics, of: quotas())
         metrics.add(NodeMetrics.roles, of: setup.quota)
         metrics.add(NodeMetrics.audit, of: setup.audit.all)
+        if let spans = backplane.diagnostics.spans { metrics.add(SpanExporter.metrics, of: spans.counts) }
         if case let limit = setup.configuration.admin.roomMetrics, limit > 0 {
             metrics.add(NodeMetrics.rooms, of: await backplane.sessions.largestRooms(limit))
         }

@@ -235,6 +235,7 @@ extension GatewayConfiguration {
             case .text: .text
             }
         forwardsHeadersToRPC = configuration.gateway.forwardsHeadersToRPC
+        passesTraces = configuration.openTelemetry.isEnabled
         userHeader = configuration.auth.userHeader.lowercased()
         trustedProxies = configuration.gateway.trustedProxies.compactMap { IPNetwork($0) }
         takesProxyHeaders = configuration.gateway.takesProxyHeaders

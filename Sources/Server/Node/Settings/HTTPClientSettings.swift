@@ -28,7 +28,7 @@ extension ClusterConfiguration {
 
     /// Loads libcurl if the node will send any requests, and logs which of them go through a proxy.
     func prepareHTTPClients(_ logger: Logger?) throws(NodeError) {
-        var texts = [auth.connectURL, auth.tokenKeys, gateway.rpcURL]
+        var texts = [auth.connectURL, auth.tokenKeys, gateway.rpcURL, openTelemetry.export?.url.text ?? ""]
         texts += gateway.routes.map(\.url)
         texts += sessionHooks.map(\.url)
         texts += allWebhooks.map(\.url)

@@ -5,6 +5,7 @@ import Hubs
 import JSON
 import Primitives
 import Rooms
+import Tracing
 
 /// Proof that the `RoomGate` has admitted a request. `GatedRooms` takes nothing else, and only this file can make one.
 struct RoomPass {
@@ -319,6 +320,7 @@ final class RoomGate {
         var question = HookRequest(caller: caller, room: request.room, data: message.data)
         (question.key, question.isRemoval) = (message.key ?? [], message.isRemoval)
         question.target = message.target
+        question.trace = traceTags(of: message)
         backends.call(hook, question) { [self] answer in
             done(Result { () throws(RoomRefusal) -> Reviewed in try revise(message, of: request, by: answer) })
         }
@@ -333,11 +335,19 @@ final class RoomGate {
             try checkSize(data.count, of: request, context.namespaces.row(of: request.room))
             (message.data, message.isBinary) = (data[...], !data.withUnsafeBytes(PayloadForm.isJSON))
         }
-        if let tags = result.tags { message.tags = tags[...] }
+        if let tags = result.tags {
+            let trace = traceTags(of: message)
+            message.tags = tags[...]
+            message.tags = trace.added(to: message, context.configuration)
+        }
         if !result.idempotencyKey.isEmpty { message.idempotencyKey = result.idempotencyKey[...] }
         if !result.key.isEmpty, message.key != nil { message.key = result.key }
         request.progress.approvals += 1
         return (message, request)
+    }
+
+    private func traceTags(of message: PublishRequest) -> TraceTags {
+        context.configuration.passesTraces ? TraceTags(tags: message.tags) : TraceTags()
     }
 
     private func accepted(_ answer: HookBackends.Answer, to request: AccessRequest) throws(RoomRefusal) -> HookResult {

@@ -150,6 +150,7 @@ final class PublicationDispatcher {
         }
         if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
         tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
+        context.diagnostics.spans?.arrived(publication, in: room, record, subscribers: subscribers.count)
         if publication.isStale(at: context.wall) {
             tracer?.dropped(publication, in: record, for: subscribers.compactMap(sessions.occupant), .expired)
             context.metrics.drop(record.deliveryClass, .stale, UInt64(subscribers.count))

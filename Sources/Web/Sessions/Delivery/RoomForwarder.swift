@@ -4,6 +4,7 @@ import Hubs
 import JSON
 import Primitives
 import Rooms
+import Tracing
 
 /// A message that is being forwarded to an external receiver.
 package struct ForwardedEvent: Sendable {
@@ -14,6 +15,7 @@ package struct ForwardedEvent: Sendable {
     package let timestamp: Timestamp
     /// An object with the room, the id and the message.
     package let json: [UInt8]
+    package var trace = TraceTags()
 
     package func isInSameRoom(as other: ForwardedEvent) -> Bool { room == other.room }
 }
@@ -357,7 +359,8 @@ package final class RoomForwarder {
             id: Array(message.id),
             offset: message.offset,
             timestamp: message.time,
-            json: json
+            json: json,
+            trace: edge.configuration.passesTraces ? TraceTags(tags: message.tags) : TraceTags()
         )
     }
 

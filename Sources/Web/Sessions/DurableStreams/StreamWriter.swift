@@ -4,11 +4,14 @@ import HTTP
 import Hubs
 import Primitives
 import Rooms
+import Tracing
 
 /// Carries out one write to a stream. Its messages pass the `RoomGate` together, and are stored together.
 final class StreamWriter {
     /// A larger batch is checked over several ticks, so that other clients are served in between.
     private static let messagesPerStep = 1024
+    /// Only the first so many messages get `TraceTags`, which may be far larger than they are.
+    private static let tracedMax = 64
 
     private let request: HTTPRequest
     private let room: RoomName
@@ -18,6 +21,8 @@ final class StreamWriter {
     private var access: AccessRequest
     private var hook: HookEndpoint?
     private var bytes = 0
+    /// What `TraceTags` add to the current message, which does not count against the limit.
+    private var traceBytes = 0
 
     init(_ request: HTTPRequest, _ write: StreamWriteRequest, to room: RoomName, by caller: HookCaller) {
         self.request = request
@@ -86,6 +91,12 @@ final class StreamWriter {
                 return false
             }
             attribution.correct(&publish, client: caller.client)
+            traceBytes = 0
+            if command.messages.count < StreamWriter.tracedMax, let tags = request.traceTags {
+                publish.tags = tags.added(to: publish, edge.configuration)
+                // The length of the tags takes up to two bytes.
+                traceBytes = publish.tags.isEmpty ? 0 : publish.tags.count + 2
+            }
             if let hook {
                 request.awaitsHook = true
                 edge.gate.review(publish, of: access, at: hook, for: caller, reviewed)
@@ -115,7 +126,7 @@ final class StreamWriter {
         )
         let body = publish.encodedBody(from: sender)
         // Each message has a copy of the sender, so a small request can expand to many megabytes.
-        bytes += body.count
+        bytes += body.count - traceBytes
         guard bytes <= 2 * edge.configuration.httpBody else {
             fail(.contentTooLarge, "too large with the sender of each message: send fewer per request")
             return false

@@ -1,6 +1,7 @@
 import Access
 import ClientProtocol
 import Rooms
+import Tracing
 
 /// The backend behind one hook. Confined to the edge's thread.
 package protocol BackendHook: AnyObject {
@@ -56,4 +57,5 @@ package struct HookRequest {
     package var isRemoval = false
     /// The earlier message that a publish changes.
     package var target: ChangeTarget?
+    package var trace = TraceTags()
 }

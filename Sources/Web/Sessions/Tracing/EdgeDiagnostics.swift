@@ -15,6 +15,7 @@ package final class EdgeDiagnostics {
     package var incidents = ClientIncidents()
     package private(set) var publishes: PublishTracer?
     private(set) var deliveries: DeliveryTracer?
+    package var spans: SpanTracer?
     /// Thousands of clients may leave for the same reason at once.
     private var lastClose: (code: UInt16, reason: String, text: String) = (0, "", "")
 

@@ -59,11 +59,8 @@ package final class PublishTracer: PublishObserver {
     }
 
     func observe(_ directive: EdgeDirective) {
+        if let verdict = PublishVerdict(directive, at: recorder.time) { return finish(verdict) }
         switch directive {
-        case .published(let token, .success(let outcome)): finish(token, outcome)
-        case .published(let token, .failure(let error)), .received(let token, .failure(let error)):
-            finish(token, .refused, error.clientError.message)
-        case .received(let token, .success(let count)): finish(token, .confirmed, "receivers: \(count)")
         case .subscribed(let token, let room, let result):
             guard let client = findClient(token.session) else { return }
             switch result {
@@ -84,31 +81,15 @@ package final class PublishTracer: PublishObserver {
         }
     }
 
-    private func finish(_ token: RequestToken, _ outcome: PublishOutcome) {
-        let duplicate = "duplicate of an earlier publish, not delivered again"
-        switch outcome {
-        case .appended(let position): finish(token, .confirmed, "accepted", at: position)
-        case .duplicate(let position): finish(token, .dropped, duplicate, at: position)
-        case .duplicateUnknownOffset: finish(token, .dropped, duplicate)
-        case .scheduled(let due): finish(token, .confirmed, "scheduled, due in \(due - min(due, recorder.time)) ms")
-        case .removed: finish(token, .confirmed, "accepted")
-        case .unmet: finish(token, .refused, "a condition on the row key does not hold")
-        case .stream(let receipt) where receipt.verdict == .applied: finish(token, .confirmed, "accepted")
-        case .stream(let receipt) where receipt.verdict == .unchanged: finish(token, .dropped, duplicate)
-        case .stream(let receipt): finish(token, .refused, "the stream rejects the write: \(receipt.verdict)")
-        default: finish(token, .refused, outcome.clientError.message)
-        }
-    }
-
-    private func finish(_ token: RequestToken, _ step: TraceStep, _ detail: String, at position: Position? = nil) {
-        for publish in pending.removeValue(forKey: token) ?? [] {
+    private func finish(_ verdict: PublishVerdict) {
+        for publish in pending.removeValue(forKey: verdict.token) ?? [] {
             pendingCount -= 1
             var message = publish.message
-            if let position { message.locate(at: position) }
+            if let position = verdict.position { message.locate(at: position) }
             let waited = max(recorder.time, publish.since) - publish.since
             let isSlow = waited >= TraceRecorder.slowMilliseconds
             let delay = isSlow ? "waited \(waited) ms for the room's owner" : "\(waited) ms"
-            record(step, .message(message), publish.client, isProblem: isSlow, "\(detail); \(delay)")
+            record(verdict.step, .message(message), publish.client, isProblem: isSlow, "\(verdict.detail); \(delay)")
         }
     }
 
@@ -120,5 +101,45 @@ package final class PublishTracer: PublishObserver {
         _ detail: String
     ) {
         recorder.record(step, subject, user: client?.user ?? [], client: client, isProblem: isProblem, detail)
+    }
+}
+
+/// The answer to a publish, in the words of traces.
+struct PublishVerdict {
+    let token: RequestToken
+    private(set) var step = TraceStep.confirmed
+    private(set) var detail = "accepted"
+    private(set) var position: Position?
+
+    /// Nil for other directives.
+    init?(_ directive: EdgeDirective, at time: @autoclosure () -> Timestamp) {
+        switch directive {
+        case .published(let token, .success(let outcome)):
+            self.token = token
+            take(outcome, at: time())
+        case .published(let token, .failure(let error)), .received(let token, .failure(let error)):
+            self.token = token
+            (step, detail) = (.refused, error.clientError.message)
+        case .received(let token, .success(let count)):
+            self.token = token
+            detail = "receivers: \(count)"
+        default: return nil
+        }
+    }
+
+    private mutating func take(_ outcome: PublishOutcome, at time: Timestamp) {
+        let duplicate = "duplicate of an earlier publish, not delivered again"
+        switch outcome {
+        case .appended(let place): position = place
+        case .duplicate(let place): (step, detail, position) = (.dropped, duplicate, place)
+        case .duplicateUnknownOffset: (step, detail) = (.dropped, duplicate)
+        case .scheduled(let due): detail = "scheduled, due in \(due - min(due, time)) ms"
+        case .removed: break
+        case .unmet: (step, detail) = (.refused, "a condition on the row key does not hold")
+        case .stream(let receipt) where receipt.verdict == .applied: break
+        case .stream(let receipt) where receipt.verdict == .unchanged: (step, detail) = (.dropped, duplicate)
+        case .stream(let receipt): (step, detail) = (.refused, "the stream rejects the write: \(receipt.verdict)")
+        default: (step, detail) = (.refused, outcome.clientError.message)
+        }
     }
 }

@@ -24,6 +24,7 @@ import Testing
         "NodeRESPServer": ["resp.announce"],
         "HTTPClientSettings, ClientListeners, ClientTokens": ["http_client"],
         "NodeMetrics": ["slo"],
+        "SpanExporter": ["opentelemetry.max_spans_per_second"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "ClientListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
         "ShimListeners": ["resp.cluster_redirects"],
