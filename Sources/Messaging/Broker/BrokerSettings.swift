@@ -170,7 +170,8 @@ package struct BrokerSettings: Sendable {
 
     /// Limits for guaranteed publishes in flight from this shard to one partition.
     package var publishWindow = 16_384
-    package var publishWindowBytes = 16 << 20
+    package var publishWindowBytes = BrokerSettings.defaultPublishWindowBytes
+    package static let defaultPublishWindowBytes = 16 << 20
     /// Guaranteed publishes in flight from all shards of this node to all partitions.
     package var pendingPublishes = 65_536
     package var pendingBytes = 64 << 20

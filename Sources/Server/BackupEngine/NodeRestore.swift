@@ -31,6 +31,8 @@ package final class NodeRestore {
         /// The identity of the new cluster.
         package var identity: String
         package var contents: Contents
+        /// What the operator must know about a changed number of key partitions.
+        package var warnings: [String] = []
     }
 
     /// The state that results from replaying the logs of a backup.
@@ -52,6 +54,7 @@ package final class NodeRestore {
 
     private let target: any RestoreDirectory
     private let chain: StagedChain<PosixDisk>
+    private let keyPartitions: Int
     /// The last entry of each group, once the log is made.
     private var ends: [GroupID: LogIndex] = [:]
 
@@ -69,6 +72,7 @@ package final class NodeRestore {
             )
         }
         target = try directory()
+        keyPartitions = configuration.keys.partitions
         let partitions = (configuration.cluster.partitions, configuration.keys.partitions)
         chain = StagedChain(in: target.staging, on: PosixDisk(), partitions: partitions, until: until)
     }
@@ -85,6 +89,8 @@ package final class NodeRestore {
     package func take(_ piece: BackupPiece) throws { try chain.take(piece) }
     package func end(_ backup: VerifiedBackup) { chain.end(backup) }
     package func expectNoErasures() { chain.mayHaveErasures = false }
+    /// Call this before the first piece.
+    package func allowOtherKeyPartitions() { chain.mayChangeKeyPartitions = true }
 
     private func checkCoverage(of until: Timestamp) throws {
         let advice = "`vencejo backup check DIR` lists the points in time that your backups cover"
@@ -113,14 +119,15 @@ package final class NodeRestore {
         let last = try chain.lastHeader()
         if let until = chain.until { try checkCoverage(of: until) }
         let store = try target.openLog()
-        let logs = RestoredLogs(store, last.cut)
-        ends = try chain.assemble(in: store)
-        for (partition, ledger) in try chain.latestErasures(settings: store.settings) {
-            let group = GroupID(partition: partition)
-            let end = try logs.applyErasures(of: ledger, to: partition, after: ends[group] ?? 0)
-            ends[group] = end
+        let isChanged = keyPartitions != last.cut.keyPartitions
+        let formerKeys = isChanged ? try chain.scratchLog("keys", settings: store.settings) : nil
+        do {
+            defer { try? formerKeys?.close() }
+            try assemble(in: store, formerKeys: formerKeys, last.cut)
         }
-        var contents = try contents(of: logs)
+        var cut = last.cut
+        cut.keyPartitions = keyPartitions
+        var contents = try contents(of: RestoredLogs(store, cut))
         let identity = try begin(store, last.cut, counting: &contents)
         try store.close()
         try target.finish()
@@ -133,8 +140,31 @@ package final class NodeRestore {
             recordsTime: last.cut.time,
             id: last.id,
             identity: identity,
-            contents: contents
+            contents: contents,
+            warnings: isChanged ? warnings(from: last.cut.keyPartitions) : []
         )
+    }
+
+    /// - Parameter formerKeys: an empty log for the backup's key partitions, if their number changes.
+    private func assemble(in store: LogStore<PosixDisk>, formerKeys: LogStore<PosixDisk>?, _ cut: ClusterCut) throws {
+        ends = try chain.assemble(in: store, keys: formerKeys)
+        let logs = RestoredLogs(store, cut)
+        for (partition, ledger) in try chain.latestErasures(settings: store.settings) {
+            let group = GroupID(partition: partition)
+            let end = try logs.applyErasures(of: ledger, to: partition, after: ends[group] ?? 0)
+            ends[group] = end
+        }
+        guard let formerKeys else { return }
+        let (node, seed) = (try target.member(in: store), try SecureRandom.number())
+        var keys = RestoredKeys(from: formerKeys, into: store, cut, ends: ends, hub: target.hubSettings, seed: seed)
+        try keys.write(partitions: keyPartitions, on: node.id)
+        ends = keys.ends
+    }
+
+    private func warnings(from former: Int) -> [String] {
+        let standby = "keys.partitions changes from \(former) to \(keyPartitions): a standby must be set up anew"
+        let slots = "the keys of a multi-key command, a transaction or a script must share a slot, as in {user}:a"
+        return keyPartitions > 1 ? [standby, slots] : [standby]
     }
 
     /// Adds the entries with which the new cluster begins, and the files that make the directory a node's. Returns the
@@ -144,7 +174,12 @@ package final class NodeRestore {
     {
         let node = try target.member(in: store)
         let controlEnd = ends[.control] ?? 0
-        let cluster = try RestoredLogs(store, cut).cluster(upTo: controlEnd, foundedBy: node, at: WallClock.now())
+        let cluster = try RestoredLogs(store, cut).cluster(
+            upTo: controlEnd,
+            foundedBy: node,
+            at: WallClock.now(),
+            keyPartitions: keyPartitions == cut.keyPartitions ? nil : keyPartitions
+        )
         contents.inventory.add(records: cluster.control.records)
         var random = Xoshiro256(seed: try SecureRandom.number())
         var items: [LogItem] = []

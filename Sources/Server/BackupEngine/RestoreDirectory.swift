@@ -1,4 +1,5 @@
 import Broker
+import Hubs
 import LogStorage
 import PeerProtocol
 import Primitives
@@ -7,6 +8,8 @@ import Primitives
 package protocol RestoreDirectory {
     /// Where the files of a backup wait until the log adopts them.
     var staging: String { get }
+    /// How the node will map channels to rooms, and rooms to partitions.
+    var hubSettings: HubSettings { get }
 
     func openLog() throws -> LogStore<PosixDisk>
     /// Returns the member that the directory belongs to, and creates its identity if there is none.

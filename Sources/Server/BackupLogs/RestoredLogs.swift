@@ -64,14 +64,28 @@ package struct RestoredLogs<D: Disk>: Sendable {
     }
 
     /// Applies the control group's log up to `end`, and makes `node` the only member.
-    package func cluster(upTo end: LogIndex, foundedBy node: ClusterNode, at now: Timestamp) throws -> RestoredCluster {
+    ///
+    /// - Parameter keyPartitions: their new number, if it changes.
+    package func cluster(
+        upTo end: LogIndex,
+        foundedBy node: ClusterNode,
+        at now: Timestamp,
+        keyPartitions: Int? = nil
+    ) throws -> RestoredCluster {
         let snapshot = try store.newestSnapshot(group: .control)
         var entries: [Entry] = []
         try readEntries(of: .control, (snapshot?.descriptor.index ?? 0) + 1, end) { entry in
             entries.append(entry)
             return true
         }
-        return try RestoredCluster(cut, snapshot: snapshot?.state ?? [], entries: entries, node: node, time: now)
+        return try RestoredCluster(
+            cut,
+            snapshot: snapshot?.state ?? [],
+            entries: entries,
+            node: node,
+            time: now,
+            keyPartitions: keyPartitions
+        )
     }
 
     package func lacksMessages(of state: PartitionState) -> Bool {

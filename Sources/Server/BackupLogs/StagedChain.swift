@@ -27,6 +27,8 @@ package final class StagedChain<D: Disk> {
     /// False if the last backup is known to be below feature level 5. Nothing after `until` is then needed of rooms.
     /// An earlier backup's level does not tell, because a later one may continue its logs.
     package var mayHaveErasures = true
+    /// Whether the backup may have another number of key partitions than the new cluster.
+    package var mayChangeKeyPartitions = false
 
     private let root: String
     private let disk: D
@@ -127,12 +129,14 @@ package final class StagedChain<D: Disk> {
             guard header.since == nil else {
                 throw RestoreRefusal("this backup only continues another one: name that one first")
             }
-            for (setting, made, wanted) in [
-                ("cluster.partitions", cut.partitions, partitions.rooms),
-                ("keys.partitions", cut.keyPartitions, partitions.keys),
+            let flag = partitions.keys > 0 ? ", or add --change-key-partitions" : ""
+            let keys = mayChangeKeyPartitions && partitions.keys > 0 ? partitions.keys : cut.keyPartitions
+            for (setting, made, wanted, advice) in [
+                ("cluster.partitions", cut.partitions, partitions.rooms, ""),
+                ("keys.partitions", keys, partitions.keys, flag),
             ] where made != wanted {
                 throw RestoreRefusal(
-                    "the backup needs \(setting) = \(made), the file says \(wanted): change the file"
+                    "the backup needs \(setting) = \(made), the file says \(wanted): change the file\(advice)"
                 )
             }
         }
@@ -162,12 +166,21 @@ package final class StagedChain<D: Disk> {
         return last
     }
 
+    /// Opens an empty log among the staged files. The caller closes it.
+    package func scratchLog(_ name: String, settings: LogSettings) throws -> LogStore<D> {
+        try LogStore<D>.open(disk: disk, directory: "\(root)/\(name)", settings: settings, seed: 1).store
+    }
+
     /// Fills an empty log, and returns the last entry of each group that is restored. `coverage` must include `until`.
-    package func assemble(in store: LogStore<D>) throws -> [GroupID: LogIndex] {
+    ///
+    /// - Parameter keys: another empty log, which gets the key partitions instead.
+    package func assemble(in main: LogStore<D>, keys: LogStore<D>? = nil) throws -> [GroupID: LogIndex] {
         let last = try lastHeader().cut
-        let logs = RestoredLogs(store, last)
         var ends: [GroupID: LogIndex] = [:]
         for cut in last.groups {
+            let hasKeys = cut.group.partition.map { Int($0.rawValue) >= last.partitions } ?? false
+            let store = hasKeys ? keys ?? main : main
+            let logs = RestoredLogs(store, last)
             try join(parts[cut.group] ?? [], in: store)
             ends[cut.group] = cut.index
             if let until, let partition = cut.group.partition, let own = parts[cut.group]?.last?.content.cut {
@@ -197,7 +210,7 @@ package final class StagedChain<D: Disk> {
     package func latestErasures(settings: LogSettings) throws -> [(partition: PartitionID, ledger: ErasureLedger)] {
         let last = try lastHeader().cut
         guard until != nil, last.featureLevel >= FeatureLevel.edits else { return [] }
-        let store = try LogStore<D>.open(disk: disk, directory: "\(root)/latest", settings: settings, seed: 1).store
+        let store = try scratchLog("latest", settings: settings)
         defer { try? store.close() }
         let logs = RestoredLogs(store, last)
         var found: [(partition: PartitionID, ledger: ErasureLedger)] = []

@@ -18,6 +18,8 @@ package struct RestoreJob {
     /// The point in time to restore. Nil restores everything.
     package var until: Timestamp?
     package var isJSON = false
+    /// Whether `keys.partitions` may differ from that of the backup.
+    package var changesKeyPartitions = false
 
     // Only for `runBeside`.
     /// A glob pattern for the rooms to copy into the running cluster.
@@ -65,6 +67,7 @@ package struct RestoreJob {
     }
 
     private func read(into restore: NodeRestore, _ configuration: ClusterConfiguration) throws -> NodeRestore.Report {
+        if changesKeyPartitions { restore.allowOtherKeyPartitions() }
         let keys = try keySource.load()
         let chain = try keys.chain(in: files, for: configuration, until: until)
         if until != nil, let last = chain.last, keys.predatesErasure(last) { restore.expectNoErasures() }

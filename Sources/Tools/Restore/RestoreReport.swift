@@ -30,6 +30,7 @@ struct RestoreReport {
             ]
         )
         for kind in StateKind.allCases { add(nil, [kind.rawValue: contents.count(of: kind)]) }
+        for warning in restored.warnings { Output.error("vencejo: warning: \(warning)") }
         for group in contents.incomplete {
             Output.error("vencejo: warning: the oldest messages of \(group) are missing")
         }

@@ -23,10 +23,14 @@ package struct PusherWebhookFormat: Sendable {
         return app.webhookEvents.contains(event.name) ? event.json : nil
     }
 
+    /// Erased events are left out.
+    func translate(_ events: [ForwardedEvent]) -> [[UInt8]] {
+        events.compactMap { (try? JSONMembers($0.json))?.valueText("data").flatMap(event) }
+    }
+
     /// Libraries refuse a webhook whose `time_ms` is old, so each attempt has its own.
     func request(for events: [ForwardedEvent], at now: Timestamp) throws -> (headers: HTTPHeaders, body: [UInt8]) {
-        let translated = events.compactMap { (try? JSONMembers($0.json))?.valueText("data").flatMap(event) }
-        let body = PusherWebhookEvent.body(of: translated, sentAt: now)
+        let body = PusherWebhookEvent.body(of: translate(events), sentAt: now)
         return ([("X-Pusher-Key", app.key), ("X-Pusher-Signature", try secrets.signature(of: body))], body)
     }
 }

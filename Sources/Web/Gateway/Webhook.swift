@@ -47,6 +47,11 @@ package final class Webhook: EventReceiver {
     }
 
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
+        if settings.pusher?.translate(events).isEmpty == true {
+            // Later, so that many erased batches do not recurse. The task stays on this thread.
+            nonisolated(unsafe) let finish = done
+            return client.shard.loop.execute { finish(nil) }
+        }
         send(events, signingOnce: signsOnce ?? false, mayRetry: settings.mayNeedSingleSignature, done)
     }
 

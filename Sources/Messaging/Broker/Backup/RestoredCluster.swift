@@ -20,19 +20,21 @@ package struct RestoredCluster: Sendable {
     /// - Parameters:
     ///   - snapshot: the last snapshot of the control group, or nothing.
     ///   - entries: the entries between the snapshot and the cut.
+    ///   - keyPartitions: their new number, if it changes.
     package init(
         _ cut: ClusterCut,
         snapshot: [UInt8],
         entries: [Entry],
         node: ClusterNode,
-        time: Timestamp
+        time: Timestamp,
+        keyPartitions: Int? = nil
     ) throws(DecodeError) {
         var control = try ControlState(snapshot: snapshot)
         for entry in entries where entry.kind == .command {
             _ = control.apply(try ControlCommand(decoding: entry.data))
         }
         guard control.placement != nil else { throw .malformed("control group") }
-        control.found(by: node)
+        control.found(by: node, keyPartitions: keyPartitions)
         self.control = control
         self.node = node.id
         self.time = time

@@ -132,7 +132,9 @@ package struct ControlState: Equatable, Sendable {
 
     /// Makes this the state of a new cluster, which `node` founds alone with everything that the old one had. Without
     /// records, it has no users of Redis clients and no revoked tokens.
-    mutating func found(by node: ClusterNode) {
+    ///
+    /// - Parameter count: the new number of key partitions, if it changes.
+    mutating func found(by node: ClusterNode, keyPartitions count: Int? = nil) {
         guard let old = placement else { return }
         giveUp(members)
         members = [node]
@@ -140,7 +142,8 @@ package struct ControlState: Equatable, Sendable {
         // The partitions of a backup may be ahead of its control group.
         region?.revision += 1 << 32
         // The identity of a cluster comes from its first table.
-        let replicas = old.replicas.map { _ in [node.id] }
+        let replicas = Array(repeating: [node.id], count: count.map { partitions + $0 } ?? old.replicas.count)
+        keyPartitions = count ?? keyPartitions
         genesis = PlacementTable(version: 1, replicas: replicas)
         placement = PlacementTable(version: old.version + 1, replicas: replicas)
         plannedFor = ControlState.placementNodes(members)

@@ -59,9 +59,9 @@ extension ClusterConfiguration.Keys {
             \.partitions,
             0...16384,
             """
-            Number of partitions that share the 16384 hash slots. Must be a power of two, and cannot change once the \
-            cluster exists. With 1, transactions and multi-key commands are atomic, as in Redis. With more, their keys \
-            must be in the same slot. 0: no keys, only Pub/Sub.
+            Number of partitions that share the 16384 hash slots. Must be a power of two. Once the cluster exists, \
+            only `vencejo restore --change-key-partitions` changes it. With 1, transactions and multi-key commands are \
+            atomic, as in Redis. With more, their keys must be in the same slot. 0: no keys, only Pub/Sub.
             """
         ),
         .choice(

@@ -1,6 +1,7 @@
 import BackupEngine
 import Broker
 import ClusterConfiguration
+import Hubs
 import LogFormat
 import LogStorage
 import PeerProtocol
@@ -20,6 +21,10 @@ package struct FounderDirectory: RestoreDirectory {
     }
 
     package var staging: String { directory.staging }
+
+    package var hubSettings: HubSettings {
+        HubSettings(configuration, shard: 0, map: PartitionMap(configuration, shards: 1))
+    }
 
     package func finish() throws { try directory.finish() }
 

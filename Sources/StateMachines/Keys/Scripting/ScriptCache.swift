@@ -67,6 +67,14 @@ struct ScriptCache: Sendable {
         return true
     }
 
+    /// Adds the scripts of another partition, and moves the clock past its own.
+    mutating func merge(_ other: ScriptCache) {
+        lastTime = max(lastTime, other.lastTime)
+        for (digest, row) in other.rows.sorted(by: { $0.value.lastUse < $1.value.lastUse }) {
+            add(digest, row.source, isLoaded: row.isLoaded)
+        }
+    }
+
     private mutating func forgetOldest() {
         let oldest = rows.lazy.filter { !$0.value.isLoaded }.min { $0.value.lastUse < $1.value.lastUse }
         guard let oldest else { preconditionFailure("loaded scripts alone exceed the limit") }

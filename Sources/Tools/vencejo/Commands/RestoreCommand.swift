@@ -34,6 +34,9 @@ struct RestoreCommand: AsyncParsableCommand {
     @Option(name: .long, help: "Restore to this point in time, e.g. 2026-12-22T20:00:00Z.")
     var until: String?
 
+    @Flag(name: .long, help: "Move the keys into as many partitions as keys.partitions says, if the backup differs.")
+    var changeKeyPartitions = false
+
     @Option(name: .long, help: "Restore missing messages, scheduled messages and rows of these rooms, e.g. 'orders:*'.")
     var rooms: String?
 
@@ -92,6 +95,7 @@ struct RestoreCommand: AsyncParsableCommand {
         (job.until, job.isJSON) = (until.flatMap(UTCText.parse), json)
         (job.rooms, job.keys, job.replaces, job.token) = (rooms, keys, replace, token)
         (job.isDrill, job.workFolder, job.metricsFile) = (drill, work, metricsFile)
+        job.changesKeyPartitions = changeKeyPartitions
         do {
             if isBeside {
                 try await job.runBeside(configuration)

@@ -9,7 +9,7 @@ struct PlainEncoding: PushEncoding {
 
     func append(_ publication: RoomPublication, to out: inout [UInt8]) {
         var body = publication.body
-        if let sender = body.sender, body.isJSON {
+        if let sender = body.sender, body.isJSON, !PusherApp.isOwn(user: sender.user, room: publication.room) {
             body.payload = PlainAttribution.correct(body.payload, user: sender.user, room: publication.room)
         }
         if let notice = body.notice(at: publication.publication.offset, in: publication.room) {

@@ -61,6 +61,13 @@ package final class PusherApp: Sendable {
     /// The name under which limits, revocations and the server API know a user. Users are apart where rooms are.
     func qualified(user id: [UInt8]) -> [UInt8] { settings.roomPrefix + id }
 
+    /// Whether both belong to an app that does not share its rooms. Its events have a sender only for erasure, and keep
+    /// their payload.
+    static func isOwn(user: ArraySlice<UInt8>, room: ArraySlice<UInt8>) -> Bool {
+        let prefix = "$pusher:".utf8
+        return user.starts(with: prefix) && room.starts(with: prefix)
+    }
+
     /// Checks the `auth` that a backend has given a client, `KEY:SIGNATURE`. The parts are signed with colons between.
     func verify(_ auth: [UInt8], of parts: [[UInt8]]) throws(PusherError) {
         let key = Array("\(settings.key):".utf8)

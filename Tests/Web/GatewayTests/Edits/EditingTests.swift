@@ -60,6 +60,26 @@ import Testing
         EdgePeer.expect(String(decoding: out, as: UTF8.self), "'event':'vencejo.change'…edit…b64data…/w==")
     }
 
+    @Test("/ws gets the payload of a Pusher app's own event unchanged", arguments: ["$pusher:1:a", "a"])
+    func pusherSender(room: String) {
+        let payload = #"{"type":"message","user":"Ann","room":"x"}"#
+        let sender = MessageBody.Sender(user: ArraySlice("$pusher:1:8".utf8), client: [], info: [])
+        let body = MessageBody(payload: ArraySlice(payload.utf8), sender: sender)
+        let publication = RoomPublication(
+            room: ArraySlice(room.utf8),
+            epoch: 1,
+            publication: Publication(offset: 1, timestamp: 1, body: body.encoded()[...]),
+            isStored: true,
+            id: [],
+            attempt: 0,
+            tagsAttempt: false
+        )
+        var out: [UInt8] = []
+        PlainEncoding().append(publication, to: &out)
+        let isUnchanged: Bool = String(decoding: out, as: UTF8.self) == payload
+        #expect(isUnchanged == (room != "a"))
+    }
+
     @Test("a claimed name owns messages only with the trusted prefix, and only without authentication")
     func trustedNames() throws {
         for (name, hasTokens, owner) in [("demo-1", false, "demo-1"), ("ann", false, ""), ("demo-1", true, "")] {

@@ -36,4 +36,23 @@ struct WebhookIDTests {
         #expect(ids[0] == ids[1])
         #expect(ids[0] != ids[2])
     }
+
+    @Test("a Pusher webhook is not called for a batch whose events are all erased")
+    func erasedBatch() async throws {
+        let receiver = try HookServer { _ in HookServer.response("") }
+        let (node, answers) = (try await TestNode.start(), BackendTests.Lines())
+        let url = try #require(HTTPURL("http://127.0.0.1:\(receiver.port)/events"))
+        let marker = ForwardedEvent(room: RoomName("a"), id: [49], offset: 1, timestamp: 1, json: Array("{}".utf8))
+        await node.onLoop { _, shard in
+            var settings = Webhook.Settings(name: "shop", keys: [], timeout: .seconds(30))
+            let app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "")
+            settings.pusher = PusherWebhookFormat(app, PusherSecrets("secret"), readsLifecycle: false)
+            guard let webhook = try? Webhook(url, settings, on: shard.loop) else { return answers.add("none") }
+            webhook.send([marker]) { answers.add($0 == nil ? "delivered" : "failed") }
+        }
+        _ = await node.eventually { _, _ in !answers.all.isEmpty }
+        await node.stop()
+        #expect(answers.all == ["delivered"])
+        #expect(receiver.received.isEmpty)
+    }
 }
