@@ -1,0 +1,341 @@
+"""Drills for the PostgreSQL outbox. Usage: drills.py VENCEJO [DRILL ...]"""
+
+import json
+import os
+import shutil
+import sys
+import time
+from pathlib import Path
+
+from database import BOUNCER_PORT, PASSWORD, Database, program
+from shop import FAILED, Shop, Writers, messages, metric, publish, same, subscribe
+
+# isort: split
+from doc_pages import Page
+from regions import Region, until
+from starter import main
+
+# The columns that Centrifugo's consumer expects.
+CENTRIFUGO = """
+CREATE TABLE centrifugo_outbox (
+    id BIGSERIAL PRIMARY KEY,
+    method text NOT NULL,
+    payload JSONB NOT NULL,
+    partition INTEGER NOT NULL default 0,
+    created_at TIMESTAMP WITH TIME ZONE DEFAULT now() NOT NULL
+)
+"""
+
+
+def manual(page: Page) -> None:
+    database = page.enter_context(Database(page.host))
+    page.environment |= {"PGHOST": page.host, "PGUSER": "postgres"}
+    (page.folder / "psql").symlink_to(program("psql"))
+    page.shell(page.block("sh", "postgres schema"))
+    page.shell("vencejo postgres schema | psql -v ON_ERROR_STOP=1 shop")
+    page.serve(page.block("toml"))
+    (page.folder / "order.py").write_text(page.localize(page.block("python", "import psycopg")))
+    if os.environ.get("VENCEJO_CENTRIFUGE_JS") and shutil.which("node"):
+        page.environment["PYTHON"] = sys.executable
+        before = "const client = connect(), shown = [], show = (order) => shown.push(order)"
+        after = """await orders.ready();
+        (await import("node:child_process")).execFileSync(process.env.PYTHON, ["order.py"])
+        await until(() => shown.length); assert.deepEqual(shown, [{ id: 1, item: "tea" }])"""
+        page.javascript(page.block("js"), before, after)
+    else:
+        page.run(sys.executable, "order.py")
+    django = """from django.conf import settings
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "shop"}})
+__import__("django").setup()
+from django.db import models
+class Order(models.Model):
+    item = models.TextField()
+    class Meta:
+        app_label, db_table = "shop", "orders"
+"""
+    page.python(page.block("python", "django"), before=django)
+    page.shell(f"psql -v ON_ERROR_STOP=1 shop <<'END'\n{page.block('sql')}END")
+    until(lambda: database.sql("SELECT count(*) FROM vencejo_outbox") == [(0,)], page.log)
+    history = page.run("vencejo", "history", "orders")
+    assert history.count("tea") == history.count("cake") == history.count("shipped") == 1, history
+
+
+def transactions(shop: Shop) -> None:
+    """Polling is too slow to help here, so this also shows that notifications work."""
+    shop.open(poll_interval="1m")
+    live = subscribe(shop, "orders")
+    with shop.database.connect() as late, shop.database.connect() as undone:
+        late.execute("BEGIN")
+        publish(late, "orders", "late")
+        with undone.transaction(force_rollback=True):
+            publish(undone, "orders", "rolled back")
+        shop.commit("orders", 1, 2, 3)
+        same([next(live) for _ in range(3)], [1, 2, 3])
+        shop.await_empty(30)
+    same(next(live), "late")
+    shop.await_empty(30)
+    same(messages(shop, "orders"), [1, 2, 3, "late"])
+    until(lambda: metric(shop, "rows_total") == 4, lambda: f"4 rows, not {metric(shop, 'rows_total')}")
+
+
+def centrifugo(shop: Shop) -> None:
+    shop.table = "centrifugo_outbox"
+    shop.sql(CENTRIFUGO)
+    shop.grant()
+    shop.commit("orders", "backlog")
+    shop.sql("UPDATE centrifugo_outbox SET partition = 7")
+    shop.add_outbox(table=shop.table)
+    shop.start()
+    live = subscribe(shop, "live")
+    shop.insert(
+        ("broadcast", {"channels": ["orders", "news", "live"], "data": "to all"}),
+        ("publish", {"channel": "orders", "data": "last"}),
+        ("map_publish", {"channel": "table", "key": "seat", "data": "taken"}),
+    )
+    same(next(live), "to all")
+    shop.await_empty()
+    same(messages(shop, "orders"), ["backlog", "to all", "last"])
+    same(messages(shop, "news"), ["to all"])
+    assert "taken" in str(state := shop.api("map_read_state", "table", limit=10)), state
+    shop.insert(("history_remove", {"channel": "news"}))
+    shop.await_empty()
+    same(shop.history("news")[1], [])
+    same(messages(shop, FAILED), [])
+
+
+def bad_rows(shop: Shop) -> None:
+    shop.open()
+    bad = [
+        ("frobnicate", {"channel": "orders"}),
+        ("publish", "no object"),
+        ("publish", {"data": "no channel"}),
+        ("publish", {"channel": "orders", "data": 1, "colour": "red"}),
+        ("publish", {"channel": "orders", "data": json.loads("[" * 100 + "]" * 100)}),
+        ("publish", {"channel": "orders", "data": "ñ" * 100_000}),
+        ("publish", {"channel": "orders", "data": "ñ" * 2_000_000}),
+    ]
+    shop.insert(*[row for n, each in enumerate(bad) for row in (each, ("publish", {"channel": "orders", "data": n}))])
+    shop.await_empty()
+    same(messages(shop, "orders"), list(range(len(bad))))
+    failed = sorted(messages(shop, FAILED), key=lambda each: each["id"])
+    same([(each["id"], each["method"]) for each in failed], [(2 * n + 1, row[0]) for n, row in enumerate(bad)])
+    assert all(each["reason"] for each in failed), [each["reason"] for each in failed]
+    same([json.loads(each["payload"]) for each in failed[:5]], [payload for _, payload in bad[:5]])
+    same([failed[0]["truncated"], failed[-1]["truncated"]], [False, True])
+    until(lambda: metric(shop, "failed_rows_total") == len(bad), "the count of failed rows")
+
+
+def pgbouncer(shop: Shop) -> None:
+    shop.database.start_bouncer()
+    shop.open(url=shop.database.url(port=BOUNCER_PORT), batch_size=2)
+    shop.warm_up()
+    errors = metric(shop, "errors_total")
+    for first in 0, 5, 10:
+        shop.commit("orders", *range(first, first + 5))
+        shop.await_empty()
+    same(messages(shop, "orders"), list(range(15)))
+    same(metric(shop, "errors_total"), errors)
+
+
+def killed_reader(shop: Shop, outage: bool = False) -> None:
+    """The reader dies after it has published rows, and before it has deleted them."""
+    shop.open(size=3)
+    allow_deletes = shop.refuse_deletes()
+    shop.insert(*[("broadcast", {"channels": ["orders", "news"], "data": n}) for n in range(20)], ("frobnicate", {}))
+    for room in "orders", "news":
+        shop.await_messages(room, list(range(20)))
+    until(lambda: messages(shop, FAILED), "the failed row")
+    reader = shop.reader()
+    shop.kill_node(reader)
+    if outage:
+        shop.kill()
+        shop.database.stop("immediate")
+        shop.start()
+        until(lambda: shop.publish("clock", "tick")["offset"] == 2, "an idempotency key to be forgotten")
+        shop.database.start()
+    same(shop.waiting(), 21)
+    allow_deletes()
+    shop.commit("orders", 20)
+    shop.await_empty()
+    if not outage:
+        shop.restart_node(reader)
+    same(messages(shop, "orders"), list(range(21)))
+    same(messages(shop, "news"), list(range(20)))
+    same(len(messages(shop, FAILED)), 1)
+
+
+def long_outage(shop: Shop) -> None:
+    shop.settings["limits.idempotency_window"] = "2s"
+    killed_reader(shop, outage=True)
+
+
+def quoted_table(shop: Shop) -> None:
+    name = """My Shop.Out"box'; DROP TABLE x; --"""
+    shop.table = '''"My Shop"."Out""box'; DROP TABLE x; --"'''
+    shop.sql('CREATE SCHEMA "My Shop"; GRANT USAGE ON SCHEMA "My Shop" TO vencejo')
+    shop.create_table("--table", name)
+    shop.add_outbox(table=name, name="odd")
+    shop.start()
+    shop.commit("orders", 1)
+    shop.await_empty()
+    same(messages(shop, "orders"), [1])
+
+
+def wrong_password(shop: Shop) -> None:
+    """The node shows its trouble but not its password, and goes on once the password is right."""
+    shop.create_table()
+    shop.sql("ALTER ROLE vencejo PASSWORD 'another'")
+    shop.commit("orders", 1)
+    shop.add_outbox()
+    shop.start()
+    until(lambda: metric(shop, "errors_total") and "password authentication failed" in shop.log(), "the refusal")
+    shown = {path: shop.http(9000, path)[1] for path in ("/status", "/metrics", "/events")}
+    for command in "status", "config check":
+        shown[command] = shop.run("vencejo", *command.split(), check=False)
+    shop.sql(f"ALTER ROLE vencejo PASSWORD '{PASSWORD}'")
+    shop.await_empty()
+    same(messages(shop, "orders"), [1])
+    same([name for name, text in (shown | {"log": shop.log()}).items() if PASSWORD in text], [])
+
+
+def doctor(shop: Shop) -> None:
+    def findings() -> list[tuple[str, str]]:
+        report = shop.run("vencejo", "doctor", "--node", "n1", "--json", check=False)
+        assert PASSWORD not in report, report
+        checks = json.JSONDecoder().raw_decode(report)[0]["findings"]
+        return [(each["status"], str(each)) for each in checks if each["check"] == "postgres"]
+
+    def expect(status: str, text: str) -> None:
+        found = findings()
+        assert any(each[0] == status and text in each[1] for each in found), f"no {status} with {text!r}: {found}"
+
+    shop.create_table()
+    shop.commit("orders", 1)
+    shop.add_outbox()
+    shop.write()
+    expect("ok", "")
+    shop.sql("REVOKE DELETE ON vencejo_outbox FROM vencejo")
+    expect("failed", "DELETE")
+    same(shop.waiting(), 1)
+    shop.database.stop()
+    expect("failed", "refused")
+
+
+def redis_mode(region: Region) -> None:
+    region.settings = {"cluster.mode": "redis", "redis.url": f"redis://{region.host}:6500"}
+    region.tables += f'[[postgres_outbox]]\nurl = "postgresql://vencejo:{PASSWORD}@{region.host}/shop"\n'
+    region.write()
+    refusal = region.run("vencejo", "serve", "--node", "n1", check=False)
+    assert "postgres_outbox" in refusal and "Redis mode" in refusal and PASSWORD not in refusal, refusal
+
+
+def no_library(region: Region) -> None:
+    region.start()
+    region.publish("orders", "direct")
+    assert "libpq" not in Path(f"/proc/{region.nodes[0].pid}/maps").read_text()
+
+
+def reused_ids(shop: Shop) -> None:
+    """New rows get the ids, and even the payloads, of rows that are published but not deleted."""
+    shop.open()
+    allow_deletes = shop.refuse_deletes()
+    shop.commit("orders", 1, 2, 3)
+    shop.await_messages("orders", [1, 2, 3])
+    shop.sql("TRUNCATE vencejo_outbox RESTART IDENTITY")
+    shop.commit("orders", 1, "new", 3)
+    allow_deletes()
+    shop.await_empty()
+    shop.sql("TRUNCATE vencejo_outbox RESTART IDENTITY")
+    shop.commit("orders", 1)
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, 2, 3, 1, "new", 3, 1])
+
+
+def faults(shop: Shop) -> None:
+    """DRILL_ROWS changes the number of rows."""
+    rows = int(os.environ.get("DRILL_ROWS", 100_000))
+    plan = ["reader", "fast", "other", "immediate", "reader", "all"] * 2
+    shop.open(size=3)
+    with Writers(shop.database, writers=16, pause=0.1) as writers:
+        for step, fault in enumerate(plan, 1):
+            writers.await_rows(rows * step // (len(plan) + 1))
+            print(f"{fault}: after {writers.rows()} rows, of which {shop.waiting()} wait", flush=True)
+            if fault in ("fast", "immediate"):
+                shop.database.stop(fault)
+                shop.database.start()
+            elif fault == "all":
+                shop.kill()
+                shop.start()
+            else:
+                victim = (shop.reader() + (fault == "other")) % shop.size
+                shop.kill_node(victim)
+                shop.reader()
+                shop.restart_node(victim)
+        writers.await_rows(rows)
+    shop.await_empty(300)
+    writers.check(shop)
+
+
+def pair(east: Shop, **settings: bool) -> Region:
+    """Starts a primary and its standby, with the same outbox."""
+    west = east.add_standby()
+    east.open(**settings)
+    west.tables = east.tables
+    west.start()
+    west.catch_up()
+    return west
+
+
+def standby(east: Shop) -> None:
+    """With wait_for_standby, even a forced promotion loses no row."""
+    west = pair(east, wait_for_standby=True)
+    east.commit("orders", 1)
+    east.await_empty()
+    west.kill()
+    east.commit("orders", 2)
+    east.await_messages("orders", [1, 2])
+    east.commit("orders", 3)
+    east.await_messages("orders", [1, 2, 3])
+    time.sleep(2)
+    same(east.waiting(), 2)
+    west.start()
+    east.await_empty()
+    west.catch_up()
+    same(messages(west, "orders"), [1, 2, 3])
+
+    west.kill()
+    east.commit("orders", 4)
+    east.await_messages("orders", [1, 2, 3, 4])
+    east.kill()
+    east.commit("orders", 5)
+    west.start()
+    time.sleep(3)
+    same(east.sql("SELECT query FROM pg_stat_activity WHERE usename = 'vencejo'"), [])
+    same((metric(west, "reading"), east.waiting()), (0, 2))
+    assert west.promote("--force")["promoted"]
+    until(lambda: len(messages(west, "orders")) >= 5, lambda: f"five rows: {messages(west, 'orders')}")
+    same(messages(west, "orders"), [1, 2, 3, 4, 5])
+
+
+def switch_over(east: Shop) -> None:
+    west = pair(east)
+    with Writers(east.database, writers=4, pause=0.1) as writers:
+        for region in west, east, west:
+            writers.await_rows(writers.rows() + 1000)
+            region.catch_up()
+            assert region.promote()["promoted"]
+            until(lambda: metric(region, "reading"), "the new primary to read")
+        writers.await_rows(writers.rows() + 1000)
+    east.await_empty(120)
+    same(metric(east, "reading"), 0)
+    writers.check(west)
+
+
+if __name__ == "__main__":
+    drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
+    drills += [faults, long_outage, reused_ids, standby, switch_over]
+    main(
+        {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
+        | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}
+        | {drill.__name__: (drill, Shop) for drill in drills}
+    )

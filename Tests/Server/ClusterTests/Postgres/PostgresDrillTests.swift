@@ -1,0 +1,32 @@
+import Testing
+
+extension RealProcesses {
+    @Suite(.enabled(if: Python.has("django, psycopg, redis, websockets"), "needs psycopg, libpq and Django"))
+    struct PostgresDrillTests {
+        /// Runs the drills side by side. One that lacks PostgreSQL or PgBouncer says so.
+        private func run(_ drills: String...) async throws {
+            let result = try await Python.run("Postgres/drills.py", [try Executable.vencejo()] + drills, within: 1200)
+            #expect(result.exit == .code(0), "\(result.lines.suffix(200).joined(separator: "\n"))")
+            for line in result.lines where line.hasPrefix("skipped") { print(line) }
+        }
+
+        @Test("committed rows are published once and in order, also by the successor of a killed reader")
+        func rows() async throws {
+            try await run("killed_reader", "manual", "transactions", "centrifugo", "bad_rows", "pgbouncer")
+        }
+
+        @Test("table names are quoted, passwords hidden, rights checked, Redis mode refused and libpq optional")
+        func setUp() async throws {
+            try await run("wrong_password", "doctor", "quoted_table", "redis_mode", "no_library")
+        }
+
+        @Test("100,000 rows arrive once and in order while nodes are killed and PostgreSQL restarts", .thorough)
+        func faults() async throws { try await run("faults") }
+
+        @Test("neither an outage beyond the idempotency window nor reused ids repeat or lose a row", .thorough)
+        func receipts() async throws { try await run("long_outage", "reused_ids") }
+
+        @Test("a standby reads nothing until it is promoted, and then loses and repeats no row", .thorough)
+        func regions() async throws { try await run("standby", "switch_over") }
+    }
+}
