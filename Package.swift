@@ -12,7 +12,7 @@ let hot: Set = [
 /// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
 let cold: Set = [
     "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "Import", "Provisioning", "Restore",
-    "TOML", "vencejo",
+    "S3", "TOML", "vencejo",
 ]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
@@ -182,7 +182,8 @@ targets["Sources/Tools"] = [
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"]),
     shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"]),
     shell("Import", ["AdminClient", "CommandKit", "RedisImport"]),
-    shell("Backup", ["AdminClient", "BackupEngine", "CommandKit"]),
+    shell("S3", ["CommandKit", "HTTPClient"]),
+    shell("Backup", ["AdminClient", "BackupEngine", "CommandKit", "S3"]),
     shell("Doctor", ["Import", "Node"]),
     shell("Restore", ["Backup", "Import"]),
     program("vencejo", ["ArgumentParser", "Doctor", "Provisioning", "Restore"]),

@@ -30,11 +30,11 @@ package struct BackupCheck {
 
     private func check(_ directory: BackupDirectory) throws {
         let catalog = try directory.catalog()
-        for row in catalog.rows { _ = directory.verify(row) }
+        for row in catalog.rows { _ = try directory.verify(row) }
         var lost = directory.unreadable
         for chain in catalog.chains.sorted(by: { $0[0].name < $1[0].name }) {
             let hasBase = chain[0].header.since == nil
-            let good = chain.prefix { hasBase && directory.verify($0) != nil }.compactMap(directory.verify)
+            let good = try chain.prefix { try hasBase && directory.verify($0) != nil }.compactMap(directory.verify)
             for (backup, row) in zip(good, chain) { printResult(backup, as: row.name) }
             if let last = good.last {
                 let cluster = last.header.clusterID.map { "of cluster \($0)" } ?? "without a cluster id"

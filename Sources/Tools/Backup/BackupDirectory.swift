@@ -5,8 +5,9 @@ import EventLoops
 import Glibc
 import LogStorage
 import Primitives
+import S3
 
-/// A directory with backups, as one run of a command sees it. Each file is verified at most once.
+/// A directory or S3 prefix with backups, as one run of a command sees it. Each file is verified at most once.
 final class BackupDirectory {
     static let suffix = ".backup"
     /// With `--since last`, a full backup is taken when a chain spans this time.
@@ -21,12 +22,23 @@ final class BackupDirectory {
     /// Returns nil if there is no such directory.
     init?(_ path: String, _ keys: BackupKeys) {
         guard BackupDirectory.exists(path) else { return nil }
+        var path = path
+        while S3Path(path) != nil, path.hasSuffix("/"), path != "s3://" { path.removeLast() }
         (self.path, self.keys) = (path, keys)
     }
 
+    /// S3 has no directories: whatever is not named like a backup is a prefix.
     static func exists(_ path: String) -> Bool {
+        if S3Path(path) != nil { return !path.hasSuffix(suffix) }
         var information = stat()
         return stat(path, &information) == 0 && information.st_mode & S_IFMT == S_IFDIR
+    }
+
+    private func list() throws -> [String] { try S3Path(path)?.list() ?? PosixDisk().list(path) }
+
+    private static func remove(_ file: String) throws {
+        if let object = S3Path(file) { return try object.remove() }
+        guard unlink(file) == 0 else { throw BackupFailure(file, errno) }
     }
 
     /// Names sort by time.
@@ -37,47 +49,67 @@ final class BackupDirectory {
     }
 
     /// A path for a new backup. Backups in quick succession take later seconds, so that names keep their order.
-    func newPath(for header: BackupHeader) -> String {
+    func newPath(for header: BackupHeader) throws -> String {
+        let objects = try S3Path(self.path).map { Set(try $0.list().map { "\(self.path)/\($0)" }) }
+        func isUsed(_ file: String) -> Bool {
+            objects.map { $0.contains(file) || $0.contains(file + S3Upload.markerSuffix) } ?? (access(file, F_OK) == 0)
+        }
         func path(_ time: Timestamp, since: UInt64?) -> String {
             var named = header
             (named.cut.time, named.since) = (time, since)
             return "\(self.path)/\(BackupDirectory.name(of: named))"
         }
         func isTaken(_ time: Timestamp) -> Bool {
-            [nil, header.id].contains { access(path(time, since: $0), F_OK) == 0 }
+            [nil, header.id].contains { isUsed(path(time, since: $0)) }
         }
         var time = header.cut.time
         while let taken = stride(from: time, to: time + 10_000, by: 1000).first(where: isTaken) { time = taken + 1000 }
         return path(time, since: header.since)
     }
 
-    /// Removes the unfinished files of backups that were killed.
-    func removeLeftovers() {
+    /// Removes the unfinished files and uploads of backups that were killed.
+    func removeLeftovers() throws {
+        if S3Path(path) != nil {
+            for name in try list() where name.hasSuffix(BackupDirectory.suffix + S3Upload.markerSuffix) {
+                BackupDirectory.removeUpload(to: "\(path)/\(name.dropLast(S3Upload.markerSuffix.count))")
+            }
+            return
+        }
         for name in (try? PosixDisk().list(path)) ?? []
         where name.hasSuffix(BackupDirectory.suffix + PartialFile.suffix) {
             if PartialFile.removeIfAbandoned("\(path)/\(name)") { Output.error("\(path)/\(name): deleted") }
         }
     }
 
+    /// Removes an abandoned upload, if the file is in S3. A failure is no reason to go without a backup.
+    static func removeUpload(to file: String) {
+        do {
+            guard let object = S3Path(file), try S3Upload.removeIfAbandoned(object) else { return }
+            Output.error("\(file)\(S3Upload.markerSuffix): deleted")
+        } catch {
+            Output.error("vencejo: warning: an unfinished upload may remain: \(error)")
+        }
+    }
+
     /// Reads the headers of all backups.
     func catalog() throws -> BackupCatalog {
-        let names = try PosixDisk().list(path).filter { $0.hasSuffix(BackupDirectory.suffix) }
+        let names = try list().filter { $0.hasSuffix(BackupDirectory.suffix) }
         return BackupCatalog(
-            names.compactMap { name in read(name) { .init(name: name, header: try keys.header(of: $0)) } }
+            try names.compactMap { name in try read(name) { .init(name: name, header: try keys.header(of: $0)) } }
         )
     }
 
-    /// Reads a whole backup. Returns nil if it is damaged.
-    func verify(_ row: BackupCatalog.Row) -> VerifiedBackup? {
-        if verified[row.name] == nil { verified[row.name] = read(row.name) { try keys.read($0, "check") } }
+    /// Reads a whole backup. Returns nil if it is damaged, and throws if S3 cannot be reached.
+    func verify(_ row: BackupCatalog.Row) throws -> VerifiedBackup? {
+        if verified[row.name] == nil { verified[row.name] = try read(row.name) { try keys.read($0, "check") } }
         return verified[row.name]
     }
 
-    private func read<Value>(_ name: String, _ body: (String) throws -> Value) -> Value? {
+    private func read<Value>(_ name: String, _ body: (String) throws -> Value) throws -> Value? {
         guard !unreadable.contains(name) else { return nil }
         do {
             return try body("\(path)/\(name)")
-        } catch {
+        } catch let error where (error as? S3Failure)?.isOutage != true {
             Output.error("vencejo: \(error)")
             unreadable.insert(name)
             return nil
@@ -100,9 +132,9 @@ final class BackupDirectory {
             if keys.key != nil, try !BackupKeys.isEncrypted("\(path)/\(row.name)") {
                 return restart("\(row.name) is not encrypted")
             }
-            guard verify(row) != nil else { return restart("\(row.name) is damaged") }
+            guard try verify(row) != nil else { return restart("\(row.name) is damaged") }
         }
-        return verify(last)
+        return try verify(last)
     }
 
     /// The name of a file that could not be read, and looks like a later backup of the same cluster.
@@ -168,7 +200,7 @@ final class BackupDirectory {
         }
         let catalog = (try? directory.catalog()) ?? BackupCatalog([])
         let chain = catalog.chain(endingWith: .init(name: file, header: backup.header))
-        for row in chain.dropLast() where directory.verify(row) == nil {
+        for row in chain.dropLast() where try directory.verify(row) == nil {
             return directory.restart("\(row.name) is damaged")
         }
         if chain[0].header.since != nil {
@@ -187,7 +219,7 @@ final class BackupDirectory {
     /// Deletes the backups that are no longer kept. Returns false if one cannot be deleted.
     func prune(_ retention: BackupRetention, latest header: BackupHeader) throws -> Bool {
         let catalog = try catalog()
-        guard let latest = catalog.rows.first(where: { $0.header.id == header.id }), verify(latest) != nil else {
+        guard let latest = catalog.rows.first(where: { $0.header.id == header.id }), try verify(latest) != nil else {
             throw BackupFailure("the new backup cannot be read back from \(path): check its disk")
         }
         let others = catalog.rows.filter {
@@ -199,11 +231,19 @@ final class BackupDirectory {
                     + "\(first.name). Delete them when no cluster needs them any more"
             )
         }
-        for row in retention.expired(in: catalog, latest: latest, isIntact: { verify($0) != nil }) {
+        var outage: (any Error)?
+        let expired = retention.expired(in: catalog, latest: latest) { row in
+            do { return try outage == nil && verify(row) != nil } catch { outage = error }
+            return false
+        }
+        if let outage { throw outage }
+        for row in expired {
             let file = "\(path)/\(row.name)"
-            guard unlink(file) == 0 else {
+            do {
+                try BackupDirectory.remove(file)
+            } catch {
                 // Stop here: the remaining files may be the base of this one.
-                Output.error("vencejo: \(BackupFailure(file, errno))")
+                Output.error("vencejo: \(error)")
                 return false
             }
             Output.error("\(file): deleted")

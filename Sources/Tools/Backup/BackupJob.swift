@@ -28,7 +28,8 @@ package struct BackupJob {
     private let version: String
 
     /// - Parameters:
-    ///   - destination: a file, a directory, or `-` for standard output. Nil if `command` receives the backup.
+    ///   - destination: a file or directory, which may be in S3, or `-` for standard output. Nil if `command`
+    ///     receives the backup.
     ///   - version: the version of this binary, which is recorded in the backup.
     package init(to destination: String?, command: String?, keys: BackupKeySource, version: String) {
         path = destination == "-" ? nil : destination
@@ -73,9 +74,10 @@ package struct BackupJob {
             if let path, directory == nil, isDirectory || BackupJob.suggestsDirectory(path) {
                 throw BackupFailure("there is no directory \(path): create it, or name a file that ends in .backup")
             }
-            directory?.removeLeftovers()
             let nodes = try await BackupNodes(configuration)
             reached = nodes
+            try directory?.removeLeftovers()
+            if directory == nil, let path { BackupDirectory.removeUpload(to: path) }
             let last =
                 try since == "last"
                 ? directory?.last(of: nodes.clusterID, at: nodes.site)
@@ -88,8 +90,8 @@ package struct BackupJob {
                 isStream: path == nil
             )
             var name = ""
-            let outcome = try await run.run(version: version) { header in
-                let target = try target(header, directory)
+            let outcome = try await run.run(version: version) { header, size in
+                let target = try target(header, size, directory)
                 try target.seal(with: keys.key)
                 name = target.name
                 return target
@@ -135,11 +137,9 @@ package struct BackupJob {
         ]
     }
 
-    private func target(_ header: BackupHeader, _ directory: BackupDirectory?) throws
-        -> BackupTarget
-    {
+    private func target(_ header: BackupHeader, _ size: Int, _ directory: BackupDirectory?) throws -> BackupTarget {
         if let toCommand { return try BackupTarget(command: toCommand, name: BackupDirectory.name(of: header)) }
-        if let directory { return try BackupTarget(path: directory.newPath(for: header)) }
-        return try path.map(BackupTarget.init(path:)) ?? BackupTarget()
+        guard let file = try directory?.newPath(for: header) ?? path else { return BackupTarget() }
+        return try BackupTarget(path: file, expectedSize: size)
     }
 }

@@ -6,6 +6,7 @@ import ClusterConfiguration
 import CommandKit
 import Glibc
 import Primitives
+import S3
 
 /// Reads backups according to the operator's encryption settings.
 package struct BackupKeys: Sendable {
@@ -33,7 +34,7 @@ package struct BackupKeys: Sendable {
             }
             try opener.end()
             backup = try verifier.end()
-        } catch {
+        } catch let error where !(error is S3Failure) {
             throw BackupFailure("\(source.name): \(error)")
         }
         if key != nil, opener.isPlain {
@@ -65,9 +66,8 @@ package struct BackupKeys: Sendable {
     /// Whether a backup is known to be below the feature level of erasure. A pipe cannot be read ahead to find out.
     package func predatesErasure(_ path: String) -> Bool {
         var information = stat()
-        guard path != "-", stat(path, &information) == 0, information.st_mode & S_IFMT == S_IFREG,
-            let found = try? header(of: path)
-        else { return false }
+        let isFile = path != "-" && stat(path, &information) == 0 && information.st_mode & S_IFMT == S_IFREG
+        guard isFile || S3Path(path) != nil, let found = try? header(of: path) else { return false }
         return found.cut.featureLevel < FeatureLevel.edits
     }
 
@@ -83,7 +83,7 @@ package struct BackupKeys: Sendable {
             try opener.end()
             try reader.end()
             throw BackupDamage.notABackup
-        } catch {
+        } catch let error where !(error is S3Failure) {
             throw BackupFailure("\(path): \(error)")
         }
     }

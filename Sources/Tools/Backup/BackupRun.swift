@@ -45,8 +45,8 @@ struct BackupRun {
 
     static func announceFull(because reason: String) { Output.error("vencejo: taking a full backup: \(reason)") }
 
-    /// - Parameter open: makes the target. Called when everything else is ready.
-    mutating func run(version: String, _ open: (BackupHeader) throws -> BackupTarget) async throws -> Outcome {
+    /// - Parameter open: makes the target for about that many bytes. Called when everything else is ready.
+    mutating func run(version: String, _ open: (BackupHeader, Int) throws -> BackupTarget) async throws -> Outcome {
         let began = MonotonicClock.now()
         var missing: [GroupID] = []
         for _ in 0..<BackupRun.attempts {
@@ -63,7 +63,7 @@ struct BackupRun {
                     var header = BackupHeader(id: id, since: last?.header.id, program: version, cut: cut)
                     (header.clusterID, header.sinceTime) = (nodes.clusterID, last?.header.cut.time)
                     (header.site, header.completeUntil) = (nodes.site, nodes.completeUntil)
-                    let files = try await write(plan, header, to: try open(header))
+                    let files = try await write(plan, header, to: try open(header, plan.bytes))
                     await nodes.close(id, stored: kind)
                     warnOfGaps(in: plan)
                     let seconds = (MonotonicClock.now() - began).seconds
@@ -73,6 +73,7 @@ struct BackupRun {
                 await interruption.awaitExit()
                 skip(bad)
             } catch {
+                await interruption.awaitExit()
                 await nodes.close(id)
                 throw error
             }

@@ -2,6 +2,7 @@ import BackupEngine
 import CommandKit
 import Glibc
 import Locks
+import S3
 
 /// Why a backup cannot be written or read.
 package struct BackupFailure: Error, CustomStringConvertible {
@@ -18,6 +19,7 @@ package struct BackupFailure: Error, CustomStringConvertible {
 final class BackupTarget {
     private enum Kind {
         case file(PartialFile)
+        case upload(S3Upload)
         case command(BackupReceiver)
         case output
     }
@@ -25,21 +27,29 @@ final class BackupTarget {
     /// For messages.
     let name: String
     private let kind: Kind
+    /// -1 for an upload.
     private let descriptor: Int32
     private var isOpen = true
     private var sealer: BackupSealer?
-    /// Deletes the partial file, or stops the command that is receiving the backup.
+    /// Deletes the partial file or upload, or stops the command that is receiving the backup.
     private static let undo = Lock<(@Sendable () -> Void)?>(nil)
 
-    /// A file that must not exist.
-    init(path: String) throws {
+    /// A file or an object in S3, which must not exist.
+    init(path: String, expectedSize: Int = 0) throws {
+        if let object = S3Path(path) {
+            let upload = try S3Upload(object, expectedSize: expectedSize)
+            (kind, name, descriptor) = (.upload(upload), path, -1)
+            BackupTarget.undo.withLock { [abandon = upload.abandon] in $0 = abandon }
+            return
+        }
         let file = try PartialFile(path)
         (kind, name, descriptor) = (.file(file), path, file.descriptor)
         BackupTarget.undo.withLock { $0 = { file.remove() } }
     }
 
-    /// Discards an unfinished backup, so that it cannot be mistaken for a complete one.
-    static func abandon() { undo.withLock { $0.take() }?() }
+    /// Discards an unfinished backup, so that it cannot be mistaken for a complete one. A second caller waits for the
+    /// first, and so does not exit the process too early.
+    static func abandon() { undo.withLock { if let undo = $0.take() { undo() } } }
 
     /// The standard input of a shell command, which receives `name` in its environment.
     init(command: String, name: String) throws {
@@ -61,6 +71,7 @@ final class BackupTarget {
     func write(_ bytes: [UInt8]) throws { try put(try sealer?.add(bytes) ?? bytes) }
 
     private func put(_ bytes: [UInt8]) throws {
+        if case .upload(let upload) = kind { return try upload.write(bytes) }
         try bytes.withUnsafeBytes { raw in
             var done = 0
             while done < raw.count {
@@ -91,6 +102,10 @@ final class BackupTarget {
             isOpen = false
             BackupTarget.undo.withLock { $0 = nil }
             try receiver.finish()
+        case .upload(let upload):
+            try upload.finish()
+            isOpen = false
+            BackupTarget.undo.withLock { $0 = nil }
         case .file(let file):
             try file.finish()
             isOpen = false
@@ -103,13 +118,17 @@ final class BackupTarget {
         guard isOpen else { return }
         if case .output = kind { return }
         BackupTarget.abandon()
-        close(descriptor)
+        if descriptor >= 0 { close(descriptor) }
     }
 }
 
-/// A backup that is read from a file, or from standard input if its name is `-`.
+/// A backup that is read from a file, from S3, or from standard input if its name is `-`.
 final class BackupSource {
     let name: String
+    private let object: S3Path?
+    /// What has arrived from S3, and was not yet returned.
+    private var fetched: ArraySlice<UInt8> = []
+    /// -1 for an object.
     private let descriptor: Int32
     private var chunk = [UInt8](repeating: 0, count: 1 << 20)
     /// The size of the file. Nil if it is not known.
@@ -118,6 +137,13 @@ final class BackupSource {
 
     init(_ path: String) throws {
         name = path == "-" ? "standard input" : path
+        object = S3Path(path)
+        if let object {
+            // Often, only the header is needed. This is enough to decrypt it.
+            let first = try object.read((1 << 20) + 4096, at: 0)
+            (descriptor, fetched, size) = (-1, first.bytes[...], first.size)
+            return
+        }
         descriptor = path == "-" ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw BackupFailure(path, errno) }
         var information = stat()
@@ -125,10 +151,19 @@ final class BackupSource {
         size = isFile ? Int(information.st_size) : nil
     }
 
-    deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
+    deinit { if object == nil, descriptor != STDIN_FILENO { close(descriptor) } }
 
     /// Returns an empty array at end-of-file.
     func next() throws -> [UInt8] {
+        if let object {
+            if fetched.isEmpty, position < size ?? 0 {
+                fetched = try object.read(S3Path.partSize, at: position).bytes[...]
+            }
+            let bytes = Array(fetched.prefix(chunk.count))
+            fetched = bytes.count < fetched.count ? fetched.dropFirst(bytes.count) : []
+            position += bytes.count
+            return bytes
+        }
         while true {
             let count = read(descriptor, &chunk, chunk.count)
             if count < 0, errno == EINTR { continue }

@@ -20,7 +20,7 @@ package enum CurlLibrary {
     static func load() throws(HTTPClient.Failure) {
         guard let reason = vencejo_curl_load() else { return }
         throw HTTPClient.Failure(
-            "cannot load libcurl for hooks, webhooks and auth.token_keys: \(String(cString: reason)). "
+            "cannot load libcurl for hooks, webhooks, auth.token_keys and S3: \(String(cString: reason)). "
                 + "Install libcurl 7.80 or newer, built with OpenSSL (on Debian: libcurl4)"
         )
     }

@@ -127,10 +127,12 @@ package final class HTTPClient: @unchecked Sendable {
     /// Sends a request, and follows redirects on the same host. `done` is called once, on the loop, after this returns.
     ///
     /// - Parameters:
+    ///   - target: a path and query to use instead of the URL's.
     ///   - headers: each one replaces an earlier or default header of the same name.
     ///   - caller: whose share of the connections the request counts against. Empty: nobody's.
     package func send(
         _ method: String,
+        target: String? = nil,
         headers: [(name: String, value: String)] = [],
         body: [UInt8] = [],
         timeout: Interval,
@@ -138,7 +140,7 @@ package final class HTTPClient: @unchecked Sendable {
         _ done: @escaping Done
     ) {
         let login = url.basicAuthorization.map { [(name: "Authorization", value: $0)] } ?? []
-        let message = HTTPMessage(method: method, target: url.target, fields: login + headers, body: body)
+        let message = HTTPMessage(method: method, target: target ?? url.target, fields: login + headers, body: body)
         let request = Request(message, of: caller, until: MonotonicClock.now() + timeout, done)
         guard let fallback else { return enqueue(request) }
         let (isDirect, isSettled) = fallback.route

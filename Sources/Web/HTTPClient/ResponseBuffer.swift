@@ -30,7 +30,9 @@ struct ResponseBuffer {
     /// Returns false if the body is too large.
     mutating func add(part: UnsafeRawBufferPointer) -> Bool {
         isTruncated = part.count > bodyMax - body.count
-        body.append(contentsOf: part.prefix(bodyMax - body.count))
+        // Unoptimized builds would copy a slice of raw memory byte by byte.
+        let kept = UnsafeRawBufferPointer(rebasing: part.prefix(bodyMax - body.count))
+        body.append(contentsOf: kept.assumingMemoryBound(to: UInt8.self))
         return !isTruncated
     }
 }

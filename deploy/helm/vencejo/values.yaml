@@ -84,6 +84,9 @@ backup:
   enabled: false
   schedule: "17 * * * *"
   args: [--since, last, --keep, "24", --keep-daily, "7"]
+  to: ""  # s3://bucket/prefix. Empty: a claim.
+  existingSecret: ""  # A Secret with AWS_ variables, for the backup and restore Jobs only.
+  serviceAccountName: ""  # An account of yours for those Jobs, which gives them a web identity.
   existingClaim: ""  # Empty: create a claim, which outlives the release.
   size: 50Gi
   storageClass: ""

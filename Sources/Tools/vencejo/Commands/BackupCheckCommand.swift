@@ -10,7 +10,7 @@ struct BackupCheckCommand: AsyncParsableCommand {
         discussion: "Prints the points in time that `restore --until` can reach. Exit codes: 0 intact, 1 not intact."
     )
 
-    @Argument(help: "The backup, a directory of backups, or - for standard input.")
+    @Argument(help: "The backup, a directory of backups, either of them as s3://bucket/key, or - for standard input.")
     var file: String
 
     @OptionGroup var keyOptions: BackupKeyOptions

@@ -25,12 +25,15 @@ struct BackupCommand: AsyncParsableCommand {
             abstract: "Take a backup. This is the default subcommand."
         )
 
-        @Option(name: .long, help: "A new file, a directory to create one in, or - for standard output.")
+        @Option(
+            name: .long,
+            help: "A new file, a directory to create one in, s3://bucket/prefix, or - for standard output."
+        )
         var to: String?
 
         @Option(
             name: .long,
-            help: "A shell command that reads the backup from its input, e.g. 'aws s3 cp - s3://b/$BACKUP_NAME'."
+            help: "A shell command that reads the backup from its input, e.g. 'rclone rcat remote:$BACKUP_NAME'."
         )
         var toCommand: String?
 
@@ -85,11 +88,13 @@ struct BackupCommand: AsyncParsableCommand {
             (job.keep, job.keepDaily) = (keep, keepDaily)
             guard job.isDirectory || (keep == nil && keepDaily == nil && since != "last") else {
                 throw ValidationError(
-                    "--keep, --keep-daily and --since last need --to DIR, a directory that exists"
+                    "--keep, --keep-daily and --since last need --to DIR, a directory that exists or an S3 prefix"
                 )
             }
             guard job.isDirectory || toCommand != nil || every == nil else {
-                throw ValidationError("--every needs --to DIR, a directory that exists, or --to-command")
+                throw ValidationError(
+                    "--every needs --to DIR, a directory that exists or an S3 prefix, or --to-command"
+                )
             }
             // A script that names its file and passes no key expects backups that it can read without one.
             let takesInstalledKey = configurationOptions.defaultsToInstallation || keyOptions.requireEncryption

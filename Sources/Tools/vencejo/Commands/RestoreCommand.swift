@@ -24,7 +24,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Argument(
         help: """
             A directory, of which it takes the newest chain, or the one that reaches --until. Or a full backup (- for \
-            standard input), followed by its incremental backups in order.
+            standard input), followed by its incremental backups in order. Each may be s3://bucket/key.
             """
     )
     var files: [String]

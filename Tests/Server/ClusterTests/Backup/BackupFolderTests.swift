@@ -161,10 +161,10 @@ import Testing
         let failure = BackupSample.failure { try directory.prune(retention, latest: BackupSample(3).header) }
         #expect(failure.contains("cannot be read back") == (damaged == 3))
         try folder.write("", to: "notes.partial")
-        directory.removeLeftovers()
+        try directory.removeLeftovers()
         #expect(BackupFiles.list(folder.path).count == (damaged == 0 ? 3 : 4))
         try folder.write("", to: "shop-19700101T000003Z-log.backup")
-        #expect(directory.newPath(for: full.header) == "\(folder.path)/shop-19700101T000004Z.backup", "names sort")
+        #expect(try directory.newPath(for: full.header) == "\(folder.path)/shop-19700101T000004Z.backup", "names sort")
     }
 
     @Test("a metrics file keeps the figures of the last success through failures")

@@ -64,7 +64,7 @@ extension RealProcesses {
             var attempts = 0
             try await withNodes([BackupSample(1).changed { $0.groups[1].segment[100] ^= 1 }, BackupSample(1)]) {
                 var run = BackupRun($0, BackupInterruption(), .single, last: nil, isStream: isStream)
-                _ = try await run.run(version: "9") { _ in
+                _ = try await run.run(version: "9") { _, _ in
                     attempts += 1
                     return try BackupTarget(path: path)
                 }
@@ -91,7 +91,7 @@ extension RealProcesses {
                 for last in [own, cloned, foreign] {
                     var run = BackupRun(nodes, BackupInterruption(), .series, last: last, isStream: false)
                     let path = "\(folder.path)/\(headers.count)"
-                    let outcome = try await run.run(version: "9") { _ in try BackupTarget(path: path) }
+                    let outcome = try await run.run(version: "9") { _, _ in try BackupTarget(path: path) }
                     headers.append(outcome.header)
                 }
             }

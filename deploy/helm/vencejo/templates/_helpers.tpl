@@ -92,7 +92,7 @@ VENCEJO_MESH_TLS_KEY: /run/mesh-tls/tls.key
 {{- end }}
 {{- end }}
 
-{{/* Takes the context and the source of the node's name. Ends in the list of mounts. */}}
+{{/* Takes the context, optionally another Secret, and the source of the node's name. Ends in the list of mounts. */}}
 {{- define "vencejo.container" -}}
 {{- $ := first . -}}
 image: {{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}
@@ -104,6 +104,9 @@ securityContext:
   capabilities: {drop: [ALL]}
 envFrom:
   - secretRef: {name: {{ $.Values.existingSecret | default (include "vencejo.name" $) }}}
+  {{- range rest (initial .) | compact }}
+  - secretRef: {name: {{ quote . }}}
+  {{- end }}
 env:
   - name: VENCEJO_NODE
     {{ last . }}
@@ -138,7 +141,9 @@ volumeMounts:
 {{- define "vencejo.job" -}}
 {{- $ := first . }}
 {{- $name := include "vencejo.name" $ }}
-{{- $command := first (last .) -}}
+{{- $command := first (last .) }}
+{{- $backup := ternary dict $.Values.backup (eq $command "bootstrap") }}
+{{- $hasClaim := and $backup (not $backup.to) -}}
 backoffLimit: 2
 template:
   metadata:
@@ -146,8 +151,11 @@ template:
   spec:
     restartPolicy: Never
     automountServiceAccountToken: false
+    {{- with $backup.serviceAccountName }}
+    serviceAccountName: {{ quote . }}
+    {{- end }}
     {{- include "vencejo.pod" $ | nindent 4 }}
-      {{- if ne $command "bootstrap" }}
+      {{- if $hasClaim }}
       - name: backups
         persistentVolumeClaim: {claimName: {{ $.Values.backup.existingClaim | default (print $name "-backups") }}}
       {{- end }}
@@ -158,11 +166,11 @@ template:
       - name: {{ $command }}
         command: {{ prepend (last .) "vencejo" | toStrings | toJson }}
         resources: {{ toJson $.Values.jobResources }}
-        {{- include "vencejo.container" (list $ (print "value: " $name "-0")) | nindent 8 }}
+        {{- include "vencejo.container" (list $ $backup.existingSecret (print "value: " $name "-0")) | nindent 8 }}
           {{- if eq $command "restore" }}
           - {name: data, mountPath: /var/lib/vencejo}
           {{- end }}
-          {{- if ne $command "bootstrap" }}
+          {{- if $hasClaim }}
           - {name: backups, mountPath: /backups}
         workingDir: /backups
           {{- end }}

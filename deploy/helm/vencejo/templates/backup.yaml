@@ -9,9 +9,9 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      {{- $args := concat (list "backup" "--to" "/backups" "--require-encryption") .Values.backup.args }}
+      {{- $args := concat (list "backup" "--to" (.Values.backup.to | default "/backups") "--require-encryption") .Values.backup.args }}
       {{- include "vencejo.job" (list . $args) | nindent 6 }}
-{{- if not .Values.backup.existingClaim }}
+{{- if not (or .Values.backup.existingClaim .Values.backup.to) }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim

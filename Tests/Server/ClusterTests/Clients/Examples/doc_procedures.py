@@ -84,7 +84,7 @@ def backup_and_restore(page):
     (full,) = page.folder.glob("backups/*.backup")
     page.shell(re.sub(r"\S+\.backup", str(full), page.block("sh", "--drill")))
     moment = datetime.now(UTC).isoformat()
-    page.shell(page.block("sh", "--to-command").replace("aws s3 cp - s3://bucket/", "cat >"))
+    page.shell(page.block("sh", "--to-command").replace("rclone rcat remote:", "cat >"))
     page.shell("vencejo publish lobby regretted\n" + steps)
     page.stop_node(0)
     restore = page.enter_context(Page("operations/restore.md")).block("sh", "--until")

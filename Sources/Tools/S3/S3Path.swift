@@ -1,0 +1,86 @@
+import HTTPClient
+import Primitives
+import SystemOpenSSL
+
+/// An object or a folder in S3 or a compatible store: `s3://bucket/key`. The key is taken literally.
+package struct S3Path: Sendable, CustomStringConvertible {
+    /// The most that is read at once, and the least that is written. S3 refuses parts below 5 MiB, except the last.
+    package static let partSize = 8 << 20
+
+    private let bucket: String
+    let key: String
+
+    /// Nil if the text does not begin with `s3://`.
+    package init?(_ text: String) {
+        guard text.hasPrefix("s3://") else { return nil }
+        bucket = String(text.dropFirst(5).prefix { $0 != "/" })
+        key = String(text.dropFirst(6 + bucket.count))
+    }
+
+    private init(bucket: String, key: String) { (self.bucket, self.key) = (bucket, key) }
+
+    package var description: String { "s3://\(bucket)/\(key)" }
+
+    func appending(_ suffix: String) -> S3Path { S3Path(bucket: bucket, key: key + suffix) }
+
+    @discardableResult
+    func send(_ request: S3Request) throws -> HTTPClient.Response {
+        var request = request
+        request.key = key
+        return try S3Bucket.named(bucket).send(request)
+    }
+
+    /// The names of the objects directly in this folder.
+    package func list() throws -> [String] { try (key.isEmpty ? self : appending("/")).continuations() }
+
+    package func exists() throws -> Bool { try continuations().contains("") }
+
+    /// What follows this key in the keys that begin with it, if that has no slash.
+    private func continuations() throws -> [String] {
+        var query = ["list-type": "2", "prefix": key, "delimiter": "/"]
+        var found: [String] = []
+        // A page may be short, or even empty, without being the last.
+        for _ in 0..<10_000 {
+            let page = try S3Bucket.named(bucket).send(
+                S3Request(method: "GET", query: query, answer: "ListBucketResult")
+            )
+            found += page.texts("Key").map { String(decoding: $0.utf8.dropFirst(key.utf8.count), as: UTF8.self) }
+            guard page.text("IsTruncated") == "true" else { return found }
+            guard let token = page.text("NextContinuationToken"), found.count < 100_000 else { break }
+            query["continuation-token"] = token
+        }
+        throw S3Failure(description: "\(self): the list of objects does not end. Use a prefix with only backups")
+    }
+
+    /// Returns up to `count` bytes, and the size of the object.
+    package func read(_ count: Int, at offset: Int) throws -> (bytes: [UInt8], size: Int) {
+        let range = ["range": "bytes=\(offset)-\(offset + count - 1)"]
+        let response: HTTPClient.Response
+        do {
+            response = try send(S3Request(method: "GET", headers: range, timeout: S3Path.timeout(for: count)))
+        } catch let failure as S3Failure where failure.code == "InvalidRange" {
+            return ([], offset)
+        }
+        let (bytes, part) = (response.body, response.header("content-range"))
+        let total = part?.split(separator: "/").last.map(String.init) ?? response.header("content-length")
+        guard let size = total.flatMap({ Int($0) }),
+            part?.hasPrefix("bytes \(offset)-") ?? (offset == 0 && bytes.count == size)
+        else { throw S3Failure(description: "\(self): the store does not answer with the requested range") }
+        return (bytes, size)
+    }
+
+    /// Writes the object, or with a query one of its parts. Returns the ETag.
+    @discardableResult
+    func put(_ bytes: [UInt8], query: [String: String] = [:]) throws -> String? {
+        var request = S3Request(method: "PUT", query: query, body: bytes, timeout: S3Path.timeout(for: bytes.count))
+        // Buckets with Object Lock insist on it. OpenSSL has no MD5 in FIPS mode.
+        if let digest = try? Digest.md5(bytes) {
+            request.headers["content-md5"] = String(decoding: Base64.standard.encode(digest), as: UTF8.self)
+        }
+        return try send(request).header("etag")
+    }
+
+    package func remove() throws { try send(S3Request(method: "DELETE")) }
+
+    private static func timeout(for bytes: Int) -> Interval { .seconds(20 + UInt64(bytes >> 18)) }
+}
