@@ -5,6 +5,7 @@ Usage: traces.py VENCEJO [SCENARIO ...]
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -135,8 +136,8 @@ class Node:
 
     def metric(self, name: str) -> float:
         with urlopen(f"http://127.0.0.1:{self.admin}/metrics", timeout=30) as reply:
-            lines = reply.read().decode().splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith("vencejo_" + name))
+            lines = re.sub(r'node="[^"]*",?', "", reply.read().decode()).splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
     @contextmanager
     def client(self, **command: object) -> Iterator[Any]:

@@ -49,7 +49,7 @@ def messages(region: Region, room: str) -> list[Any]:
 
 def metric(region: Region, name: str, node: int = 0) -> float:
     text = region.http(9000 + 10 * node, "/metrics")[1]
-    return sum(map(float, re.findall(rf"(?m)^vencejo_postgres_outbox_{name}\b\S* (\S+)$", text)))
+    return sum(map(float, re.findall(rf"(?m)^postgres_outbox_{name}\b\S* (\S+)$", text)))
 
 
 def subscribe(region: Region, room: str) -> Iterator[Any]:
