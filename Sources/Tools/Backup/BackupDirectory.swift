@@ -220,7 +220,7 @@ final class BackupDirectory {
     func prune(_ retention: BackupRetention, latest header: BackupHeader) throws -> Bool {
         let catalog = try catalog()
         guard let latest = catalog.rows.first(where: { $0.header.id == header.id }), try verify(latest) != nil else {
-            throw BackupFailure("the new backup cannot be read back from \(path): check its disk")
+            throw BackupFailure("the new backup cannot be read back from \(path): check its storage")
         }
         let others = catalog.rows.filter {
             $0.header.cut.cluster == header.cut.cluster && !$0.header.belongs(to: header.clusterID, at: header.site)

@@ -16,27 +16,45 @@ struct AWSSettings {
     }
 
     let environment: [String: String]
-    private var profile: [String: String] = [:]
+    private let profile: [String: String]
+    /// The section that the profile's `services` names.
+    private let services: [String: String]
 
     init(_ variables: [String: String] = ProcessEnvironment.all) throws {
-        environment = variables.filter { !$0.value.isEmpty }
-        let name = environment["AWS_PROFILE"] ?? "default"
+        let environment = variables.mapValues { AWSSettings.trimmed($0[...]) }.filter { !$0.value.isEmpty }
+        var sections: [String: [String: String]] = [:]
         for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
             let path = environment[variable] ?? environment["HOME"].map { "\($0)/.aws/\(file)" }
-            var isSelected = false
-            for line in (path.flatMap(AWSSettings.read) ?? "").split(whereSeparator: \.isNewline) {
-                let sides = line.split(separator: "=", maxSplits: 1).map(AWSSettings.trimmed)
-                if line.hasPrefix("[") {
-                    let section = AWSSettings.trimmed(line.dropFirst().prefix { $0 != "]" })
-                    isSelected = section == name || section == "profile \(name)"
-                } else if isSelected, sides.count == 2, !sides[1].isEmpty, line.first?.isLetter == true {
-                    // An indented line belongs to a nested setting.
-                    profile[sides[0].lowercased()] = sides[1]
-                }
-            }
+            AWSSettings.parse(path.flatMap(AWSSettings.read) ?? "", into: &sections)
         }
-        if profile.isEmpty, name != "default" {
+        let name = environment["AWS_PROFILE"] ?? environment["AWS_DEFAULT_PROFILE"] ?? "default"
+        guard let profile = sections[name] ?? (name == "default" ? [:] : nil) else {
             throw S3Failure(description: "$AWS_PROFILE: neither ~/.aws/credentials nor ~/.aws/config has \(name)")
+        }
+        (self.environment, self.profile) = (environment, profile)
+        services = profile["services"].flatMap { sections["services \($0)"] } ?? [:]
+    }
+
+    /// Reads an INI file as botocore does. A setting that is indented below another gets a name like `s3.endpoint_url`.
+    private static func parse(_ text: String, into sections: inout [String: [String: String]]) {
+        var section = ""
+        var parent: (name: String, indent: Int)?
+        for line in text.split(whereSeparator: \.isNewline) {
+            let content = line.drop(while: \.isWhitespace)
+            if content.hasPrefix("[") {
+                let words = content.dropFirst().prefix { $0 != "]" }.split { $0.isWhitespace || "\"'".contains($0) }
+                section = words.dropFirst(words.count > 1 && words[0] == "profile" ? 1 : 0).joined(separator: " ")
+                parent = nil
+            } else if content.first?.isLetter == true, let mark = content.firstIndex(where: "=:".contains) {
+                let (value, indent) = (trimmed(content[mark...].dropFirst()), line.count - content.count)
+                var name = trimmed(content[..<mark]).lowercased()
+                if let outer = parent, indent > outer.indent {
+                    name = "\(outer.name).\(name)"
+                } else {
+                    parent = (name, indent)
+                }
+                if !value.isEmpty { sections[section, default: [:]][name] = value }
+            }
         }
     }
 
@@ -63,7 +81,8 @@ struct AWSSettings {
         }
         throw S3Failure(
             description: "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_ROLE_ARN and "
-                + "AWS_WEB_IDENTITY_TOKEN_FILE, or the same in a profile. See docs/operations/s3.md"
+                + "AWS_WEB_IDENTITY_TOKEN_FILE, or the same in a profile. SSO, source_profile and instance "
+                + "profiles are not supported: see docs/operations/s3.md"
         )
     }
 
@@ -75,7 +94,8 @@ struct AWSSettings {
         }
         var text: String
         var path = bucket.map { "/" + S3Request.escaped($0) } ?? "/"
-        if let custom = environment["AWS_ENDPOINT_URL_" + service.uppercased()] ?? self["endpoint_url"] {
+        let given: String? = environment["AWS_ENDPOINT_URL_" + service.uppercased()] ?? environment["AWS_ENDPOINT_URL"]
+        if let custom = given ?? services[service + ".endpoint_url"] ?? profile["endpoint_url"] {
             text = custom.hasSuffix("/") ? String(custom.dropLast()) : custom
         } else {
             guard isLabel(region) else { throw S3Failure(description: "\(region) is not a region of AWS") }

@@ -2,7 +2,7 @@ import HTTPClient
 import Primitives
 import SystemOpenSSL
 
-/// An object or a folder in S3 or a compatible store: `s3://bucket/key`. The key is taken literally.
+/// An object or a folder in S3 or a compatible store: `s3://bucket/key`. Nothing in the key is escaped.
 package struct S3Path: Sendable, CustomStringConvertible {
     /// The most that is read at once, and the least that is written. S3 refuses parts below 5 MiB, except the last.
     package static let partSize = 8 << 20
@@ -14,7 +14,12 @@ package struct S3Path: Sendable, CustomStringConvertible {
     package init?(_ text: String) {
         guard text.hasPrefix("s3://") else { return nil }
         bucket = String(text.dropFirst(5).prefix { $0 != "/" })
-        key = String(text.dropFirst(6 + bucket.count))
+        // Some stores resolve `//`, `.` and `..` in a key, but not in the prefix of a list.
+        var names: [Substring] = []
+        for name in text.dropFirst(5 + bucket.count).split(separator: "/") where name != "." {
+            if name == ".." { _ = names.popLast() } else { names.append(name) }
+        }
+        key = names.joined(separator: "/")
     }
 
     private init(bucket: String, key: String) { (self.bucket, self.key) = (bucket, key) }
@@ -33,10 +38,8 @@ package struct S3Path: Sendable, CustomStringConvertible {
     /// The names of the objects directly in this folder.
     package func list() throws -> [String] { try (key.isEmpty ? self : appending("/")).continuations() }
 
-    package func exists() throws -> Bool { try continuations().contains("") }
-
     /// What follows this key in the keys that begin with it, if that has no slash.
-    private func continuations() throws -> [String] {
+    func continuations() throws -> [String] {
         var query = ["list-type": "2", "prefix": key, "delimiter": "/"]
         var found: [String] = []
         // A page may be short, or even empty, without being the last.

@@ -33,7 +33,9 @@ package final class S3Upload {
 
     /// - Parameter expectedSize: may be 10 % too low.
     package init(_ path: S3Path, expectedSize: Int) throws {
-        guard try !path.exists() else { throw S3Failure(description: "\(path) exists: name a new object, or a prefix") }
+        if let taken = try path.continuations().first(where: ["", S3Upload.markerSuffix].contains) {
+            throw S3Failure(description: "\(path)\(taken) exists: name a new object, or a prefix")
+        }
         let start = S3Request(method: "POST", query: ["uploads": ""], answer: "InitiateMultipartUploadResult")
         guard let id = try path.send(start).text("UploadId") else {
             throw S3Failure(description: "\(path): the store has not begun an upload")
@@ -83,25 +85,36 @@ package final class S3Upload {
         try sendPart()
         part = []
         let parts = zip(1..., tags).map { "<Part><PartNumber>\($0)</PartNumber><ETag>\($1)</ETag></Part>" }
-        let request = S3Request(
+        // Not every store knows conditional writes.
+        guard try !path.continuations().contains("") else { throw collision }
+        var request = S3Request(
             method: "POST",
             query: ["uploadId": id],
-            headers: ["content-type": "application/xml"],
+            headers: ["content-type": "application/xml", "if-none-match": "*"],
             body: Array("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>".utf8),
             answer: "CompleteMultipartUploadResult",
             timeout: .seconds(600)
         )
         do {
-            try path.send(request)
+            do {
+                try path.send(request)
+            } catch let failure as S3Failure where failure.code == "NotImplemented" {
+                request.headers["if-none-match"] = nil
+                try path.send(request)
+            }
         } catch let failure as S3Failure where !failure.isOutage {
             // An attempt whose answer was lost may have succeeded. The next one then finds no upload.
             guard let found = try? path.read(head.count, at: 0), found.size == size, found.bytes.starts(with: head)
             else {
-                throw failure
+                throw failure.code == "PreconditionFailed" ? collision : failure
             }
         }
         // If this fails, a later run does it.
         _ = try? path.appending(S3Upload.markerSuffix).send(S3Request(method: "DELETE", attempts: 2))
+    }
+
+    private var collision: S3Failure {
+        S3Failure(description: "another backup has taken \(path) meanwhile: give each cluster a prefix of its own")
     }
 
     /// Discards an upload to this path if its process has ended, or has long been silent. Returns whether it did.

@@ -1,3 +1,4 @@
+import Foundation
 import HTTP
 import TestKit
 import Testing
@@ -53,6 +54,29 @@ extension RealProcesses {
         #expect(try url("b", ["AWS_ENDPOINT_URL_S3": "http://[::1]:9000/s3/"]) == HTTPURL("http://[::1]:9000/s3/b"))
         #expect(throws: S3Failure.self) { try url("b", ["AWS_ENDPOINT_URL": "localhost:9000"]) }
     }
+
+    @Test("a profile is read as botocore reads it, with its services")
+    func profiles() throws {
+        let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
+        defer { try? FileManager.default.removeItem(atPath: file) }
+        let text = """
+            [profile 'my p']
+              region: eu-west-3
+              endpoint_url = http://general
+              services = local
+            [services local]
+            s3 =
+              endpoint_url = http://special:9000
+            """
+        try text.write(toFile: file, atomically: true, encoding: .utf8)
+        let settings = try AWSSettings(["AWS_CONFIG_FILE": file, "AWS_DEFAULT_PROFILE": "my p\n"])
+        #expect(settings.region == "eu-west-3")
+        #expect(try settings.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://special:9000/b"))
+        #expect(try settings.url(of: "sts", in: "a") == HTTPURL("http://general/"))
+    }
+
+    @Test("a key is resolved like a path")
+    func keys() { #expect(S3Path("s3://b//a/./x/../c//")?.description == "s3://b/a/c") }
 
     @Test("a backup of any size fits into 10,000 parts", arguments: [0, 75 << 30, 80 << 30, 5 << 40] as [Int])
     func parts(size: Int) { #expect(S3Upload.partSize(for: size) >= max(5 << 20, (size + size / 10) / 10_000)) }

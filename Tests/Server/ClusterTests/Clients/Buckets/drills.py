@@ -69,6 +69,21 @@ def mishaps(page: Page, store: Store) -> None:
     assert store.keys(prefix="a b") == [name.split("/", 3)[3]]
 
 
+def collisions(page: Page, store: Store) -> None:
+    """A backup replaces no object that appears during its upload, whether just before its completion or earlier."""
+    for number, moment in enumerate(["PUT.*partNumber", "POST.*uploadId"]):
+        key = f"twins/{number}.backup"
+
+        def intrude(method: str, target: str, key: str = key, moment: str = moment) -> None:
+            if re.search(moment, f"{method} {target}"):
+                store.fault = in_turn({})
+                store.call("PUT", key, body=b"first")
+
+        store.fault = intrude
+        assert "another backup" in page.run("vencejo", "backup", "--to", f"s3://{BUCKET}/{key}", check=False), moment
+        assert store.call("GET", key)[2] == b"first", moment
+
+
 def interruptions(page: Page, store: Store) -> None:
     def begin() -> tuple[subprocess.Popen[bytes], threading.Event]:
         """Starts a backup whose completion waits for the event."""
@@ -202,7 +217,7 @@ def main() -> None:
         store.await_bucket()
         if "".join(sys.argv[3:]).isdigit():
             return memory(page, store, int(sys.argv[3]))
-        drills = {drill.__name__: drill for drill in (retention, chains, interruptions, mishaps)}
+        drills = {drill.__name__: drill for drill in (retention, chains, interruptions, mishaps, collisions)}
         for name in sys.argv[3:] or drills:
             began = time.monotonic()
             drills[name](page, store)
