@@ -124,8 +124,11 @@ package final class SpanExporter: SpanSink, @unchecked Sendable {
 
     private func settle(_ count: Int, _ result: Result<HTTPClient.Response, HTTPClient.Failure>, at now: Instant) {
         var (problem, mayRetry, pause) = (String?.none, true, UInt64(1) << failures)
+        var lost = count
         switch result {
-        case .success(let response) where (200..<300).contains(response.status): break
+        case .success(let response) where (200..<300).contains(response.status):
+            (lost, mayRetry) = (min(count, SpanExporter.rejectedSpans(in: response.body)), false)
+            if lost > 0 { problem = "the collector has rejected \(lost) of \(count) spans" }
         case .success(let response):
             problem = "the collector has answered \(response.status)"
             mayRetry = [429, 502, 503, 504].contains(response.status)
@@ -136,15 +139,25 @@ package final class SpanExporter: SpanSink, @unchecked Sendable {
             nextWarning = now + SpanExporter.warningPause
             warn(problem)
         }
-        let isExported = problem == nil
-        if !isExported, mayRetry, !isFlushing, failures + 1 < SpanExporter.attemptsMax {
+        if mayRetry, !isFlushing, failures + 1 < SpanExporter.attemptsMax {
             (failures, due) = (failures + 1, now + .seconds(pause))
             return
         }
         failures = 0
         queue.withLock { queue in
             queue.spans.removeFirst(count)
-            if isExported { queue.counts.exported += count } else { queue.counts.failed += count }
+            queue.counts.exported += count - lost
+            queue.counts.failed += lost
+        }
+    }
+
+    /// Reads `partial_success.rejected_spans` of an `ExportTraceServiceResponse`. Both are their message's first field.
+    private static func rejectedSpans(in response: [UInt8]) -> Int {
+        response.withUnsafeBytes { (raw: UnsafeRawBufferPointer) -> Int in
+            var reader = ByteReader(raw)
+            guard (try? reader.readByte()) == 0x0A, (try? reader.readVarint()) != nil, (try? reader.readByte()) == 0x08
+            else { return 0 }
+            return Int(clamping: (try? reader.readVarint()) ?? 0)
         }
     }
 }

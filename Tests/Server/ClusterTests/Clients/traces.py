@@ -22,7 +22,7 @@ from urllib.request import Request, urlopen
 import pusher
 from common import free_ports, until
 from opentelemetry import propagate, trace
-from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest, ExportTraceServiceResponse
 from opentelemetry.sdk.trace import TracerProvider
 from websockets.sync.client import connect
 
@@ -41,6 +41,8 @@ namespace = [
   {{ prefix = "hooked", class = "guaranteed", anonymous_publish = true, publish_url = "BACKEND/publish" }},
 ]
 """
+# In place of a status: 200, but three spans are rejected.
+PARTIAL = 0
 
 
 def parent(number: int, flags: str = "01") -> str:
@@ -93,8 +95,10 @@ class Handler(BaseHTTPRequestHandler):
         if status == 200:
             self.server.requests.append((self.path, self.headers, body))
         self.server.responds.wait()
-        self.send_response(status)
+        self.send_response(200 if status == PARTIAL else status)
         self.end_headers()
+        if status == PARTIAL:
+            self.wfile.write(ExportTraceServiceResponse(partial_success={"rejected_spans": 3}).SerializeToString())
         if self.path == "/publish":
             self.wfile.write(b'{"result":{"tags":{"checked":"yes"}}}')
 
@@ -279,10 +283,11 @@ def hanging() -> None:
 def stopping() -> None:
     """Refused spans are counted with one warning, and the last ones are sent at shutdown."""
     with running(OTEL_BSP_SCHEDULE_DELAY="600000", OTEL_BSP_MAX_EXPORT_BATCH_SIZE="4") as (backend, [node]):
-        backend.refusals += [400, 400]
+        backend.refusals += [400, PARTIAL]
         for _ in range(5):
             node.publish("orders", {"traceparent": parent(1)})
-        until(lambda: node.metric('spans_dropped_total{reason="collector"') == 8, "two refused batches")
+        until(lambda: node.metric('spans_dropped_total{reason="collector"') == 4 + 3, "a refusal and a partial one")
+        assert node.metric("spans_exported_total") == 1
         node.process.terminate()
         assert node.process.wait(60) == 0 and len(backend.spans(parent(1))) == 2
         assert node.log.read_text().count("cannot export spans") == 1, node.log.read_text()
