@@ -14,6 +14,8 @@ final class OutboxBatch {
         fileprivate var undecided = 0
         /// The first reason why a step can never be carried out.
         fileprivate(set) var failure: String?
+        /// The room of failed rows has refused it, and a receipt would repeat that refusal for ever.
+        fileprivate var isReportRefused = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
     }
@@ -27,6 +29,7 @@ final class OutboxBatch {
     let rows: [Row]
     /// Nil unless a step was held back. Empty if it only waits for a claim.
     private(set) var problem: String?
+    private(set) var heldRooms: Set<RoomName> = []
 
     private let partitions: OutboxPartitions
     private let api: any OutboxAPI
@@ -38,15 +41,19 @@ final class OutboxBatch {
     private var steps: ArraySlice<OutboxStep> = []
     /// Failed rows that have yet to be reported.
     private var failed: Deque<Row> = []
-    private var heldRooms: Set<RoomName> = []
+    /// A step for no room was held back, and with it all later ones.
+    private var isBlocked = false
     private var inFlight = Backlog.Amount()
     /// The step in flight is for no room, so it runs alone.
     private var isExclusive = false
     private var isAdvancing = false
 
-    /// - Parameter onEnd: called once, when nothing more can be done.
+    /// - Parameters:
+    ///   - earlier: the last batch, if this one has skipped the rows that it held back.
+    ///   - onEnd: called once, when nothing more can be done.
     init(
         _ rows: [Row],
+        after earlier: OutboxBatch?,
         _ partitions: OutboxPartitions,
         _ api: any OutboxAPI,
         failedRoom: RoomName,
@@ -57,7 +64,11 @@ final class OutboxBatch {
         self.api = api
         self.failedRoom = failedRoom
         self.onEnd = onEnd
+        if let earlier { (problem, heldRooms) = (earlier.problem, earlier.heldRooms) }
     }
+
+    /// Whether every step that is not decided belongs to one of `heldRooms`.
+    var holdsOnlyRooms: Bool { !isBlocked && steps.isEmpty }
 
     func advance() {
         guard !isAdvancing else { return }
@@ -101,7 +112,7 @@ final class OutboxBatch {
     }
 
     private func decodeNext() -> Bool {
-        guard decoded < rows.count else { return false }
+        guard decoded < rows.count, !isBlocked else { return false }
         let row = rows[decoded]
         decoded += 1
         steps = []
@@ -126,7 +137,7 @@ final class OutboxBatch {
     /// Calls `decided` with nil or with a lasting refusal, unless the step has to be tried again.
     private func perform(
         _ step: OutboxStep,
-        number: Int,
+        number: Int?,
         of row: OutboxRow,
         decided: @escaping (OutboxRefusal?) -> Void
     ) {
@@ -134,7 +145,7 @@ final class OutboxBatch {
         if let room, heldRooms.contains(room) { return }
         inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
         isExclusive = room == nil
-        let receipt = OutboxReceipt(id: row.key.id, digest: row.key.digest, step: number)
+        let receipt = number.map { OutboxReceipt(id: row.key.id, digest: row.key.digest, step: $0) }
         partitions.perform(step, as: receipt) { [self] refusal in
             inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
@@ -148,8 +159,7 @@ final class OutboxBatch {
         if let room {
             heldRooms.insert(room)
         } else {
-            decoded = rows.count
-            steps = []
+            (isBlocked, steps) = (true, [])
         }
     }
 
@@ -169,9 +179,11 @@ final class OutboxBatch {
             hub.publish(token, room: room, body: body[...])
             return nil
         }
-        perform(step, number: 0, of: row.row) { refusal in
-            if let refusal { row.progress.failure?.append("; \(room) has refused it too: \(refusal.reason)") }
-            row.progress.isDone = true
+        perform(step, number: row.progress.isReportRefused ? nil : 0, of: row.row) { [self] refusal in
+            row.progress.isDone = refusal == nil
+            guard let refusal else { return }
+            row.progress.isReportRefused = true
+            hold(room, because: "\(room) refuses failed row \(row.row.key.id): \(refusal.reason)")
         }
     }
 }

@@ -140,10 +140,10 @@ final class OutboxPartitions {
         }
     }
 
-    /// Calls `done` once, possibly before it returns. A step for a stored room takes effect once, and only after all
-    /// that this batch has sent to the partition before.
-    func perform(_ step: OutboxStep, as receipt: OutboxReceipt, _ done: @escaping (OutboxRefusal?) -> Void) {
-        guard let room = step.room, hub.stores(room) else {
+    /// Calls `done` once, possibly before it returns. With a receipt, a step for a stored room takes effect once, and
+    /// only after all that this batch has sent to the partition before.
+    func perform(_ step: OutboxStep, as receipt: OutboxReceipt?, _ done: @escaping (OutboxRefusal?) -> Void) {
+        guard let receipt, let room = step.room, hub.stores(room) else {
             let token = expect { answer in
                 if case .failure(let refusal) = answer { done(refusal) } else { done(nil) }
             }

@@ -40,6 +40,13 @@ package final class OutboxReader {
         package var lag = Interval.zero
     }
 
+    /// A series of reads beyond rows that are held back, so that these do not fill every page.
+    private struct LookAhead {
+        var last: OutboxBatch
+        var skipped: [Int64] = []
+        var rowsRead = 0
+    }
+
     /// The state of one period of activity.
     private final class Tenure {
         let source: any OutboxSource
@@ -51,7 +58,12 @@ package final class OutboxReader {
         /// The earliest time at which a notification leads to a read.
         var earliestRead = Instant.zero
         var setbacks = 0
-        /// The rows of the last batch that are not done.
+        var lookAhead: LookAhead?
+        /// Nil while no row is held back.
+        var nextLookAhead: Instant?
+        /// A claim has come since the table's first rows were read, so their IDs may belong to other rows by now.
+        var hasNewClaim = false
+        /// The rows that were read, and are not done.
         var unfinished: [OutboxRowKey: OutboxBatch.Progress] = [:]
         /// Done, but the standby may lack them. It is being asked about the first `awaited`.
         var kept: [OutboxRowKey] = []
@@ -60,6 +72,7 @@ package final class OutboxReader {
         var lastRead: Instant
         /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
         var age: Interval?
+        var firstRow: OutboxRowKey?
 
         init(_ source: any OutboxSource, _ partitions: OutboxPartitions, at now: Instant) {
             self.source = source
@@ -69,8 +82,10 @@ package final class OutboxReader {
     }
 
     private static let pageBytes = 4 << 20
-    /// Each read names the rows that are kept for the standby.
+    /// Each read names the rows that are kept for the standby, and those that a look-ahead has skipped.
     private static let keptLimit = 50_000
+    private static let lookAheadLimit = 50_000
+    private static let lookAheadPause = Interval.seconds(1)
     private static let pauses = Backoff(first: .milliseconds(10), longest: .seconds(1))
     /// A row that is held back must not delay new ones for other rooms by the full pause.
     private static let notifiedPause = Interval.milliseconds(50)
@@ -143,7 +158,10 @@ package final class OutboxReader {
         let opened = api.open { [weak self] command, answer in self?.tenure?.partitions.receive(answer, to: command) }
         guard let session = opened else { return nil }
         let partitions = OutboxPartitions(name: settings.name, hub: hub, session: session, seed: random.next())
-        partitions.onClaim = { [weak self] in self?.tenure?.isNotified = true }
+        partitions.onClaim = { [weak self] in
+            self?.tenure?.isNotified = true
+            self?.tenure?.hasNewClaim = true
+        }
         tenure = Tenure(connect(), partitions, at: api.now)
         report(.started)
         return tenure
@@ -158,10 +176,11 @@ package final class OutboxReader {
             return pause(tenure, because: "\(tenure.kept.count) rows wait for the standby (wait_for_standby)")
         }
         tenure.isBusy = true
+        if tenure.lookAhead == nil { tenure.hasNewClaim = false }
         tenure.partitions.beginBatch()
         let request = OutboxRequest(
             deleting: tenure.deleting,
-            skipping: tenure.kept.map(\.id),
+            skipping: tenure.kept.map(\.id) + (tenure.lookAhead?.skipped ?? []),
             limit: settings.batchSize,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
@@ -176,33 +195,33 @@ package final class OutboxReader {
     }
 
     private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {
-        if let first = page.rows.first, request.deleting.contains(first.key) {
-            return pause(
-                tenure,
-                because: "DELETE has left row \(first.key.id): check the table's policies and triggers"
-            )
-        }
-        let now = api.now
         tenure.deleting.removeFirst(request.deleting.count)
-        tenure.lastRead = now
-        // The limit keeps an absurd `created_at` from overflowing.
-        tenure.age = page.rows.map(\.ageMilliseconds).max().map { Interval.milliseconds(min($0, 1 << 40)) }
-        tenure.partitions.noteFloor(page.lowestID, at: now)
+        if tenure.lookAhead == nil { noteAge(of: page, tenure) }
+        tenure.partitions.noteFloor(page.lowestID, at: api.now)
+        tenure.unfinished = tenure.unfinished.filter { $0.key.id >= page.lowestID ?? .max }
         let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.unfinished[$0.key] ?? OutboxBatch.Progress()) }
-        let batch = OutboxBatch(rows, tenure.partitions, api, failedRoom: settings.failedRoom) { [weak self] batch in
+        let (earlier, room) = (tenure.lookAhead?.last, settings.failedRoom)
+        let batch = OutboxBatch(rows, after: earlier, tenure.partitions, api, failedRoom: room) { [weak self] batch in
             self?.finish(batch)
         }
         batch.advance()
     }
 
+    private func noteAge(of page: OutboxPage, _ tenure: Tenure) {
+        // A `created_at` in the future must not hide a row that stays. The limit keeps an absurd one from overflowing.
+        let seen: Interval = tenure.firstRow == page.rows.first?.key ? figures.lag : .zero
+        tenure.age = page.rows.map(\.ageMilliseconds).max().map { max(seen, Interval.milliseconds(min($0, 1 << 40))) }
+        (tenure.firstRow, tenure.lastRead) = (page.rows.first?.key, api.now)
+    }
+
     private func finish(_ batch: OutboxBatch) {
         guard let tenure else { return }
-        tenure.unfinished = [:]
         for (row, progress) in batch.rows {
             guard progress.isDone else {
                 tenure.unfinished[row.key] = progress
                 continue
             }
+            tenure.unfinished[row.key] = nil
             tenure.setbacks = 0
             if settings.waitsForStandby { tenure.kept.append(row.key) } else { tenure.deleting.append(row.key) }
             if let reason = progress.failure {
@@ -212,7 +231,11 @@ package final class OutboxReader {
                 counts.rows += 1
             }
         }
-        if let problem = batch.problem { return pause(tenure, because: problem) }
+        if let problem = batch.problem {
+            guard looksAhead(of: batch, tenure) else { return pause(tenure, because: problem) }
+        } else {
+            tenure.nextLookAhead = nil
+        }
         tenure.isBusy = false
         tenure.setbacks = 0
         tenure.earliestRead = .zero
@@ -220,9 +243,25 @@ package final class OutboxReader {
         readIfDue(tenure)
     }
 
+    /// Decides whether the next read skips the rows that a batch has held back.
+    private func looksAhead(of batch: OutboxBatch, _ tenure: Tenure) -> Bool {
+        let due = tenure.nextLookAhead ?? api.now + OutboxReader.lookAheadPause
+        tenure.nextLookAhead = due
+        let bytes: Int = batch.rows.reduce(settings.payloadLimit) { $0 + $1.row.payload.count }
+        let isFull = batch.rows.count >= settings.batchSize || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
+        guard isFull, api.now >= due, batch.holdsOnlyRooms, !tenure.hasNewClaim else { return false }
+        var ahead = tenure.lookAhead ?? LookAhead(last: batch)
+        ahead.last = batch
+        ahead.skipped += batch.rows.filter { !$0.progress.isDone }.map { $0.row.key.id }
+        ahead.rowsRead += batch.rows.count
+        tenure.lookAhead = ahead
+        return ahead.rowsRead < OutboxReader.lookAheadLimit
+    }
+
     private func pause(_ tenure: Tenure, because reason: String) {
         let (now, delay) = (api.now, OutboxReader.pauses.pause(doubled: tenure.setbacks))
         tenure.isBusy = false
+        if tenure.lookAhead.take() != nil { tenure.nextLookAhead = now + OutboxReader.lookAheadPause }
         tenure.setbacks = min(tenure.setbacks + 1, 16)
         tenure.nextRead = now + delay
         tenure.earliestRead = now + min(delay, OutboxReader.notifiedPause)

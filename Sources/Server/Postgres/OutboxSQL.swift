@@ -58,11 +58,12 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// A queue's statistics are always stale, so the planner is left no choice but the primary key.
+    /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
+    /// security gives an error instead of hiding rows.
     private static let begin = """
         BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '10s'; SET LOCAL lock_timeout = '2s';
         SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off;
-        SET LOCAL enable_indexscan = on; SET LOCAL jit = off;
+        SET LOCAL enable_indexscan = on; SET LOCAL jit = off; SET LOCAL row_security = off;
         """
 
     /// A column in UTF-8. A database without an encoding may hold invalid text, which must not fail the whole read.

@@ -133,7 +133,7 @@ extension PostgresConnection {
         let deleted = Set(request.deleting)
         if let kept = rows.first(where: { deleted.contains($0.key) }) {
             throw OutboxFailure(
-                reason: "DELETE has left row \(kept.key.id) in the table; check its policies, rules and triggers"
+                reason: "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
             )
         }
         return OutboxPage(rows: rows, lowestID: head.lowestID)

@@ -11,7 +11,8 @@ struct PostgresChecks {
         var fix = "Install libpq, and make postgres_outbox.url a working login to the primary server"
         do throws(OutboxFailure) {
             let connection = try PostgresConnection(url: outbox.url.text)
-            fix = "Create the table with `vencejo postgres schema`, and grant SELECT and DELETE on it"
+            fix = "Create the table with `vencejo postgres schema`, and grant SELECT and DELETE on it. "
+            fix += "If it has row-level security, the role needs BYPASSRLS"
             let nothing = OutboxRequest(deleting: [], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
             _ = try connection.exchange(nothing, sql)
             let table = OutboxSQL.literal(sql.table)
@@ -51,14 +52,6 @@ struct PostgresChecks {
                     .failed,
                     "the sequence of id caches values or descends, so rows lose their order",
                     fix: "ALTER SEQUENCE with CACHE 1 INCREMENT 1"
-                )
-            ),
-            (
-                "row_security_active(\(table))",
-                check(
-                    .warning,
-                    "row-level security may hide rows, or keep them from being deleted",
-                    fix: "Make sure that a policy lets the role select and delete all rows"
                 )
             ),
             (

@@ -31,6 +31,7 @@ import Testing
             ("failed_room = 'board'", "host=db", "[0].failed_room"),
             ("[[postgres_outbox]]\nurl = 'host=other'", "host=db", "[1].name"),
             ("[[postgres_outbox]]\nurl = 'host=db'\nname = 'b'", "host=db", "[1].table"),
+            ("[[postgres_outbox]]\nurl = 'host=db'\ntable = 'public.vencejo_outbox'", "host=db", "[1].table"),
             ("[[postgres_outbox]]\nname = 'b'", "host=db", "[1].url"),
             ("", "postgresql+psycopg://u:hunter2@db/shop?sslmode=require", "[0].url"),
             ("", "postgresql://u:a@hunter2@db", "[0].url"), ("", "postgresql://u:a/hunter2@db", "[0].url"),
@@ -41,5 +42,18 @@ import Testing
         let error = #expect(throws: ConfigurationError.self) { try load(settings, url: url) }
         let text = error?.description ?? ""
         #expect(text.contains("postgres_outbox" + key) && !text.contains("hunter2"), "\(text)")
+    }
+
+    @Test("several standalone nodes cannot share an outbox")
+    func standalone() {
+        let text = """
+            node = [{ id = "a", data_dir = "a" }, { id = "b", data_dir = "b", host = "127.0.0.2" }]
+            postgres_outbox = [{ url = "host=db" }]
+            cluster.mode = "standalone"
+            """
+        let error = #expect(throws: ConfigurationError.self) {
+            try ClusterConfiguration.load(text: text, path: "c", environment: [:])
+        }
+        #expect(error?.description.contains("each other's rows") == true, "\(String(describing: error))")
     }
 }

@@ -79,6 +79,14 @@ package struct PostgresOutboxSection: Sendable, Equatable {
     ]
 }
 
+extension PostgresOutboxSection {
+    /// As far as the names show it.
+    fileprivate func hasSameTable(as other: PostgresOutboxSection) -> Bool {
+        url == other.url
+            && (table == other.table || table == "public." + other.table || "public." + table == other.table)
+    }
+}
+
 extension ClusterConfiguration {
     func validatePostgresOutboxes(for reader: Reader, _ problems: inout ProblemList) {
         guard postgresOutboxes.isEmpty || mode != .redis else {
@@ -86,6 +94,9 @@ extension ClusterConfiguration {
                 "postgres_outbox",
                 "not available in Redis mode; leave it out, or use backplane = \"cluster\""
             )
+        }
+        if !postgresOutboxes.isEmpty, mode == .standalone, nodes.count > 1 {
+            problems.add("postgres_outbox", "standalone nodes would take each other's rows; list only one [[node]]")
         }
         if postgresOutboxes.count > 64 {
             problems.add("postgres_outbox", "at most 64 of them, there are \(postgresOutboxes.count)")
@@ -106,7 +117,7 @@ extension ClusterConfiguration {
                 refuse("url", nil, "must begin with postgresql://, or be keywords such as \"host=db dbname=shop\"")
             } else if isURL, afterLogin.contains("@") {
                 refuse("url", nil, "must have any @, / and ? of the user and password percent-encoded: %40, %2F, %3F")
-            } else if let first = earlier.firstIndex(where: { $0.url == outbox.url && $0.table == outbox.table }) {
+            } else if let first = earlier.firstIndex(where: outbox.hasSameTable) {
                 refuse("table", outbox.table, "already read by postgres_outbox[\(first)]")
             }
             if let reason = PostgresOutboxSection.refusal(ofTable: outbox.table) {

@@ -26,8 +26,8 @@ final class NodeOutbox: @unchecked Sendable {
     private let logger: Logger
     /// Nil before the start and after the stop.
     private var reader: OutboxReader?
-    /// When this node was last seen reading, or without the duty to.
-    private var lastInOrder = MonotonicClock.now()
+    /// Since when this node should read, but cannot.
+    private var idleSince: Instant?
     private var delayLine = LogThrottle()
     private var rowLine = LogThrottle()
 
@@ -57,8 +57,14 @@ final class NodeOutbox: @unchecked Sendable {
     }
 
     func sample() async -> Sample? {
-        guard let figures = try? await runtime.shard.loop.submit({ self.reader?.figures }).get() else { return nil }
+        guard let figures = try? await runtime.shard.loop.submit({ self.figures }).get() else { return nil }
         return (section.name, figures)
+    }
+
+    private var figures: OutboxReader.Figures? {
+        guard var figures = reader?.figures else { return nil }
+        if !figures.isReading, let idleSince { figures.lag = MonotonicClock.now() - idleSince }
+        return figures
     }
 
     private func begin() {
@@ -83,9 +89,8 @@ final class NodeOutbox: @unchecked Sendable {
         guard let reader else { return }
         let isOwner = runtime.broker.owns(reader.settings.failedRoom)
         reader.tick(isOwner: isOwner)
-        if !isOwner || reader.figures.isReading {
-            lastInOrder = now
-        } else if now - lastInOrder > NodeOutbox.patience {
+        idleSince = isOwner && !reader.figures.isReading ? idleSince ?? now : nil
+        if let idleSince, now - idleSince > NodeOutbox.patience {
             log(.delayed("it needs feature level 5, rooms that are not in Redis, and a free session"))
         }
     }

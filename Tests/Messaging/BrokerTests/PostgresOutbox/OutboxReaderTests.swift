@@ -12,7 +12,11 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     var table: [OutboxRow] = []
     var isDown = false
     var busyRoom = ""
+    /// Every publish is answered with a lasting refusal.
+    var isFull = false
     private(set) var reads = 0
+    /// By the last read.
+    private(set) var skipped = 0
     private(set) var now = Instant.zero
     private var receive: ((UInt64, OutboxAnswer) -> Void)?
     private var exchanges: [() -> Void] = []
@@ -30,8 +34,9 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     private var hub: Hub { cluster.broker(1).hub }
 
-    func makeReader(seed: UInt64) -> OutboxReader {
-        let settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
+    func makeReader(seed: UInt64, batchSize: Int = 1000) -> OutboxReader {
+        var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
+        settings.batchSize = batchSize
         return OutboxReader(settings, hub: hub, api: self, seed: seed, connect: { self }, report: { _ in })
     }
 
@@ -44,6 +49,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             for (directive, _) in cluster.takeEdge(1) {
                 guard case .published(let token, let result) = directive else { continue }
                 switch result {
+                case .success(.appended) where isFull, .success(.duplicate) where isFull:
+                    receive?(token.command, .failure(OutboxRefusal("full", isTemporary: false)))
                 case .success(let outcome): receive?(token.command, .success(outcome))
                 case .failure(let error):
                     receive?(token.command, .failure(OutboxRefusal("\(error)", isTemporary: true, cause: error)))
@@ -78,10 +85,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
         reads += 1
+        skipped = request.skipping.count
         exchanges.append { [self] in
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
             table.removeAll { request.deleting.contains($0.key) }
-            done(.success(OutboxPage(rows: table, lowestID: table.first?.key.id)))
+            let rows = table.filter { !request.skipping.contains($0.key.id) }.prefix(request.limit)
+            done(.success(OutboxPage(rows: Array(rows), lowestID: table.first?.key.id)))
         }
     }
 }
@@ -114,5 +123,34 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.run(reader, milliseconds: 1500)
         #expect(try scene.messages(in: "a") == ["1", "3"])
         #expect(scene.table.isEmpty && reader.figures.rows == 4)
+    }
+
+    @Test("rows behind whole pages of a refusing room are published, but none of that room, and the lag shows it")
+    func lookAhead() throws {
+        let scene = try OutboxScene(["a", "a", "a", "a", "b", "a", "b"])
+        let reader = scene.makeReader(seed: 1, batchSize: 2)
+        scene.busyRoom = "a"
+        // The room recovers in the middle of the look-ahead.
+        for _ in 0..<500 where reader.figures.rows == 0 {
+            if scene.skipped >= 4 { scene.busyRoom = "" }
+            scene.run(reader, milliseconds: 10)
+        }
+        #expect(try scene.messages(in: "b") == ["5"])
+        #expect(reader.figures.lag >= .seconds(1))
+        scene.run(reader, milliseconds: 2000)
+        #expect(try scene.messages(in: "a") == ["1", "2", "3", "4", "6"])
+        #expect(scene.table.isEmpty && scene.skipped == 0)
+    }
+
+    @Test("a failed row stays in the table until the room of failed rows takes it")
+    func refusedReport() throws {
+        let scene = try OutboxScene(["bad"])
+        let reader = scene.makeReader(seed: 1)
+        scene.isFull = true
+        scene.run(reader, milliseconds: 500)
+        #expect(scene.table.count == 1 && reader.figures.errors > 0 && reader.figures.failedRows == 0)
+        scene.isFull = false
+        scene.run(reader, milliseconds: 1500)
+        #expect(scene.table.isEmpty && reader.figures.failedRows == 1)
     }
 }

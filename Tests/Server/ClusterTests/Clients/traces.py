@@ -22,7 +22,10 @@ from urllib.request import Request, urlopen
 import pusher
 from common import free_ports, until
 from opentelemetry import propagate, trace
-from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest, ExportTraceServiceResponse
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
+    ExportTraceServiceRequest,
+    ExportTraceServiceResponse,
+)
 from opentelemetry.sdk.trace import TracerProvider
 from websockets.sync.client import connect
 

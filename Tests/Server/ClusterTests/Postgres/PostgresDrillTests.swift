@@ -17,7 +17,7 @@ extension RealProcesses {
 
         @Test("table names are quoted, passwords hidden, rights checked, Redis mode refused and libpq optional")
         func setUp() async throws {
-            try await run("wrong_password", "doctor", "quoted_table", "redis_mode", "no_library")
+            try await run("wrong_password", "doctor", "quoted_table", "low_level", "redis_mode", "no_library")
         }
 
         @Test("100,000 rows arrive once and in order while nodes are killed and PostgreSQL restarts", .thorough)

@@ -214,11 +214,24 @@ def doctor(shop: Shop) -> None:
     shop.add_outbox()
     shop.write()
     expect("ok", "")
+    shop.sql("ALTER TABLE vencejo_outbox ENABLE ROW LEVEL SECURITY")
+    expect("failed", "row-level security policy")
+    shop.sql("ALTER ROLE vencejo BYPASSRLS")
     shop.sql("REVOKE DELETE ON vencejo_outbox FROM vencejo")
     expect("failed", "DELETE")
     same(shop.waiting(), 1)
     shop.database.stop()
     expect("failed", "refused")
+
+
+def low_level(shop: Shop) -> None:
+    """A cluster that is held below the outbox's feature level reads nothing, and shows it as lag."""
+    shop.settings["cluster.highest_feature_level"] = 4
+    shop.create_table()
+    shop.add_outbox()
+    shop.start()
+    until(lambda: metric(shop, "lag_seconds") > 1, "the lag")
+    same(metric(shop, "reading"), 0)
 
 
 def redis_mode(region: Region) -> None:
@@ -333,7 +346,7 @@ def switch_over(east: Shop) -> None:
 
 if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
-    drills += [faults, long_outage, reused_ids, standby, switch_over]
+    drills += [low_level, faults, long_outage, reused_ids, standby, switch_over]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}
