@@ -107,7 +107,10 @@ final class StartPositions {
         } else if let wanted = request.options.recover {
             let hasMissedNothing = formerEpochs.contains { $0.epoch == wanted.epoch && wanted.offset <= $0.end }
             // A lost change would give its message an earlier version again, which a folded subscription has skipped.
-            if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing && !request.options.isFolded {
+            // So would a change that a standby has yet to copy.
+            if request.options.isFolded, context.writeRefusal != nil, wanted.offset > 0 {
+                start = .newEpoch
+            } else if wanted.epoch == 0 || wanted.epoch == epoch || hasMissedNothing && !request.options.isFolded {
                 start = Start(offset: wanted.boundedOffset, wasRecovering: true)
             } else {
                 start = .newEpoch

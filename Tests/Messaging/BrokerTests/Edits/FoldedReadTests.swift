@@ -101,6 +101,19 @@ private final class FoldingClient {
         return cluster
     }
 
+    @Test("on a standby, which may lack a change that made the client skip a message, a subscription starts over")
+    func standby() throws {
+        let cluster = try start()
+        let (writer, reader) = (FoldingClient(cluster, on: 1), FoldingClient(cluster, on: 2))
+        for text in ["a", "b"] { writer.post(text) }
+        writer.follow()
+        writer.wait()
+        reader.hub.writeRefusal = .standby(primary: "")
+        reader.follow(from: writer.position)
+        reader.wait()
+        #expect(reader.texts == [1: "a", 2: "b"] && reader.gaps == 1)
+    }
+
     @Test("a folded subscription has the exact text, whenever it starts and through a failover")
     func following() throws {
         let cluster = try start()

@@ -86,7 +86,8 @@ final class FoldingBrowser: CentrifugoClient {
         if reply.recovered, let last = position?.offset {
             position = Position(epoch: epoch, offset: last)
         } else {
-            if let last = position, last.offset > model.floor, model.retention == 0, !simulation.mayHaveLostWrites {
+            let mayRestart = model.retention > 0 || simulation.mayHaveLostWrites || simulation.scenario.has(.standby)
+            if let last = position, last.offset > model.floor, !mayRestart {
                 simulation.fail("browser \(number) cannot go on from \(last), although nothing has expired")
             }
             (position, messages) = (Position(epoch: epoch, offset: reply.offset), [:])
