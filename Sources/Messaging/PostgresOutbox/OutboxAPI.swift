@@ -11,7 +11,12 @@ package struct OutboxRefusal: Error, Sendable {
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
-        self.isTemporary = isTemporary
+        switch cause {
+        case .refused(.deferred)?: self.isTemporary = true
+        // The partition has a receipt of this outcome, and would repeat it.
+        case .refused?: self.isTemporary = false
+        default: self.isTemporary = isTemporary
+        }
         isFenced = cause == .refused(.deferred(.fenced))
     }
 }
@@ -23,11 +28,14 @@ package typealias OutboxAnswer = Result<PublishOutcome?, OutboxRefusal>
 package struct OutboxStep {
     /// The room that it writes to, or nil if it does something else.
     let room: RoomName?
+    /// It starts only once all earlier steps are answered.
+    let waits: Bool
     let start: (RequestToken) -> OutboxRefusal?
 
     /// - Parameter start: sends the request, or returns why not. If it is sent, it is answered once.
-    package init(room: RoomName?, start: @escaping (RequestToken) -> OutboxRefusal?) {
+    package init(room: RoomName?, waits: Bool = false, start: @escaping (RequestToken) -> OutboxRefusal?) {
         self.room = room
+        self.waits = waits || room == nil
         self.start = start
     }
 }

@@ -94,8 +94,9 @@ final class OutboxBatch {
         guard let step = steps.first else { return decodeNext() }
         let (row, index) = (rows[decoded - 1], steps.startIndex)
         if !row.progress.isDecided[index] {
+            if step.waits, inFlight.commands > 0 { return false }
             // It may depend on any earlier row, as when a client is disconnected after a last message.
-            if step.room == nil, inFlight.commands > 0 || problem != nil { return false }
+            if step.room == nil, problem != nil { return false }
             steps.removeFirst()
             perform(step, number: index + 1, of: row.row) { [self] refusal in
                 if let refusal, row.progress.failure == nil {

@@ -178,9 +178,11 @@ package final class OutboxReader {
         tenure.isBusy = true
         if tenure.lookAhead == nil { tenure.hasNewClaim = false }
         tenure.partitions.beginBatch()
+        // The standby may release more rows at once than a statement can delete in time.
+        let remaining: [OutboxRowKey] = tenure.kept + tenure.deleting.dropFirst(settings.batchSize)
         let request = OutboxRequest(
-            deleting: tenure.deleting,
-            skipping: tenure.kept.map(\.id) + (tenure.lookAhead?.skipped ?? []),
+            deleting: Array(tenure.deleting.prefix(settings.batchSize)),
+            skipping: remaining.map(\.id) + (tenure.lookAhead?.skipped ?? []),
             limit: settings.batchSize,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
@@ -239,7 +241,7 @@ package final class OutboxReader {
         tenure.isBusy = false
         tenure.setbacks = 0
         tenure.earliestRead = .zero
-        tenure.nextRead = batch.rows.isEmpty ? api.now + settings.pollInterval : .zero
+        tenure.nextRead = batch.rows.isEmpty && tenure.deleting.isEmpty ? api.now + settings.pollInterval : .zero
         readIfDue(tenure)
     }
 

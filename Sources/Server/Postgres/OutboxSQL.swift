@@ -81,6 +81,7 @@ package struct OutboxSQL: Sendable {
     /// of `is_cut`, whether the server is in recovery.
     ///
     /// The read steps from row to row, so that the server stops converting payloads once it has enough bytes.
+    /// PostgreSQL 14 hashes the array of `= ANY`, but not that of `<> ALL`.
     func exchange(_ request: OutboxRequest) -> String {
         let (method, payload) = (OutboxSQL.bytes("method"), OutboxSQL.bytes("payload"))
         func array(_ elements: [String]) -> String { "'{" + elements.joined(separator: ",") + "}'" }
@@ -107,7 +108,7 @@ package struct OutboxSQL: Sendable {
                     FROM (
                         SELECT id, created_at, \(method) AS method, \(payload) AS payload FROM \(table) AS t
                         WHERE t.id >= last.id AND (t.id > last.id OR last.n = 0)
-                            AND t.id <> ALL (\(array(request.skipping.map { String($0) }))::bigint[])
+                            AND (t.id = ANY (\(array(request.skipping.map { String($0) }))::bigint[])) IS NOT TRUE
                         ORDER BY t.id LIMIT 1
                     ) AS found
                 ) AS next

@@ -45,7 +45,12 @@ package final class OutboxCalls: OutboxAPI, APICaller {
             return refuse(error.message)
         }
         edge.readClocks()
-        return .success(call.steps.map { step in OutboxStep(room: step.writtenRoom) { self.start(step, $0) } })
+        let steps = call.steps.map { (step: ServerCall) -> OutboxStep in
+            // In an editable room, an erasure first sends a removal, which has no stamp to keep it in order.
+            let waits: Bool = if case .erase = step { true } else { false }
+            return OutboxStep(room: step.writtenRoom, waits: waits) { self.start(step, $0) }
+        }
+        return .success(steps)
     }
 
     private func start(_ step: ServerCall, _ token: RequestToken) -> OutboxRefusal? {

@@ -17,6 +17,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     private(set) var reads = 0
     /// By the last read.
     private(set) var skipped = 0
+    private(set) var mostDeleted = 0
     private(set) var now = Instant.zero
     private var receive: ((UInt64, OutboxAnswer) -> Void)?
     private var exchanges: [() -> Void] = []
@@ -34,9 +35,9 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     private var hub: Hub { cluster.broker(1).hub }
 
-    func makeReader(seed: UInt64, batchSize: Int = 1000) -> OutboxReader {
+    func makeReader(seed: UInt64, batchSize: Int = 1000, waitsForStandby: Bool = false) -> OutboxReader {
         var settings = OutboxReader.Settings(name: "shop", failedRoom: RoomName("failed"))
-        settings.batchSize = batchSize
+        (settings.batchSize, settings.waitsForStandby) = (batchSize, waitsForStandby)
         return OutboxReader(settings, hub: hub, api: self, seed: seed, connect: { self }, report: { _ in })
     }
 
@@ -86,6 +87,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     func exchange(_ request: OutboxRequest, _ done: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
         reads += 1
         skipped = request.skipping.count
+        mostDeleted = max(mostDeleted, request.deleting.count)
         exchanges.append { [self] in
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
             table.removeAll { request.deleting.contains($0.key) }
@@ -140,6 +142,20 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.run(reader, milliseconds: 2000)
         #expect(try scene.messages(in: "a") == ["1", "2", "3", "4", "6"])
         #expect(scene.table.isEmpty && scene.skipped == 0)
+    }
+
+    @Test("a refusal that has a receipt is final, even if a client could try again")
+    func recordedRefusal() {
+        #expect(!OutboxRefusal("", isTemporary: true, cause: .refused(.changeRefused(.tooManyErasures))).isTemporary)
+        #expect(OutboxRefusal("", isTemporary: true, cause: .refused(.deferred(.full))).isTemporary)
+    }
+
+    @Test("rows that waited for the standby are deleted a page at a time")
+    func release() throws {
+        let scene = try OutboxScene(["a", "a", "a", "a", "a", "a", "a"])
+        let reader = scene.makeReader(seed: 1, batchSize: 1, waitsForStandby: true)
+        scene.run(reader, milliseconds: 2000)
+        #expect(scene.table.isEmpty && scene.mostDeleted == 1 && reader.figures.rows == 7)
     }
 
     @Test("a failed row stays in the table until the room of failed rows takes it")

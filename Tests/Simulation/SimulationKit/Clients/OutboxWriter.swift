@@ -104,8 +104,11 @@ final class OutboxWriter: Client {
     private func step() {
         guard !isStopped else { return }
         if random.chance(1, in: 40) { downUntil = simulation.now + random.milliseconds(50...800) }
-        // Readers name the rows that they keep for the standby by their IDs alone.
-        if table.isEmpty, openTransactions == 0, !settings.waitsForStandby, random.chance(1, in: 3) { lastID = 0 }
+        // Readers name the rows that they skip by their IDs alone, and a stale one may skip rows that are gone.
+        if table.isEmpty, openTransactions == 0, !settings.waitsForStandby, sources.count <= 1, random.chance(1, in: 3)
+        {
+            lastID = 0
+        }
         write()
         after(random.around(.milliseconds(60))) { [unowned self] in step() }
     }
@@ -173,10 +176,11 @@ final class OutboxWriter: Client {
         // An abandoned node may keep the feature level down, or read the table without reaching every partition.
         let mustDrain = !simulation.clusters.flatMap(\.nodes).contains(where: \.isAbandoned)
         if mustDrain {
-            let isDrained = simulation.wait(.seconds(120), "the outbox is empty, and its receipts are gone") {
-                table.isEmpty && !hasReceipts(cluster)
-            }
-            guard isDrained else { return }
+            guard simulation.wait(.seconds(120), "the outbox is empty", { table.isEmpty }) else { return }
+            // The last receipts of a stale reader stay until the next claim.
+            simulation.run(for: .seconds(3))
+            if hasReceipts(cluster) { for edges in cluster.nodes.flatMap(\.edges) { edges.outbox?.stop() } }
+            guard simulation.wait(.seconds(120), "its receipts are gone", { !hasReceipts(cluster) }) else { return }
         }
         simulation.examineLogs()
         for room in OutboxWriter.rooms { checkMessages(of: room, isComplete: mustDrain) }
