@@ -142,7 +142,9 @@ extension RealProcesses {
             let all = RunningParts.Part.allCases
             for part in all.shuffled() { parts.add(part) { ended.change { $0.append(part) } } }
             await parts.stop()
-            #expect(ended.value == [.gossip, .listeners, .admin, .fence, .redis, .region, .mesh, .log, .loops])
+            #expect(
+                ended.value == [.gossip, .outboxes, .listeners, .admin, .fence, .redis, .region, .mesh, .log, .loops]
+            )
             await parts.stop()
             #expect(ended.value.count == all.count, "each stops once")
         }

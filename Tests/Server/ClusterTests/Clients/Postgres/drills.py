@@ -33,7 +33,7 @@ def manual(page: Page) -> None:
     (page.folder / "psql").symlink_to(program("psql"))
     page.shell(page.block("sh", "postgres schema"))
     page.shell("vencejo postgres schema | psql -v ON_ERROR_STOP=1 shop")
-    page.serve(page.block("toml"))
+    page.serve(page.block("toml"), nodes=3)
     (page.folder / "order.py").write_text(page.localize(page.block("python", "import psycopg")))
     if os.environ.get("VENCEJO_CENTRIFUGE_JS") and shutil.which("node"):
         page.environment["PYTHON"] = sys.executable
