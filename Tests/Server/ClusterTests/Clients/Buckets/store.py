@@ -31,7 +31,7 @@ Answer = tuple[int, Headers, bytes]
 
 def signature(method: str, target: str, headers: Headers, secret: str = SECRET) -> str:
     """The Authorization header. The target must be in its canonical form, apart from the order of the query."""
-    names = sorted(name for name in headers if re.match("host|range|content-(md5|type)|x-amz-", name))
+    names = sorted(name for name in headers if re.match("host|range|if-none-match|content-(md5|type)|x-amz-", name))
     path, _, query = target.partition("?")
     query = "&".join(sorted(query.split("&"), key=lambda pair: pair.split("=")[0]))
     lines = "".join(f"{name}:{headers[name]}\n" for name in names)
