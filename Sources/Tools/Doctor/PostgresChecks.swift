@@ -55,6 +55,13 @@ struct PostgresChecks {
                 )
             ),
             (
+                """
+                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'created_at'
+                AND atttypid = 'timestamp'::regtype)
+                """,
+                check(.warning, "created_at has no time zone, so the lag may be wrong", fix: "Make it a timestamptz")
+            ),
+            (
                 "current_setting('fsync') = 'off'",
                 check(.warning, "fsync is off, so a crash may bring back published rows", fix: "Set fsync = on")
             ),

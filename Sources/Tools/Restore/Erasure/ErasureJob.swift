@@ -58,6 +58,12 @@ package struct ErasureJob {
         var summary = Summary()
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
+        for outbox in configuration.postgresOutboxes {
+            summary.notChecked.append(
+                "PostgreSQL outbox \(outbox.name): \(outbox.failedRoom), and rows that were published but not yet "
+                    + "deleted, which a new reader writes to the log again"
+            )
+        }
         if let subject {
             try ErasureJob.expectSupport(in: client.reports)
             let record = try await erase(subject, partitions: partitions, &client, &summary)

@@ -162,6 +162,7 @@ def killed_reader(shop: Shop, outage: bool = False) -> None:
     same(messages(shop, "orders"), list(range(21)))
     same(messages(shop, "news"), list(range(20)))
     same(len(messages(shop, FAILED)), 1)
+    assert FAILED in shop.run("vencejo", "erase", "--room", "orders", "--offset", "1", "--dry-run")
 
 
 def long_outage(shop: Shop) -> None:
@@ -214,6 +215,8 @@ def doctor(shop: Shop) -> None:
     shop.add_outbox()
     shop.write()
     expect("ok", "")
+    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp")
+    expect("warning", "time zone")
     shop.sql("ALTER TABLE vencejo_outbox ENABLE ROW LEVEL SECURITY")
     expect("failed", "row-level security policy")
     shop.sql("ALTER ROLE vencejo BYPASSRLS")
