@@ -14,6 +14,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     var busyRoom = ""
     /// Every publish is answered with a lasting refusal.
     var isFull = false
+    var isStandbyAway = false
     private(set) var reads = 0
     /// By the last read.
     private(set) var skipped = 0
@@ -50,6 +51,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             for (directive, _) in cluster.takeEdge(1) {
                 guard case .published(let token, let result) = directive else { continue }
                 switch result {
+                case .success(.copied(let applied, _)) where isStandbyAway:
+                    receive?(token.command, .success(.copied(applied: applied, byStandby: 0)))
                 case .success(.appended) where isFull, .success(.duplicate) where isFull:
                     receive?(token.command, .failure(OutboxRefusal("full", isTemporary: false)))
                 case .success(let outcome): receive?(token.command, .success(outcome))
@@ -154,8 +157,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     func release() throws {
         let scene = try OutboxScene(["a", "a", "a", "a", "a", "a", "a"])
         let reader = scene.makeReader(seed: 1, batchSize: 1, waitsForStandby: true)
-        scene.run(reader, milliseconds: 2000)
-        #expect(scene.table.isEmpty && scene.mostDeleted == 1 && reader.figures.rows == 7)
+        scene.isStandbyAway = true
+        scene.run(reader, milliseconds: 1000)
+        #expect(scene.table.count == 7 && reader.figures.rows == 7)
+        scene.isStandbyAway = false
+        scene.run(reader, milliseconds: 3000)
+        #expect(scene.table.isEmpty && scene.mostDeleted == 1)
     }
 
     @Test("a failed row stays in the table until the room of failed rows takes it")
