@@ -1,4 +1,4 @@
-# The work is done by the scripts in .ci, which any other CI system can call too (docs/internals/releases.md).
+# The work is done by the scripts in .ci, which any other CI system can call too (docs/internals/building.md#releases).
 name: CI
 
 on:

@@ -1,5 +1,5 @@
 # Redis mode: three nodes behind HAProxy, on a master, two replicas and three Sentinels
-# (docs/deployment/containers.md#redis-mode).
+# (docs/deployment/containers.md#compose).
 #
 #   ./secrets.sh && docker compose -f redis.yaml up --wait
 name: vencejo-redis

@@ -1,4 +1,4 @@
-# Scrapes the three nodes of `vencejo cluster`. For your own nodes, see docs/operations/monitoring.md#prometheus.
+# Scrapes the three nodes of `vencejo cluster`. For your own nodes, see docs/operations/monitoring.md#prometheus-and-grafana.
 global:
   # The rules have one-minute windows, so keep this at 20s or less.
   scrape_interval: 10s

@@ -6,7 +6,7 @@ import Primitives
 /// it.
 ///
 /// On processors that need the kernel's mitigations against Meltdown and similar attacks, a system call takes about a
-/// microsecond longer (docs/internals/design-decisions.md). There, this beats one call per socket by far. Elsewhere,
+/// microsecond longer (docs/internals/rooms.md). There, this beats one call per socket by far. Elsewhere,
 /// it is a little slower.
 final class Uring {
     /// The most sockets per call, and the buffer size for each of them in bytes.

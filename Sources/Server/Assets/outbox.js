@@ -1,5 +1,5 @@
 // An outbox for web pages that use centrifuge-js with Vencejo. It keeps what the page publishes until the server has
-// acknowledged it, also while the page is offline or closed, and sends it in order. See docs/web/outbox.md.
+// acknowledged it, also while the page is offline or closed, and sends it in order. See docs/web/clients.md.
 
 /**
  * @typedef {object} Client The part of a `Centrifuge` that the outbox uses.

@@ -57,7 +57,7 @@ package enum SettingsReference {
         """,
         "api_key": """
         Each `[[api_key]]` table adds a key for the HTTP API, beside `auth.api_key`. Nodes reload them on SIGHUP \
-        (docs/operations/rotating-secrets.md).
+        (docs/operations/tls.md#rotating-secrets).
         """,
         "pusher_app": """
         Each `[[pusher_app]]` table serves an application over Pusher's protocol \
@@ -74,7 +74,7 @@ package enum SettingsReference {
         """,
         "limits": "Limits on everything that clients or other nodes could cause to grow.",
         "gateway": "The listener for WebSocket and HTTP clients.",
-        "lifecycle": "Connection events (docs/web/lifecycle.md). Not available in Redis mode.",
+        "lifecycle": "Connection events (docs/web/presence.md#lifecycle-events). Not available in Redis mode.",
         "admin": """
         Metrics, health checks, commands and logging. Operators authenticate with a password, with a token that is \
         verified like those of clients, or with a certificate signed by `tls.client_ca`, whose organizations are \
@@ -85,7 +85,7 @@ package enum SettingsReference {
         (docs/operations/restarts.md).
         """,
         "auth": "Who may connect and publish (docs/operations/security.md).",
-        "http_client": "Requests to hooks, webhooks and identity providers (docs/operations/outgoing-http.md).",
+        "http_client": "Requests to hooks, webhooks and identity providers (docs/operations/configuration.md).",
         "opentelemetry": "Trace context and spans (docs/operations/opentelemetry.md).",
         "tls": """
         TLS for WebSocket, HTTP and Redis clients. Plaintext clients use the same ports. For TLS between nodes, \
@@ -102,7 +102,7 @@ package enum SettingsReference {
         bulk traffic, which yields to all other (live) traffic.
         """,
         "gossip": """
-        How nodes discover each other and track membership (docs/operations/gossip.md), using SWIM with the \
+        How nodes discover each other and track membership (docs/operations/membership.md#gossip), using SWIM with the \
         Lifeguard extensions. Gossip is always encrypted. Failover does not wait for it: see `[liveness]`.
         """,
         "region": "Replication to a standby cluster in another region (docs/operations/regions.md).",

@@ -82,7 +82,7 @@ struct AWSSettings {
         throw S3Failure(
             description: "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_ROLE_ARN and "
                 + "AWS_WEB_IDENTITY_TOKEN_FILE, or the same in a profile. SSO, source_profile and instance "
-                + "profiles are not supported: see docs/operations/s3.md"
+                + "profiles are not supported: see docs/operations/backup.md#backups-in-s3"
         )
     }
 

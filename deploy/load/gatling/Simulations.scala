@@ -1,4 +1,4 @@
-// For Gatling 3.11 or later. This file has not been compiled or run (docs/operations/load-tools.md).
+// For Gatling 3.11 or later. This file has not been compiled or run (docs/operations/capacity.md#load-testing-a-deployment).
 package vencejo
 
 import java.util.UUID

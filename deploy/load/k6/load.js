@@ -1,4 +1,4 @@
-// The parameters, load shapes and thresholds of all scenarios (docs/operations/load-tools.md).
+// The parameters, load shapes and thresholds of all scenarios (docs/operations/capacity.md#load-testing-a-deployment).
 
 /** @type {(name: string, fallback: number) => number} */
 export function parameter(name, fallback) {

@@ -170,7 +170,7 @@ extension ClusterConfiguration.Cluster {
         .secret(
             "secondary_secret",
             \.secondarySecret,
-            "Also accepted from other nodes, while you rotate `secret` (docs/operations/rotating-secrets.md)."
+            "Also accepted from other nodes, while you rotate `secret` (docs/operations/tls.md#rotating-secrets)."
         ),
         .threads,
         .boolean(

@@ -308,7 +308,7 @@ extension ClusterConfiguration.Admin {
             """
             File to which the node appends operators' commands and changes to Redis users. `vencejo audit` checks it \
             for tampering. Nodes on one machine each need their own, so set `VENCEJO_ADMIN_AUDIT_LOG` for them. Empty: \
-            no audit log. See docs/operations/audit.md.
+            no audit log. See docs/operations/security.md#the-audit-log.
             """
         ),
         .boolean(

@@ -50,7 +50,7 @@ extension ClusterConfiguration.Gossip {
             """
             A DNS name that resolves to all nodes, which must use the same ports. Each node then configures only \
             itself. With an empty data directory, or after it has left, it joins the others; only `vencejo bootstrap` \
-            founds a cluster (docs/deployment/discovery.md). Empty: the configured nodes form the cluster.
+            founds a cluster (docs/deployment/containers.md). Empty: the configured nodes form the cluster.
             """
         ),
         .duration(

@@ -198,7 +198,7 @@ extension NodeMetrics {
             Metric(
                 "gossip_refused_total",
                 .counter,
-                "Packets and frames discarded unread, by reason; see docs/operations/gossip.md.",
+                "Packets and frames discarded unread, by reason; see docs/operations/membership.md#gossip.",
                 by: "reason"
             ) { gossip in GossipRefusal.allCases.map { ($0.rawValue, gossip.statistics[$0]) } },
             Metric("gossip_lost_total", .counter, "Gossip that could not be sent or completed.", by: "reason") {

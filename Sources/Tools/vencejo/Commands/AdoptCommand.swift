@@ -12,7 +12,7 @@ struct AdoptCommand: ParsableCommand {
             Run it on the node's machine when the copy is complete, before the node starts or while it waits. The \
             node then needs a majority of the members instead of all, and rooms keep their epochs. Never use it on \
             an older copy, such as a restored image: acknowledged messages could be lost unnoticed. See \
-            docs/operations/moving-disks.md.
+            docs/operations/recovery.md#moving-a-data-directory.
             """
     )
 

@@ -12,7 +12,7 @@ struct DoctorCommand: AsyncParsableCommand {
         abstract: "Check this machine's disk, network, clock, names, ports, certificates and kernel limits.",
         discussion: """
             Run it on each machine, before its node starts or while it runs. It changes nothing, prints the fixes, and \
-            exits with 1 if a check fails. What it cannot test is reported as unchecked. See docs/operations/doctor.md.
+            exits with 1 if a check fails. It reports what it cannot test as unchecked. See docs/deployment/machines.md.
             """
     )
 

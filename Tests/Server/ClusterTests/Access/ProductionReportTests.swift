@@ -66,9 +66,9 @@ import Testing
         #expect(ProductionReport(redis).recommendations.map(\.key) == ["admin.room_metrics"])
     }
 
-    @Test("the configuration in docs/operations/tenants.md passes the check, and is explained as the page says")
+    @Test("the tenants in docs/web/permissions.md pass the check, and are explained as the page says")
     func documented() async throws {
-        let page = try String(contentsOfFile: Checkout.root + "/docs/operations/tenants.md", encoding: .utf8)
+        let page = try Checkout.text("docs/web/permissions.md").components(separatedBy: "\n## Tenants\n")[1]
         let configuration = try load(page.components(separatedBy: "```toml")[1].components(separatedBy: "```")[0])
         let report = ProductionReport(configuration)
         #expect(report.openings == [] && report.recommendations == [])

@@ -5,7 +5,7 @@ import TestKit
 import Testing
 
 extension RealProcesses {
-    /// The promises of docs/reference/semantics.md. A mode may only differ where docs/reference/modes.md says so.
+    /// The promises of docs/reference/semantics.md. A mode may only differ where docs/reference/comparison.md says so.
     @Suite(.timeLimit(.minutes(5))) struct ContractTests {
         @Test(
             "order, idempotency, retention, cursors, revocation and health are the same in every mode",

@@ -131,7 +131,7 @@ def interruptions(page: Page, store: Store) -> None:
 def chains(page: Page, store: Store) -> None:
     """The manual's commands, with a wrong clock and lists of one object a page."""
     store.skew = 600
-    take, check, drill = page.block("sh", "--since").replace(FOLDER, CHAIN).split("\nvencejo ")[1:]
+    take, check, drill = page.block("sh", FOLDER).replace(FOLDER, CHAIN).split("\nvencejo ")[1:]
     page.shell("vencejo publish lobby kept")
     page.shell("vencejo " + take)
     moment = datetime.now(UTC).isoformat()
@@ -149,7 +149,7 @@ def chains(page: Page, store: Store) -> None:
     store.fault = in_turn({})
 
     page.stop_node(0)
-    restore = page.block("sh", "--until").replace(FOLDER, CHAIN)
+    restore = page.enter_context(Page("operations/restore.md")).block("sh", "--until").replace("/backups", CHAIN)
     page.shell("mv data lost\n" + re.sub(r"(?<=--until )\S+", moment, restore))
     page.serve(auth_api_key=API_KEY)
     history = page.shell("vencejo history lobby")
@@ -209,7 +209,7 @@ def memory(page: Page, store: Store, megabytes: int) -> None:
 
 
 def main() -> None:
-    with Page("operations/s3.md") as page:
+    with Page("operations/backup.md") as page:
         store = Store(page, os.path.abspath(sys.argv[2]))
         key = base64.b64encode(os.urandom(32)).decode()
         page.environment.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET, VENCEJO_BACKUP_KEY=key)

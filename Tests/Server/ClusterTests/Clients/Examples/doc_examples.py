@@ -78,7 +78,7 @@ def quick_start(page):
     assert [history.count(word) for word in ('"world"', '"curl"', '"redis"')] == [2, 2, 2], history
 
 
-@example("web/publishing.md")
+@example("web/rooms.md")
 def retry_without_quorum(page):
     page.serve(nodes=3, auth_api_key="your-api-key")
     for index in (1, 2):
@@ -90,11 +90,11 @@ def retry_without_quorum(page):
     page.python(retry, after="assert publish('news', 1, seconds=60)['offset'] == 1")
 
 
-@example("web/publishing.md")
+@example("web/rooms.md")
 def publishing(page):
     page.serve(auth_api_key="the api_key")
     assert page.python(page.block("python", "from cent")) == ""
-    calls = page.block("js", "client.publish") + page.block("js", "vencejo.publish")
+    calls = page.block("js", "vencejo.publish")
     page.javascript(calls, after="assert.equal((await client.history('lobby')).offset, 2)")
 
 
@@ -112,7 +112,7 @@ def http_api(page):
                 page.console(text)
 
 
-@example("web/scheduled-messages.md")
+@example("web/rooms.md")
 def scheduling(page):
     page.serve()
     page.console(page.block("console"))
@@ -175,7 +175,7 @@ def presence(page):
     page.javascript("\n".join([*steps, "await clients.ready()", page.block("js", "vencejo.presence")]))
 
 
-@example("web/reconnecting.md")
+@example("web/rooms.md")
 def page_load(page):
     page.serve()
     page.javascript(
@@ -186,7 +186,7 @@ def page_load(page):
     )
 
 
-@example("web/outbox.md")
+@example("web/clients.md")
 def outbox(page):
     page.serve()
     shutil.copy(next(ROOT.glob("Sources/**/outbox.js")), page.folder)
@@ -340,25 +340,25 @@ settings = Bag(REALTIME_SECRET=os.environ["VENCEJO_AUTH_TOKEN_SECRET"])"""
     assert "hello" not in page.shell(f"vencejo history lobby --token {token}", check=False)
 
 
-@example("web/sse.md")
+@example("web/http-streams.md")
 def sse(page):
     page.serve()
     page.background(page.block("sh"))
     until(lambda: page.shell("vencejo publish news extra") and '"extra"' in page.log())
 
 
-@example("web/durable-streams.md")
+@example("web/http-streams.md")
 def durable_streams(page):
     page.serve(nodes=3)
-    page.shell(page.block("sh") * 2)
+    page.shell(page.block("sh", "Producer-Id") * 2)
     assert json.loads(page.shell("curl -s localhost:8010/streams/orders")) == [{"id": 1}, {"id": 2}]
     require("durable_streams")
     assert "hello" in page.python(page.block("python"), after="        break")
 
 
-@example("web/lifecycle.md")
+@example("web/presence.md")
 def lifecycle(page):
-    page.serve(page.block("toml"), lifecycle_stream="vencejo:events")
+    page.serve(page.block("toml", "[lifecycle]"), lifecycle_stream="vencejo:events")
     page.shell("vencejo publish lobby hello")
     assert '"event":' in page.shell(page.block("sh"))
 

@@ -24,9 +24,9 @@ def reload(page, index, *additions):
     until(lambda: page.log().count("were reloaded") > before)
 
 
-@example("operations/rotating-secrets.md")
+@example("operations/tls.md")
 def api_keys(page):
-    old = page.block("toml")
+    old = page.block("toml", "api_key")
     key = tomllib.loads(old)["api_key"][0]["key"]
     new = old.replace(key, "the-next-key").replace("2027", "2028")
     page.start_node = lambda index: page.nodes.update({index: page.background("nohup vencejo serve --node n1")})
@@ -49,28 +49,28 @@ def api_keys(page):
     assert '"third"' not in page.log() and "not a wildcard" in page.log()
 
 
-@example("operations/rotating-secrets.md")
+@example("operations/tls.md")
 def gossip_keys(page):
     def fingerprints(command):
         return set(re.findall(r"\b[0-9a-f]{8}\b", page.shell(command)))
 
     page.serve(nodes=3)
-    install, use, remove, listing = page.block("sh").splitlines()
+    install, use, remove, listing = page.block("sh", "gossip-keys").splitlines()
     (old,) = fingerprints(listing)
     (new,) = fingerprints(install) - {old}
     for command, key in (use, new), (remove, old):
         page.shell(re.sub("[0-9a-f]{8}", key, command))
     assert fingerprints(listing) == {new}
 
-    # The tour's new node joins once it has the key.
+    # The quick start's new node joins once it has the key.
     page.environment["VENCEJO_GOSSIP_KEYS"] = page.shell("vencejo gossip-keys show").strip()
-    tour = page.enter_context(Page("getting-started/tour.md"))
-    _, copy, table, serve, _ = tour.block("console", "six.toml").split("$ ")
-    page.shell(copy.replace("data/", "") + table.replace("zone", 'host = "127.0.0.1"\nzone'))
+    tour = page.enter_context(Page("getting-started/quick-start.md"))
+    _, copy, table, serve, _ = tour.block("console", "four.toml").split("$ ")
+    page.shell(copy + table)
     joined = page.background(serve)
-    page.await_url("http://localhost:9050/health/ready", joined)
+    page.await_url("http://localhost:9030/health/ready", joined)
     page.await_health()
-    page.shell(commands(tour.block("console", "undrain") + tour.block("console", "leave n6")))
+    page.shell(commands(tour.block("console", "leave n4")))
     assert joined.wait(90) == 0
 
 
@@ -108,20 +108,20 @@ def one_survivor(page):
     until(lambda: "kept" in page.shell("vencejo history lobby", check=False))
 
 
-@example("operations/moving-disks.md")
+@example("operations/recovery.md")
 def maintenance(page):
     page.serve(nodes=3)
     page.await_health()
     page.shell(page.enter_context(Page("operations/restarts.md")).block("sh", "undrain"))
-    page.console(page.enter_context(Page("operations/admin-api.md")).block("console").removeprefix("n1"))
+    page.console(page.enter_context(Page("operations/monitoring.md")).block("console").removeprefix("n1"))
     page.stop_node(1)
-    page.shell("mv data/n2 old; cp -a old data/n2\n" + re.search("vencejo adopt.*", page.block("sh"))[0])
+    page.shell("mv data/n2 old; cp -a old data/n2\n" + re.search("vencejo adopt.*", page.block("sh", "adopt"))[0])
     page.start_node(1)
     page.await_health()
     page.shell(re.sub("journalctl.*", "", page.enter_context(Page("operations/troubleshooting.md")).block("sh")))
 
 
-@example("operations/diagnostics.md")
+@example("operations/troubleshooting.md")
 def diagnostics(page):
     page.serve()
     trace, publish = page.block("sh", "--message").splitlines()
@@ -137,7 +137,7 @@ def diagnostics(page):
 def certificates(page):
     page.shell(page.block("sh", "openssl req").rstrip() + " -addext subjectAltName=IP:127.0.0.1")
     page.shell("cp n1.crt node.crt; cp n1.key node.key; cp n1.crt fullchain.pem; cp n1.key privkey.pem")
-    settings = "".join(blocks(page.path, "toml")).replace("/etc/vencejo/", "")
+    settings = "".join(blocks(page.path, "toml")[:2]).replace("/etc/vencejo/", "")
     operators = {"tls_client_ca": "ca.crt", "tls_client_certificates": "optional", "admin_operate_roles": "sre"}
     page.serve(settings, nodes=3, admin_password=SECRET, **operators)
     security = page.enter_context(Page("operations/security.md"))
@@ -155,15 +155,15 @@ def redis_users(page):
     assert "auth.api_key" in page.shell(page.block("sh", "--production"), check=False)
 
 
-@example("operations/tenants.md")
+@example("web/permissions.md")
 def tenants(page):
     page.environment.update(OPS_PASSWORD="ops", ACME_PASSWORD="acme")
     page.serve(auth_token_secret=SECRET)
     assert page.shell(page.block("sh", "ACL")).split() == ["OK"] * 3
     assert "NOPERM" in page.shell("redis-cli --user acme --pass acme get globex:key")
     # The page's namespaces replace those of the shipped file.
-    (page.folder / "cluster.toml").write_text('[[node]]\nid = "n1"\ndata_dir = "data"\n' + page.block("toml"))
-    page.console(page.block("console"))
+    (page.folder / "cluster.toml").write_text('[[node]]\nid = "n1"\ndata_dir = "data"\n' + page.block("toml", "acme:"))
+    page.console(page.block("console", "acme:"))
 
 
 if __name__ == "__main__":

@@ -93,7 +93,7 @@ LACKS = [
 # An exempt cell cannot run either if its client has no means to try.
 MEANS = ("subscribe", "publish", "history", "any_room")
 
-# What a mode lacks, as in docs/reference/modes.md: ways in, and features.
+# What a mode lacks, as in docs/reference/comparison.md#features-by-mode: ways in, and features.
 MODE_LACKS = {"redis": ([Redis, PusherPresence], "presence quotas own_log")}
 
 # What nodes list as a route, a reason for refusals or a hook, and the table leaves out on purpose.
