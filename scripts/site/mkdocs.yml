@@ -22,7 +22,14 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: black}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: black}
 
+plugins:
+  - search:
+      separator: '[\s\-_.,:;=/()\[\]"]+'
+      # By default, one word in a title outranks all words in a text.
+      fields: {title: {boost: 3}, text: {boost: 1}}
+
 markdown_extensions:
+  - sane_lists  # numbered steps go on after a code block
   - pymdownx.highlight
   - pymdownx.superfences
   - toc:
