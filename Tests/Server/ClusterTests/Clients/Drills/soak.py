@@ -36,7 +36,7 @@ class Load:
         self.is_over = threading.Event()
         self.workloads = [one for one in WORKLOADS if site.database or one.name != "postgres_outbox"]
         for index, workload in enumerate(self.workloads):
-            threading.Thread(target=self.repeat, args=(workload, index / 7), daemon=True).start()
+            threading.Thread(target=self.repeat, args=(workload, index / 3), daemon=True).start()
 
     def elapsed(self) -> float:
         return time.monotonic() - self.start

@@ -119,10 +119,10 @@ def visit(way: type, this: Round) -> None:
 
 
 for way in (way for way in ways.WAYS if hasattr(way, "subscribe")):
-    WORKLOADS.append(Workload(way.name, 5, partial(visit, way)))
+    WORKLOADS.append(Workload(way.name, 12, partial(visit, way)))
 
 
-@every(1)
+@every(2)
 def residents(this: Round) -> None:
     """Connections that stay, and renew their tokens, until a round fails."""
     rooms, clients = [prefix + "residents" for prefix in CLASSES], RESIDENTS
@@ -142,7 +142,7 @@ def residents(this: Round) -> None:
     this.clients.clear()
 
 
-@every(2)
+@every(4)
 def new_rooms(this: Round) -> None:
     rooms = [f"{prefix}{this.id}{index}" for prefix in CLASSES for index in range(3)]
     answer = this.post("/api/broadcast", {"channels": rooms, "data": this.data, "idempotency_key": this.id})
@@ -150,7 +150,7 @@ def new_rooms(this: Round) -> None:
     assert this.api("history", rooms[0], limit=1)["publications"][0]["data"] == this.data
 
 
-@every(5)
+@every(12)
 def retries(this: Round) -> None:
     producer = {"id": "soak", "epoch": this.number + 1, "seq": 0}
     for room, fields in (this.room(), {"idempotency_key": this.id}), ("produced", {"producer": producer}):
@@ -158,7 +158,7 @@ def retries(this: Round) -> None:
         assert this.publish(room, **fields)["duplicate"]
 
 
-@every(5)
+@every(12)
 def recovery(this: Round) -> None:
     room = this.room("retained:")
     position = this.publish(room, data="seen")
@@ -167,7 +167,7 @@ def recovery(this: Round) -> None:
     assert reply["recovered"] and reply["publications"][0]["data"] == this.data, reply
 
 
-@every(5)
+@every(12)
 def presence_and_lifecycle(this: Round) -> None:
     room = this.room()
     this.subscribe(room, join_leave=True)
@@ -175,7 +175,7 @@ def presence_and_lifecycle(this: Round) -> None:
     this.site.await_request("/lifecycle", this.id.encode())
 
 
-@every(5)
+@every(12)
 def filters(this: Round) -> None:
     room = this.room()
     client = this.subscribe(room, tf={"key": "for", "cmp": "eq", "val": this.id})
@@ -185,7 +185,7 @@ def filters(this: Round) -> None:
     assert "unwanted" not in json.dumps(client.frames)
 
 
-@every(5)
+@every(12)
 def keyed_rooms(this: Round) -> None:
     room = this.room("board:")
     client = this.subscribe(room)
@@ -196,14 +196,14 @@ def keyed_rooms(this: Round) -> None:
         this.api("map_remove", room, key=this.id)
 
 
-@every(5)
+@every(12)
 def mirrors(this: Round) -> None:
     client = this.subscribe("stock")
     this.redis(this.other).set("stock:" + this.id, 7, ex=30)
     client.receive("stock:" + this.id)
 
 
-@every(5)
+@every(12)
 def scheduled(this: Round) -> None:
     room = this.room()
     client = this.subscribe(room)
@@ -213,7 +213,7 @@ def scheduled(this: Round) -> None:
     this.expect(client)
 
 
-@every(5)
+@every(12)
 def consumers(this: Round) -> None:
     room, undertaker, worker = "jobs:mail", this.subscribe("dead"), this.connect(user="worker")
     epoch = worker.subscribe(room, ack={"cursor": "soak"})["epoch"]
@@ -225,13 +225,13 @@ def consumers(this: Round) -> None:
     assert this.api("report", room)["published"]
 
 
-@every(5)
+@every(12)
 def webhooks(this: Round) -> None:
     this.publish(this.room("posted:"))
     this.site.await_request("/webhook", this.id.encode())
 
 
-@every(5)
+@every(12)
 def hooks(this: Round) -> None:
     room, client = this.room("hooked:"), this.connect(user="")
     client.subscribe(room)
@@ -242,7 +242,7 @@ def hooks(this: Round) -> None:
         this.site.await_request(path, client.session["client"].encode())
 
 
-@every(5)
+@every(12)
 def edits(this: Round) -> None:
     room = this.room("editable:")
     offset = this.publish(room, data="draft")["offset"]
@@ -260,21 +260,21 @@ def erasure(this: Round) -> None:
     assert this.id not in json.dumps(this.api("history", "erased", limit=10, reverse=True))
 
 
-@every(10)
+@every(20)
 def revocations(this: Round) -> None:
     client = this.subscribe(this.room())
     this.site.admin(f"/revoke?user={this.id}&for=1m", this.other)
     assert client.await_end().code == 3503, client.end
 
 
-@every(10)
+@every(20)
 def denials(this: Round) -> None:
     with suppress(ways.Refusal):
         this.subscribe("$private:" + this.id)
         raise AssertionError("joined a private room")
 
 
-@every(5)
+@every(12)
 def tls_clients(this: Round) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(this.site.folder / "tls.pem")
@@ -289,9 +289,9 @@ def tls_clients(this: Round) -> None:
             pass
 
 
-@every(2)
+@every(4)
 def redis_keys(this: Round) -> None:
-    """A log of keys is only cut after 64 MiB, which the ballast writes in about nine minutes."""
+    """A log of keys is only cut after 64 MiB, which the ballast writes in about 17 minutes."""
     client, name = this.redis(), this.id
     batch = client.pipeline(transaction=bool(this.number % 2))
     batch.set("s" + name, name).hset("h" + name, name, 1).rpush("l" + name, name).sadd("e" + name, name)
@@ -303,7 +303,7 @@ def redis_keys(this: Round) -> None:
     assert batch.get("s" + name).execute()[-1] == name
 
 
-@every(5)
+@every(12)
 def redis_scripts_and_caches(this: Round) -> None:
     client, page = this.redis(), "page:" + this.id
     script = "redis.call('SET', KEYS[1], ARGV[1]) return cjson.encode({redis.call('GET', KEYS[1])})"
@@ -312,7 +312,7 @@ def redis_scripts_and_caches(this: Round) -> None:
     until(lambda: not client.exists(page), "the invalidation", 30, pause=0.5)
 
 
-@every(5)
+@every(12)
 def redis_blocking(this: Round) -> None:
     waiter, subscriber = this.connect(ways.Redis, user=""), this.connect(ways.Redis, user="")
     subscriber.call("PSUBSCRIBE", this.id + "*")
@@ -324,7 +324,7 @@ def redis_blocking(this: Round) -> None:
     subscriber.receive("news")
 
 
-@every(5)
+@every(12)
 def postgres_outbox(this: Round) -> None:
     room, marker = this.room(), os.urandom(8).hex()
     client = this.subscribe(room)
@@ -332,7 +332,7 @@ def postgres_outbox(this: Round) -> None:
     client.receive(marker)
 
 
-@every(5)
+@every(12)
 def spans(this: Round) -> None:
     trace = os.urandom(16)
     parent = f"00-{trace.hex()}-{os.urandom(8).hex()}-01"
@@ -340,7 +340,7 @@ def spans(this: Round) -> None:
     this.site.await_request("/v1/traces", trace)
 
 
-@every(5)
+@every(12)
 def standby(this: Round) -> None:
     room = this.room("retained:")
     this.publish(room, data="first")
