@@ -19,9 +19,9 @@ from soak_workloads import WORKLOADS, Round, Workload
 
 MIB = 1 << 20
 SAMPLE_SECONDS, LEVELLING_MINUTES = 30, 30
-# A figure may grow from the middle third to the last by the share or by the amount, whichever is more. The log of keys
-# is a sawtooth of 64 MiB, which moves the median of the disk.
-BOUNDS = {"memory": (0.02, MIB), "descriptors": (0.05, 4), "disk": (0.1, 8 * MIB)}
+# A figure may grow from the middle third to the last by the share or by the amount, whichever is more. The disk is a
+# sawtooth, because logs are cut every two minutes.
+BOUNDS = {"memory": (0.02, MIB), "descriptors": (0.05, 4), "disk": (0.1, 2 * MIB)}
 CLOCKS = ("uptime", "timestamp")
 Sample = dict[str, dict[str, float]]
 

@@ -291,7 +291,7 @@ def tls_clients(this: Round) -> None:
 
 @every(4)
 def redis_keys(this: Round) -> None:
-    """A log of keys is only cut after 64 MiB, which the ballast writes in about 17 minutes."""
+    """The ballast makes a log that is never cut stand out."""
     client, name = this.redis(), this.id
     batch = client.pipeline(transaction=bool(this.number % 2))
     batch.set("s" + name, name).hset("h" + name, name, 1).rpush("l" + name, name).sadd("e" + name, name)
