@@ -262,7 +262,11 @@ targets["Tests/Project"] = [
 ]
 
 targets[""] = [
-    program("bench", ["ArgumentParser", "Histogram", "HistoryChecker", "Locks", "RESP", "WebSocket"], path: "bench")
+    program(
+        "bench",
+        ["ArgumentParser", "COpenSSL", "Histogram", "HistoryChecker", "Locks", "RESP", "WebSocket"],
+        path: "bench"
+    )
 ]
 
 // MARK: - Assembly
