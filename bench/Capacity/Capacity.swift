@@ -71,7 +71,11 @@ struct Ramp: ParsableCommand {
 
     @OptionGroup var load: CapacityOptions
     @Option(help: "Seconds of each step.")
-    var seconds = 10.0
+    var seconds = 30.0
+    @Option(help: "Seconds for which the highest good step is held at the end; by default those of four steps.")
+    var peakSeconds: Double?
+    @Option(help: "The most resident memory of a node, in MiB. A step that ends above it misses its objectives.")
+    var memoryLimit = 1024.0
     @Option(help: "Stop before exceeding this many publishes per second.")
     var maxPublishRate = 1_000_000.0
     @OptionGroup var servers: ServerOptions
@@ -79,23 +83,34 @@ struct Ramp: ParsableCommand {
 
     func validate() throws {
         try requireOption("seconds", seconds, in: 0.5...3600)
+        try requireOption("peak-seconds", peakSeconds ?? 1, in: 0.5...86_400)
+        try requireOption("memory-limit", memoryLimit, in: 1...1_048_576)
         try requireOption("max-publish-rate", maxPublishRate, in: load.publishRate...1_000_000)
     }
 
     func run() throws {
         let run = try CapacityRun(load, servers)
+        run.objectives.memoryLimit = memoryLimit
         var steps = (1...4).map { (connections: load.clients * $0 / 4, rate: load.publishRate * Double($0) / 4) }
         while let rate = steps.last?.rate, rate * 1.5 <= maxPublishRate { steps.append((load.clients, rate * 1.5)) }
-        var best: (connections: Int, rate: Double)?
+        var good: [(connections: Int, rate: Double)] = []
         for step in steps {
-            if step.connections != best?.connections { try run.grow(to: step.connections) }
+            if step.connections != good.last?.connections { try run.grow(to: step.connections) }
             if run.isHealthy { try run.publish(rate: step.rate, seconds: seconds, label: "\(format(step.rate))/s") }
             guard run.isHealthy else { break }
-            best = step
+            good.append(step)
         }
-        let highest = best.map { "\($0.connections) connections, \(format($0.rate)) publishes/s" }
+        let highest = good.last.map { "\($0.connections) connections, \(format($0.rate)) publishes/s" }
         let report = try run.reportLimit("ramp", load, highest: highest, ceiling: "--max-publish-rate") {
             try run.publish(rate: steps[0].rate, seconds: seconds, label: "afterwards")
+        } holdPeak: {
+            // Clients do not leave again. If the highest step does not last, the one below gets a chance.
+            let length = peakSeconds ?? 4 * seconds
+            for step in good.suffix(2).reversed() where step.connections == run.phases.last?.connections {
+                try run.publish(rate: step.rate, seconds: length, label: "peak of \(format(step.rate))/s")
+                if run.isHealthy { return "\(format(step.rate)) publishes/s for \(format(length)) s" }
+            }
+            return "none"
         }
         try output.finish(report, Thresholds())
     }

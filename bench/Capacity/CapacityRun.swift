@@ -5,7 +5,7 @@ final class CapacityRun {
     /// How long a phase waits for clients or messages that are late, in seconds.
     private static let grace = 30.0
 
-    let objectives: Objectives
+    var objectives: Objectives
     private(set) var phases: [CapacityPhase] = []
     private let cluster: VencejoCluster
     private let generators: Generators
@@ -125,29 +125,37 @@ final class CapacityRun {
 
     /// Ends a search for a limit. If the last phase has missed an objective, `recover` runs a lighter one.
     ///
-    /// - Parameter ceiling: the option that ends the search otherwise.
+    /// - Parameters:
+    ///   - ceiling: the option that ends the search otherwise.
+    ///   - holdPeak: runs last, and returns the highest load that has lasted.
     func reportLimit(
         _ name: String,
         _ load: CapacityOptions,
         highest: String?,
         ceiling: String,
-        recover: () throws -> Void
+        recover: () throws -> Void,
+        holdPeak: () throws -> String? = { nil }
     ) throws -> BenchmarkReport {
         var rows = [["highest load within objectives", highest ?? "none"]]
         var missed = highest == nil ? ["even the first step misses an objective"] : []
         if !isHealthy, let broken = phases.last {
             rows.append(["first missed", objectives.missed(by: broken).joined(separator: ", ")])
             let silent = zip(cluster.file.nodes, scrapeNodes()).first { $1.isEmpty }
-            rows.append(["bottleneck", silent.map { "node \($0.0.id) does not answer" } ?? broken.bottleneck])
+            rows.append(["bottleneck", silent.map { "node \($0.0.id) does not answer" } ?? bottleneck(broken)])
             try recover()
             rows.append(["back at the first rate", isHealthy ? "recovered" : "still misses objectives"])
             if !isHealthy { missed.append("the cluster does not recover at the first rate") }
         } else {
             rows.append(["first missed", "nothing up to \(ceiling)"])
         }
+        if isHealthy, let peak = try holdPeak() { rows.append(["held as a peak", peak]) }
         var report = report(name, load, missed: missed)
         report.details.insert(.init(title: "Operating limit", columns: ["finding", "remarks"], rows: rows), at: 0)
         return report
+    }
+
+    private func bottleneck(_ phase: CapacityPhase) -> String {
+        objectives.excessMemory(in: phase) == nil ? phase.bottleneck : "memory"
     }
 
     /// - Parameter missed: the targets whose miss makes the run fail.
@@ -155,7 +163,7 @@ final class CapacityRun {
         let lines: [Measurement] = phases.map { phase in
             var line = phase.measurement
             let missed = objectives.missed(by: phase).joined(separator: ", ")
-            line.remarks = missed.isEmpty ? SizingModel.met : "\(missed); bottleneck: \(phase.bottleneck)"
+            line.remarks = missed.isEmpty ? SizingModel.met : "\(missed); bottleneck: \(bottleneck(phase))"
             return line
         }
         var report = BenchmarkReport(

@@ -13,6 +13,9 @@ struct Objectives {
     /// Seconds or ratios.
     private var limits = ["handshake failure ratio": handshakeFailures, "seconds to subscribe": surgeSeconds]
 
+    /// The most resident memory that a node may have, in MiB.
+    var memoryLimit = Double.infinity
+
     /// Reads them from a node's `/metrics`, so that defaults and overrides are the node's own.
     init(metrics: String) throws {
         let lines = metrics.split(separator: "\n").filter { $0.contains("slo_") && !$0.hasPrefix("#") }
@@ -64,6 +67,13 @@ struct Objectives {
             let shown = [format(value), String(format: "%g", value)].first { (Double($0) ?? limit) > limit }
             return "\(name) \(shown ?? String(value)) > \(limit)"
         }
-        return missed + phase.shortfalls
+        return missed + (excessMemory(in: phase).map { [$0] } ?? []) + phase.shortfalls
+    }
+
+    /// Nil unless a node was above `memoryLimit` at the end of the phase.
+    func excessMemory(in phase: CapacityPhase) -> String? {
+        let largest = Double(phase.use.memory.max() ?? 0) / 1_048_576
+        return largest > memoryLimit
+            ? "memory of a node \(format(largest.rounded(.up))) > \(format(memoryLimit)) MiB" : nil
     }
 }

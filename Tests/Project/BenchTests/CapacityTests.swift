@@ -30,6 +30,13 @@ import Testing
         #expect(causes == ["", "message_p95", "errors", "churn", "ping_p95", "7", "8", "9"])
         #expect(throws: BenchError.self) { try Objectives(metrics: "") }
 
+        var (limited, large) = (objectives, phase())
+        large.use.memory = [100 << 20, 300 << 20]
+        limited.memoryLimit = 300
+        #expect(limited.missed(by: large) == [])
+        limited.memoryLimit = 200
+        #expect(limited.missed(by: large) == ["memory of a node 300 > 200 MiB"])
+
         var surge = CapacityPhase(kind: .surge, label: "step", connections: 1, seconds: 1.2, tally: phase().tally)
         (surge.tally.dialled, surge.tally.joined, surge.tally.handshakes) = (1, 1, surge.tally.pings)
         #expect(objectives.missed(by: surge) == [])
