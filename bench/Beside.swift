@@ -39,8 +39,8 @@ struct BesideTable {
 
     /// Adds the median of the ratios of each round's two values.
     mutating func add(_ scenario: String, _ figure: String, own: [Double], beside: [Double]) {
-        let ratios = zip(own, beside).filter { $1 > 0 }.map { $0 / $1 }
-        guard let middle = median(ratios), let least = ratios.min(), let most = ratios.max() else { return }
+        let rounds = ratios(own, beside)
+        guard let middle = median(rounds), let least = rounds.min(), let most = rounds.max() else { return }
         let shown = [middle, least, most].map { "\(($0 * 1000).rounded() / 1000)" }
         rows.append([scenario, figure, shown[0], "\(shown[1]) to \(shown[2])"])
     }

@@ -230,9 +230,7 @@ struct CompareSummary {
         )
     }
 
-    private func spread(_ rates: [Double]) -> String {
-        "rounds \(format(rates.min() ?? 0)) to \(format(rates.max() ?? 0))/s"
-    }
+    private func spread(_ rates: [Double]) -> String { "rounds \(formatRange(rates))/s" }
 
     private func generator(_ cpu: [Double]) -> String { ", load generator \(format(median(cpu) ?? 0)) us/op" }
 }

@@ -25,6 +25,8 @@ final class FaultMatrix {
         var reason: String?
         var rounds: [FaultRound.Result] = []
         var silence = FaultSilence()
+        /// For each round, the longest silence of any publisher in `silence`.
+        var pauses: [Double] = []
         var attempted = 0
         var statistics = CheckStatistics()
         var delivery = DeliveryCounts()
@@ -179,6 +181,7 @@ final class FaultMatrix {
         for (turn, round) in outcome.rounds.enumerated() {
             let silence = FaultSilence(round, load)
             outcome.silence.publishers += silence.publishers
+            if let longest = silence.publishers.max() { outcome.pauses.append(longest) }
             outcome.silence.subscribers += silence.subscribers
             outcome.silence.readyPublishers += silence.readyPublishers
             outcome.silence.victimSubscribers += silence.victimSubscribers

@@ -121,7 +121,7 @@ struct FaultSummary {
             title: "Longest silence of each client at a healthy node, and the victim's way back",
             columns: [
                 "fault", "victim", "publishers p50 ms", "p99 ms", "max ms", "subscribers p50 ms", "p99 ms", "max ms",
-                "victim ready s", "its clients served s",
+                "victim ready s", "its clients served s", "longest of a round, median ms", "range",
             ],
             rows: ran.map { outcome in
                 [outcome.cell.title, outcome.target] + figures(outcome.silence.publishers)
@@ -129,6 +129,7 @@ struct FaultSummary {
                     + [
                         seconds(outcome.rounds.map(\.ready)),
                         outcome.cell == .join ? "" : seconds(outcome.rounds.map(\.served)),
+                        median(outcome.pauses).map(format) ?? "", formatRange(outcome.pauses),
                     ]
             }
         )

@@ -181,12 +181,13 @@ struct MemoryTable {
                     ? verdicts.cells(perKey, goal, unit: "B/key") : verdicts.cells(toRedis, goal, unit: "x redis")
                 row.append(mebibytes(readings[index].map(\.full.used)))
                 let left = readings[index].compactMap(\.left)
-                rows.append(row + [mebibytes(left.map(\.resident)), mebibytes(left.map(\.used))])
+                row += [mebibytes(left.map(\.resident)), mebibytes(left.map(\.used))]
+                rows.append(row + [formatRange(resident[index].map { $0 / 1_048_576 })])
             }
         }
         let columns = [
             "data set", "keys", "server", "RSS MiB", "B/key", "vencejo / it", "goal", "verdict", "used_memory MiB",
-            "deleted: RSS MiB", "deleted: used MiB",
+            "deleted: RSS MiB", "deleted: used MiB", "RSS range",
         ]
         return (.init(title: "Growth over the empty server", columns: columns, rows: rows), verdicts.breaches)
     }

@@ -48,7 +48,8 @@ struct RegionRun {
     private let options: Regions
     private let load: RegionLoad
     private var (alone, followed, frozen) = (Samples(), Samples(), Samples())
-    private var lags: [UInt64] = []
+    /// By round.
+    private var lags: [[UInt64]] = []
     private var promotions: [Goal] = []
 
     init(_ scene: RegionScene, _ options: Regions) throws {
@@ -65,7 +66,7 @@ struct RegionRun {
         load.publish(seconds: 1)
         let numbers = followed.measure(load, at: scene.primary, seconds: options.seconds)
         load.awaitDelivery()
-        lags += load.lags(numbers)
+        lags.append(load.lags(numbers))
 
         scene.standby.signal(SIGSTOP)
         frozen.measure(load, at: scene.primary, seconds: options.seconds)
@@ -114,14 +115,21 @@ struct RegionRun {
 
     var measurements: [Measurement] {
         var delivery = Measurement(scenario: "publish to delivery", target: "subscriber at the standby")
-        (delivery.latency, delivery.delivery) = (LatencySummary(nanoseconds: lags), load.delivery)
+        (delivery.latency, delivery.delivery) = (LatencySummary(nanoseconds: lags.joined()), load.delivery)
         delivery.remarks = "the counts include the freezes and the planned promotion"
         let phases = [("no standby", alone), ("with a standby", followed), ("frozen standby", frozen)]
         return phases.map { $1.line($0, seconds: options.seconds) } + [delivery]
     }
 
+    var lagTable: BenchmarkReport.Detail {
+        let rounds = lags.map { LatencySummary(nanoseconds: $0) }
+        let figures = [("p50", rounds.map(\.p50)), ("p99", rounds.map(\.p99))]
+        let rows = figures.map { [$0, format(median($1) ?? 0), formatRange($1)] }
+        return .init(title: "Lag of the rounds", columns: ["lag", "median ms", "range"], rows: rows)
+    }
+
     var goals: [Goal] {
-        let lag = lags.isEmpty ? nil : LatencySummary(nanoseconds: lags)
+        let lag = lags.joined().isEmpty ? nil : LatencySummary(nanoseconds: lags.joined())
         let ratio = "x that without a standby"
         return [
             goal("lag, p99", lag?.p99, atMost: 1000, "ms", lag.map { "the longest was \(format($0.max)) ms" } ?? ""),

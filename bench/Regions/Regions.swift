@@ -74,7 +74,8 @@ struct Regions: ParsableCommand {
                 "move_clients_after": "\(RegionScene.moveClientsAfterSeconds)s", "load average": loadAverage(),
             ],
             measurements: run.measurements,
-            goals: run.goals
+            goals: run.goals,
+            details: [run.lagTable]
         )
         report.breaches = report.goals.filter { $0.isMet == false }.map { "target missed: \($0.name): \($0.required)" }
         report.breaches += report.measurements.filter { $0.failed ?? 0 > 0 }.map { "publishes failed: \($0.target)" }

@@ -41,7 +41,15 @@ struct Verdicts {
     var breaches: [String] { missed == 0 ? [] : ["target missed: \(missed) of \(judged) goals are not met"] }
 }
 
-/// Returns the median of the ratios of each round's two values, which a drift of the machine's speed does not affect.
-func medianRatio(_ values: [Double], _ others: [Double]) -> Double? {
-    median(zip(values, others).filter { $1 > 0 }.map { $0 / $1 })
+/// Returns the ratio of each round's two values, which a drift of the machine's speed does not affect.
+func ratios(_ values: [Double], _ others: [Double]) -> [Double] {
+    zip(values, others).filter { $1 > 0 }.map { $0 / $1 }
+}
+
+func medianRatio(_ values: [Double], _ others: [Double]) -> Double? { median(ratios(values, others)) }
+
+/// Names the lowest and the highest value. Empty if there is none.
+func formatRange(_ values: [Double]) -> String {
+    guard let lowest = values.min(), let highest = values.max() else { return "" }
+    return "\(format(lowest)) to \(format(highest))"
 }
