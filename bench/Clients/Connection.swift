@@ -21,6 +21,8 @@ final class Connection {
     /// The number of the last command on this connection.
     var lastCommand: UInt64 = 0
 
+    var tls: TLSClient.Session?
+
     /// Bytes to write. The first `sent` of them are written.
     var output: [UInt8] = []
     var sent = 0

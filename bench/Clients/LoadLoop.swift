@@ -32,7 +32,10 @@ final class LoadLoop {
     /// The number of connections that are not ready yet.
     private(set) var opening = 0
 
-    init() throws {
+    private let tls: TLSClient?
+
+    init(usesTLS: Bool = false) throws {
+        tls = usesTLS ? try TLSClient() : nil
         epoll = try Epoll()
         buffer = .allocate(byteCount: 1 << 20, alignment: 4096)
     }
@@ -114,6 +117,7 @@ final class LoadLoop {
             encoding: encoding
         )
         if token == connections.count { connections.append(connection) } else { connections[token] = connection }
+        connection.tls = try tls?.session(on: descriptor)
         guard epoll.add(descriptor, token: token, .read) else { throw BenchError("epoll_ctl: \(lastError())") }
         return connection
     }
@@ -163,17 +167,14 @@ final class LoadLoop {
     private func write(_ connection: Connection) {
         while connection.sent < connection.output.count {
             let count = connection.output.withUnsafeBytes {
-                Glibc.send(
-                    connection.descriptor,
-                    $0.baseAddress! + connection.sent,
-                    $0.count - connection.sent,
-                    Int32(MSG_NOSIGNAL)
-                )
+                let (start, length) = ($0.baseAddress! + connection.sent, $0.count - connection.sent)
+                return connection.tls?.send(start, length)
+                    ?? Glibc.send(connection.descriptor, start, length, Int32(MSG_NOSIGNAL))
             }
             if count > 0 {
                 connection.sent += count
             } else if errno == EAGAIN {
-                waitForWrite(connection, true)
+                waitForWrite(connection, connection.tls?.awaitsInput != true)
                 return
             } else if errno != EINTR {
                 // The next read finds the end of the stream and closes the connection.
@@ -231,7 +232,10 @@ final class LoadLoop {
                 buffer.baseAddress!.copyMemory(from: $0.baseAddress!, byteCount: carried)
             }
         }
-        let count = recv(connection.descriptor, buffer.baseAddress! + carried, buffer.count - carried, 0)
+        // The first write waits for the TLS handshake, which this read may complete.
+        if connection.tls != nil, !connection.output.isEmpty { markDirty(connection) }
+        let (space, capacity) = (buffer.baseAddress! + carried, buffer.count - carried)
+        let count = connection.tls?.receive(space, capacity) ?? recv(connection.descriptor, space, capacity, 0)
         guard count > 0 else {
             if count < 0, errno == EAGAIN || errno == EINTR { return }
             fail(connection)

@@ -17,6 +17,9 @@ struct Deployment {
     var namesUsers = false
     /// Subscribers use `/sse` instead of WebSockets.
     var usesEvents = false
+    var usesTLS = false
+    /// What WebSocket clients present with their request.
+    var token: String?
 
     init(ports: [UInt16], wire: Wire, servers: [ServerProcess]) {
         self.ports = ports

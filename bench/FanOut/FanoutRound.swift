@@ -81,7 +81,7 @@ final class FanoutRound {
     }
 
     func run() throws -> Result {
-        let loop = try LoadLoop()
+        let loop = try LoadLoop(usesTLS: backend.usesTLS)
         defer { loop.closeAll() }
         let publisher = try connect(loop)
         loop.onMessage = { [unowned self] connection, payload in receive(connection, payload) }
@@ -171,7 +171,8 @@ final class FanoutRound {
             if backend.usesEvents, !isPublisher {
                 return try loop.openEventStream(port: port, tag: tag, room: room, user: user)
             }
-            return try loop.openWebSocket(port: port, tag: tag, user: user, encoding: isPublisher ? .json : encoding)
+            let spoken = isPublisher ? .json : encoding
+            return try loop.openWebSocket(port: port, tag: tag, user: user, token: backend.token, encoding: spoken)
         case .nchan:
             let path = (isPublisher ? "/pub/" : "/sub/") + room
             return try loop.openWebSocket(port: port, tag: tag, path: path, encoding: nil)

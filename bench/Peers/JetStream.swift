@@ -1,18 +1,43 @@
-/// Three nats-servers that replicate one file stream. They acknowledge without syncing, as they do by default.
+/// Three nats-servers that replicate one file stream.
 enum JetStream {
     static let subjectPrefix = "rooms."
     static let inbox = "_INBOX.bench"
 
-    static func start(_ program: String, in directory: String) throws -> Deployment {
-        let ports = try freePorts(count: 6)
+    static func name(syncs: Bool) -> String { syncs ? "JetStream, sync always" : "JetStream" }
+
+    /// By default, they acknowledge without syncing. With a certificate, the routes between them use mutual TLS.
+    static func start(
+        _ program: String,
+        in workspace: Workspace,
+        folder: String,
+        syncs: Bool,
+        certificate: Certificate?
+    )
+        throws -> Deployment
+    {
+        let (ports, directory) = (try freePorts(count: 6), try workspace.subdirectory(folder))
         let routes = ports[3...].map { "nats://\(loopbackHost):\($0)" }
+        let tls = certificate.map {
+            #"tls { cert_file: "\#($0.path)", key_file: "\#($0.keyPath)", ca_file: "\#($0.path)" }"#
+        }
         let servers = try (0..<3).map { index in
             let name = "nats\(index)"
-            let arguments = [
-                program, "--addr", loopbackHost, "--port", "\(ports[index])", "--name", name, "--jetstream",
-                "--store_dir", "\(directory)/\(name)", "--cluster_name", "bench", "--cluster", routes[index],
-                "--routes", routes.joined(separator: ","),
-            ]
+            let settings = """
+                server_name: \(name)
+                listen: "\(loopbackHost):\(ports[index])"
+                jetstream {
+                    store_dir: "\(directory)/\(name)"
+                    \(syncs ? "sync_interval: always" : "")
+                }
+                cluster {
+                    name: bench
+                    listen: "\(loopbackHost):\(ports[3 + index])"
+                    routes: \(routes)
+                    \(tls ?? "")
+                }
+
+                """
+            let arguments = [program, "--config", try workspace.write(settings, to: "\(folder)/\(name).conf")]
             return try ServerProcess(name: name, arguments: arguments, logPath: "\(directory)/\(name).log")
         }
         for (server, port) in zip(servers, ports) { try server.awaitAnswer(port: port) }

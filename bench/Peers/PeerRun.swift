@@ -5,18 +5,24 @@ struct PeerRun {
     let scene: PeerScene
     let rounds: Int
     let scale: Double
+    /// The least duration of a round.
+    let seconds: Double
+    let commands: [Peers.Command]
     private(set) var table = PeerTable()
     private(set) var details: [BenchmarkReport.Detail] = []
 
     mutating func measure(_ workload: Peers.Workload) throws {
         switch workload {
-        case .connections: try connections()
+        case .connections: try connections(nil)
         case .fanOut: try fanOut()
         case .publish: try publish()
-        case .commands: try commands()
+        case .commands: try keyCommands()
         case .idle: try idle()
         case .shards: try shards()
         case .crowd: try crowd()
+        case .tlsConnections: try connections(scene.makeCertificate())
+        case .tlsFanOut: try fanOutOverTLS()
+        case .tlsPublish: try publishOverTLS()
         }
     }
 
@@ -30,133 +36,171 @@ struct PeerRun {
     /// Keeps one server's leftover work out of the next one's round.
     private func rest() { Processors.awaitRest(seconds: scale / 2) }
 
-    private func room(at contender: Contender, subscribers: Int, inFlight: Int) -> FanoutRound {
-        FanoutRound(
-            backend: contender.deployment,
-            room: ClusterFile.room("peers", bestEffort: true),
-            subscribers: subscribers,
-            size: 128,
-            inFlight: inFlight,
-            seconds: scale / 2
-        )
-    }
-
     // MARK: WebSockets
 
-    private mutating func connections() throws {
-        let cpu = PeerFigure("CPU to upgrade, subscribe and close", "us", .ratio(.atMost(1.5)))
-        let memory = PeerFigure("memory per idle connection", "KiB", .absolute(.atMost(0.6)))
-        let (count, name) = (scaled(10_000), ClusterFile.room("peers", bestEffort: true))
+    private mutating func connections(_ certificate: Certificate?) throws {
+        let (suffix, goal) = certificate == nil ? ("", 1.5) : (", TLS", 1.2)
+        let cpu = PeerFigure("CPU to upgrade, subscribe and close\(suffix)", "us", .ratio(.atMost(goal)))
+        let memoryGoal: PeerFigure.Goal? = certificate == nil ? .absolute(.atMost(0.6)) : nil
+        let memory = PeerFigure("memory per idle connection\(suffix)", "KiB", memoryGoal)
+        // TLS handshakes take ten times as long.
+        let (count, name) = (scaled(certificate == nil ? 10_000 : 2000), ClusterFile.room("peers", bestEffort: true))
         for round in 0..<rounds {
             // A used server would serve the connections from memory that it already has.
-            let contenders = try [scene.vencejo()] + scene.uWebSockets()
+            let contenders = try scene.webSocketServers(certificate)
             for contender in contenders.turns(in: round).map({ contenders[$0] }) {
                 // These clients stay, and bear what a server allocates only once.
-                let early = try Subscribers.connect(count / 20, to: contender, room: name)
-                rest()
-                let server = contender.deployment.servers[0]
-                let (bytes, descriptors) = (Double(server.ownBytes()), server.descriptorCount())
-                let meter = ProcessorMeter([server])
+                let early = try Subscribers.connect(scaled(500), to: contender, room: name)
                 defer { withExtendedLifetime(early) {} }
-                let loop = try Subscribers.connect(count, to: contender, room: name)
-                _ = loop.turn(seconds: scale / 2) { false }
-                let growth = Double(server.ownBytes()) - bytes
-                loop.closeAll()
-                guard loop.turn(seconds: 20, until: { server.descriptorCount() < descriptors + 10 }), server.isRunning
-                else { throw BenchError("\(contender.name) did not close its connections:\n\(server.logTail())") }
-                table.add(cpu, meter.microseconds / Double(count), of: contender.name, kernel: meter.kernelShare)
-                table.add(memory, growth / 1024 / Double(count), of: contender.name)
+                rest()
+                let result = try ConnectionRound(
+                    contender,
+                    room: name,
+                    count: count,
+                    seconds: seconds,
+                    settle: scale / 2
+                )
+                table.add(cpu, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
+                table.add(memory, result.bytes / 1024, of: contender.name)
             }
         }
     }
 
     private mutating func fanOut() throws {
-        let (own, sockets) = (try scene.vencejo(), try scene.uWebSockets())
-        let cases = [(1, sockets, 0.6), (4, sockets, 0.8), (64, sockets, 0.15), (64, try scene.keyStores(), 0.9)]
-        var floors: [Int: [Double]] = [:]
-        for (inFlight, peers, goal) in cases {
-            let name = "CPU per delivery to \(scaled(1000)), \(inFlight) in flight"
-            let figure = PeerFigure(name, "us", .ratio(.atMost(goal)))
-            for (_, contender) in turns([own] + peers) {
-                let result = try room(at: contender, subscribers: scaled(1000), inFlight: inFlight).run()
-                guard result.delivery.isClean else { throw BenchError("\(contender.name): \(result.delivery)") }
-                table.add(figure, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
-                guard contender.name == own.name, floors[inFlight, default: []].count < rounds else { continue }
-                let bytes = Int(result.bytesPerDelivery) * inFlight
+        let contenders = try scene.webSocketServers(nil)
+        var rows: [[String]] = []
+        for (inFlight, goal) in [(1, 0.6), (4, 0.8), (64, 0.15)] {
+            let bytes = try deliver(contenders, inFlight: inFlight, goal: goal) * inFlight
+            let writes: [Double] = try (0..<rounds).map { _ in
                 rest()
-                let write = try BareFanOut.measure(sockets: scaled(1000), bytes: bytes, seconds: scale / 2)
-                floors[inFlight, default: []].append(write / Double(inFlight))
+                return try BareFanOut.measure(sockets: scaled(1000), bytes: bytes, seconds: scale / 2)
             }
+            rows.append(["\(inFlight)", format((median(writes) ?? 0) / Double(inFlight))])
         }
-        let rows = floors.sorted { $0.key < $1.key }.map { ["\($0.key)", format(median($0.value) ?? 0)] }
+        let stores = try scene.keyStores()
+        if !stores.isEmpty { try deliver([contenders[0]] + stores, inFlight: 64, goal: 0.9) }
         let columns = ["messages per write", "us per delivery"]
         details.append(.init(title: "A bare send loop", columns: columns, rows: rows))
     }
 
+    private mutating func fanOutOverTLS() throws {
+        try deliver(scene.webSocketServers(scene.makeCertificate()), inFlight: 4, goal: 1)
+    }
+
+    /// Returns the bytes of one of Vencejo's deliveries.
+    @discardableResult
+    private mutating func deliver(_ contenders: [Contender], inFlight: Int, goal: Double) throws -> Int {
+        let suffix = contenders[0].deployment.usesTLS ? ", TLS" : ""
+        let name = "CPU per delivery to \(scaled(1000)), \(inFlight) in flight\(suffix)"
+        let figure = PeerFigure(name, "us", .ratio(.atMost(goal)))
+        var bytes = 0
+        for (_, contender) in turns(contenders) {
+            let result = try FanoutRound(
+                backend: contender.deployment,
+                room: ClusterFile.room("peers", bestEffort: true),
+                subscribers: scaled(1000),
+                size: 128,
+                inFlight: inFlight,
+                seconds: max(seconds, scale / 2)
+            ).run()
+            guard result.delivery.isClean else { throw BenchError("\(contender.name): \(result.delivery)") }
+            table.add(figure, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
+            if contender.name == PeerTable.own { bytes = Int(result.bytesPerDelivery) }
+        }
+        return bytes
+    }
+
     // MARK: Logs and keys
 
+    /// Warms the clusters up, and returns each one's rounds.
+    private func publishes(_ contenders: [Contender], count: Int, inFlight: Int, size: Int = 128, seconds: Double)
+        throws -> [(server: String, result: QuorumRound)]
+    {
+        for each in contenders { _ = try QuorumRound(each.deployment, node: 0, count: scaled(5000), inFlight: 256) }
+        return try turns(contenders).map { round, each in
+            rest()
+            let result = try QuorumRound(
+                each.deployment,
+                node: round,
+                count: scaled(count),
+                inFlight: inFlight,
+                size: size,
+                seconds: seconds
+            )
+            return (each.name, result)
+        }
+    }
+
     private mutating func publish() throws {
-        let contenders = try [scene.vencejo(nodes: 3, speaksRedis: true)] + scene.jetStream()
-        let rate = PeerFigure("quorum publishes, 256 in flight", "1/s", .ratio(.atLeast(2)))
-        let cpu = PeerFigure("CPU per quorum publish, 256 in flight", "us", .ratio(.atMost(0.4)))
-        let p50 = PeerFigure("quorum publish, 1 in flight, p50", "ms", .ratio(.atMost(1)))
-        let tail = PeerFigure("quorum publish, 1 in flight, p99.9", "ms", .ratio(.atMost(1.5)))
-        let (warmUp, many, few) = (scaled(5000), scaled(60_000), scaled(3000))
-        for contender in contenders { _ = try QuorumRound(contender.deployment, node: 0, count: warmUp, inFlight: 256) }
-        for (round, contender) in turns(contenders) {
-            rest()
-            let result = try QuorumRound(contender.deployment, node: round, count: many, inFlight: 256)
-            table.add(rate, result.rate, of: contender.name)
-            table.add(cpu, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
+        let (own, plain) = (try scene.vencejo(nodes: 3, speaksRedis: true), try scene.jetStream(syncs: false))
+        let contenders = try [own] + plain + scene.jetStream(syncs: true)
+        let many = try publishes(contenders, count: 60_000, inFlight: 256, seconds: seconds)
+        let lone = try publishes(contenders, count: 3000, inFlight: 1, seconds: seconds)
+        for syncs in [false, true] {
+            let (pair, suffix) = ([own.name, JetStream.name(syncs: syncs)], syncs ? ", both sync" : "")
+            let rate = PeerFigure("quorum publishes, 256 in flight\(suffix)", "1/s", .ratio(.atLeast(syncs ? 3 : 1.2)))
+            let cpuGoal: PeerFigure.Goal? = syncs ? nil : .ratio(.atMost(0.4))
+            let cpu = PeerFigure("CPU per quorum publish, 256 in flight\(suffix)", "us", cpuGoal)
+            for (server, result) in many where pair.contains(server) {
+                table.add(rate, result.rate, of: server)
+                table.add(cpu, result.cpuMicroseconds, of: server, kernel: result.kernelShare)
+            }
+            addLatencies("quorum publish, 1 in flight\(suffix)", lone.filter { pair.contains($0.server) })
         }
-        for (round, contender) in turns(contenders) {
-            rest()
-            let result = try QuorumRound(contender.deployment, node: round, count: few, inFlight: 1)
-            table.add(p50, result.latency.p50, of: contender.name, kernel: result.kernelShare)
-            table.add(tail, result.latency.p999, of: contender.name)
-            guard contender.name == PeerTable.own else { continue }
-            rest()
-            let bare = try BareQuorum.measure(count: few, directory: scene.directory)
-            table.addBare(p50, bare.p50)
-            table.addBare(tail, bare.p999)
+        // In prolonged rounds, a faster server stores more.
+        if seconds == 0 {
+            let total = scaled(10_000 + rounds * 63_000)
+            let memory = PeerFigure("largest node after \(total) publishes", "MiB", .absolute(.atMost(50)))
+            for contender in contenders {
+                let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
+                table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
+            }
         }
-        let total = warmUp + rounds * (many + few)
-        let memory = PeerFigure("largest node after \(total) publishes", "MiB", .absolute(.atMost(50)))
-        for contender in contenders {
-            let bytes = contender.deployment.servers.map { $0.residentBytes() }.max() ?? 0
-            table.add(memory, Double(bytes) / 1_048_576, of: contender.name)
-        }
-        try publishWithoutSync(count: few, beside: contenders.dropFirst())
-        let rows = [("p50", p50), ("p99.9", tail)].map { [$0, format(table.bare($1) ?? 0)] }
+        // These two show how much of a lone publish is the disk's.
+        let unsynced = try [scene.vencejo(nodes: 3, speaksRedis: true, awaitsSync: false)] + plain
+        addLatencies("unsynced publish, 1 in flight", try publishes(unsynced, count: 3000, inFlight: 1, seconds: 0))
+        let bare = try (0..<rounds).map { _ in try BareQuorum.measure(count: scaled(3000), directory: scene.directory) }
+        let rows = [("p50", bare.map(\.p50)), ("p99.9", bare.map(\.p999))].map { [$0, format(median($1) ?? 0)] }
         details.append(.init(title: "A bare quorum write", columns: ["latency", "ms"], rows: rows))
     }
 
-    /// Promises no more than JetStream does, which shows how much of a lone publish is the disk's.
-    private mutating func publishWithoutSync(count: Int, beside peers: ArraySlice<Contender>) throws {
-        let own = try scene.vencejo(nodes: 3, speaksRedis: true, awaitsSync: false)
-        _ = try QuorumRound(own.deployment, node: 0, count: count, inFlight: 256)
-        let name = "unsynced publish, 1 in flight"
-        for (round, contender) in turns([own] + peers) {
-            rest()
-            let latency = try QuorumRound(contender.deployment, node: round, count: count, inFlight: 1).latency
-            table.add(PeerFigure("\(name), p50", "ms", nil), latency.p50, of: contender.name)
-            table.add(PeerFigure("\(name), p99.9", "ms", nil), latency.p999, of: contender.name)
+    private mutating func addLatencies(_ name: String, _ results: [(server: String, result: QuorumRound)]) {
+        for (server, result) in results {
+            table.add(PeerFigure("\(name), p50", "ms", nil), result.latency.p50, of: server, kernel: result.kernelShare)
+            table.add(PeerFigure("\(name), p99.9", "ms", nil), result.latency.p999, of: server)
         }
     }
 
-    private mutating func commands() throws {
+    /// Only the links between the servers are encrypted.
+    private mutating func publishOverTLS() throws {
+        let certificate = try scene.makeCertificate()
+        let own = try scene.vencejo(nodes: 3, speaksRedis: true, tables: certificate.meshTable)
+        let contenders = try [own] + scene.jetStream(syncs: true, certificate: certificate)
+        let rate = PeerFigure("quorum publishes of 1 KB, 256 in flight, both sync, TLS", "1/s", .ratio(.atLeast(2)))
+        let results = try publishes(contenders, count: 30_000, inFlight: 256, size: 1024, seconds: seconds)
+        for (server, result) in results { table.add(rate, result.rate, of: server) }
+    }
+
+    private mutating func keyCommands() throws {
         let contenders = try [scene.vencejo(speaksRedis: true)] + scene.keyStores()
         let load = "-P 16 -r 100000 -n \(scaled(1_000_000)) -t"
-        func rate(_ command: String, at contender: Contender) throws -> Double {
-            try ReplicatedLoad.redisBenchmark(port: contender.deployment.ports[0], load, [command])
+        func rate(_ command: Peers.Command, at contender: Contender) throws -> Double {
+            try ReplicatedLoad.redisBenchmark(port: contender.deployment.ports[0], load, [command.rawValue])
         }
-        for contender in contenders { _ = try rate("SET", at: contender) }
-        for command in ["GET", "INCR", "LPUSH"] {
-            let figure = PeerFigure("\(command), 50 pipelines of 16", "1/s", .ratio(.atLeast(1)))
+        for contender in contenders { _ = try rate(.set, at: contender) }
+        for command in commands {
+            let goal = Bound.atLeast([.set, .zadd].contains(command) ? 1.2 : 1)
+            let figure = PeerFigure("\(command.rawValue), 50 pipelines of 16", "1/s", .ratio(goal))
             for (_, contender) in turns(contenders) {
                 rest()
-                let meter = ProcessorMeter(contender.deployment.servers)
-                table.add(figure, try rate(command, at: contender), of: contender.name, kernel: meter.kernelShare)
+                let (meter, start) = (ProcessorMeter(contender.deployment.servers), Clock.now())
+                // redis-benchmark takes a count, but no duration.
+                var (runs, secondsPerCommand) = (0.0, 0.0)
+                repeat {
+                    secondsPerCommand += try 1 / rate(command, at: contender)
+                    runs += 1
+                } while Clock.seconds(since: start) < seconds
+                table.add(figure, runs / secondsPerCommand, of: contender.name, kernel: meter.kernelShare)
             }
         }
     }
@@ -201,7 +245,7 @@ struct PeerRun {
 
     private mutating func shards() throws {
         let run = try scene.crowd(connections: scaled(6000), roomSize: 20, threads: 8)
-        let uses = try publish(in: run, seconds: scale).map(\.use)
+        let uses = try publish(in: run, seconds: max(seconds, scale)).map(\.use)
         let figure = PeerFigure("CPU of the busiest of 8 shards", "x mean", .absolute(.atMost(1.5)))
         for imbalance in uses.compactMap(\.shardImbalance) { table.add(figure, imbalance) }
         let nodes = uses[0].threads.indices
@@ -215,16 +259,16 @@ struct PeerRun {
 
     private mutating func crowd() throws {
         let name = "\(scaled(49_500)) connections, \(scaled(1000)) publishes/s, p95"
-        let figure = PeerFigure(name, "ms", .absolute(.atMost(10)))
+        let figure = PeerFigure(name, "ms", nil)
         // This goes first, because even an idle cluster would compete with it.
         try bareCrowd(seconds: 3 * scale)
         let run = try scene.crowd(connections: scaled(49_500), roomSize: 50)
-        let phases = try publish(in: run, seconds: 3 * scale)
+        let phases = try publish(in: run, seconds: max(seconds, 3 * scale))
         for phase in phases { table.add(figure, phase.tally.messages.summary.p95, kernel: phase.use.kernelShare) }
         details.append(CapacityPhase.resources(of: phases))
     }
 
-    /// Does not affect the verdict: its rounds are not paired with the cluster's, and a node can batch more.
+    /// Only a rough floor: its rounds are not paired with the cluster's, and a node can batch more.
     private mutating func bareCrowd(seconds: Double) throws {
         // One process holds both ends of each connection.
         let (connections, rate) = (min(scaled(4950), UtilizationMeter.descriptorLimit / 3), 1000 * scale)

@@ -3,7 +3,7 @@ import ArgumentParser
 /// A running server or cluster, by its name in the report. Its processes end with it.
 struct Contender {
     let name: String
-    let deployment: Deployment
+    var deployment: Deployment
 }
 
 /// Starts fresh servers for the workloads of `bench peers`. A peer that is not installed yields an empty list.
@@ -35,7 +35,8 @@ final class PeerScene {
         nodes: Int = 1,
         threads: Int? = nil,
         speaksRedis: Bool = false,
-        awaitsSync: Bool = true
+        awaitsSync: Bool = true,
+        tables: String = ""
     ) throws -> Contender {
         let cluster = try VencejoCluster(
             name: unique(PeerTable.own),
@@ -44,7 +45,7 @@ final class PeerScene {
             workspace: workspace,
             hasRedisClients: speaksRedis,
             threads: threads ?? options.threads
-        ) { $0.awaitsSync = awaitsSync }
+        ) { ($0.awaitsSync, $0.tables) = (awaitsSync, tables) }
         var deployment = Deployment(cluster)
         if speaksRedis { (deployment.wire, deployment.ports) = (.redis, cluster.file.nodes.map(\.respPort)) }
         return Contender(name: PeerTable.own, deployment: deployment)
@@ -60,11 +61,21 @@ final class PeerScene {
         return run
     }
 
-    func uWebSockets() throws -> [Contender] {
+    func makeCertificate() throws -> Certificate { try Certificate(in: workspace) }
+
+    /// One node and uWebSockets. With a certificate, their clients use TLS.
+    func webSocketServers(_ certificate: Certificate?) throws -> [Contender] {
+        var contenders = try [vencejo(tables: certificate?.clientTable ?? "")] + uWebSockets(certificate)
+        for index in contenders.indices { contenders[index].deployment.usesTLS = certificate != nil }
+        return contenders
+    }
+
+    private func uWebSockets(_ certificate: Certificate?) throws -> [Contender] {
         guard let program = options.uwebsockets.flatMap(findExecutable) else { return [] }
         let (name, port) = ("uWebSockets", try freePorts(count: 1)[0])
         let log = "\(workspace.path)/\(unique(name)).log"
-        let server = try ServerProcess(name: name, arguments: [program, "\(port)"], logPath: log)
+        let files = certificate.map { [$0.path, $0.keyPath] } ?? []
+        let server = try ServerProcess(name: name, arguments: [program, "\(port)"] + files, logPath: log)
         try server.awaitAnswer(port: port)
         return [Contender(name: name, deployment: Deployment(ports: [port], wire: .nchan, servers: [server]))]
     }
@@ -87,10 +98,17 @@ final class PeerScene {
         return [Contender(name: "one nats-server", deployment: try OtherServers.nats(workspace, program: natsServer))]
     }
 
-    func jetStream() throws -> [Contender] {
+    func jetStream(syncs: Bool, certificate: Certificate? = nil) throws -> [Contender] {
         guard let natsServer else { return [] }
-        let directory = try workspace.subdirectory(unique("jetstream"))
-        return [Contender(name: "JetStream", deployment: try JetStream.start(natsServer, in: directory))]
+        let folder = unique("jetstream")
+        let cluster = try JetStream.start(
+            natsServer,
+            in: workspace,
+            folder: folder,
+            syncs: syncs,
+            certificate: certificate
+        )
+        return [Contender(name: JetStream.name(syncs: syncs), deployment: cluster)]
     }
 
     private func unique(_ name: String) -> String {

@@ -38,15 +38,6 @@ struct PeerTable {
     private struct Row {
         let figure: PeerFigure
         var servers: [String: Rounds] = [:]
-        /// The rounds of a program that makes Vencejo's system calls and does nothing else.
-        var bare: [Double] = []
-
-        /// The kernel's share of Vencejo's value, if it is known.
-        var kernelShare: Double? {
-            guard let own = servers[PeerTable.own] else { return nil }
-            if figure.isProcessorTime { return median(own.kernelShares) }
-            return medianRatio(bare, own.values).map { min($0, 1) }
-        }
     }
 
     private var rows: [Row] = []
@@ -57,11 +48,6 @@ struct PeerTable {
         rows[index].servers[server, default: Rounds()].values.append(value)
         if let kernel { rows[index].servers[server]?.kernelShares.append(kernel) }
     }
-
-    /// Adds one round of a latency without a server, which shows the part of the kernel and the disk.
-    mutating func addBare(_ figure: PeerFigure, _ value: Double) { rows[row(for: figure)].bare.append(value) }
-
-    func bare(_ figure: PeerFigure) -> Double? { rows.first { $0.figure == figure }.flatMap { median($0.bare) } }
 
     private mutating func row(for figure: PeerFigure) -> Int {
         if let index = rows.firstIndex(where: { $0.figure == figure }) { return index }
@@ -77,21 +63,25 @@ struct PeerTable {
             let own = servers[Self.own] ?? Rounds()
             let peers = servers.filter { $0.key != Self.own }.sorted { $0.value.middle ?? 0 < $1.value.middle ?? 0 }
             let best = figure.prefersMore ? peers.last : peers.first
-            let ratio = medianRatio(own.values, best?.value.values ?? [])
+            let theirs = best?.value.values ?? []
+            let ratio = medianRatio(own.values, theirs)
+            let kernelShare = figure.isProcessorTime ? median(own.kernelShares) : nil
             var line = [figure.name, figure.unit, cell(own.middle), best?.key ?? "", cell(best?.value.middle)]
             line.append(cell(ratio))
             func verdict(_ value: Double?, _ bound: Bound, unit: String) -> [String] {
-                verdicts.cells(value, bound, unit: unit, inKernel: row.kernelShare.map { $0 * (value ?? 0) })
+                verdicts.cells(value, bound, unit: unit, inKernel: kernelShare.map { $0 * (value ?? 0) })
             }
             switch figure.goal {
             case .ratio(let bound): line += verdict(ratio, bound, unit: "x")
             case .absolute(let bound): line += verdict(own.middle, bound, unit: figure.unit)
             case nil: line += ["", ""]
             }
-            return line + [cell(own.kernelPercent), cell(best?.value.kernelPercent)]
+            line += [cell(own.kernelPercent), cell(best?.value.kernelPercent)]
+            return line + [own.values, theirs, ratios(own.values, theirs)].map(formatRange)
         }
         let columns = [
             "work", "unit", Self.own, "peer", "its value", "ratio", "goal", "verdict", "kernel %", "its kernel %",
+            "range", "its range", "ratio range",
         ]
         return (.init(title: "Peers", columns: columns, rows: lines), verdicts.breaches)
     }

@@ -4,9 +4,10 @@ struct Peers: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Measures Vencejo beside uWebSockets, NATS JetStream, Redis and Valkey, each at its own speciality.",
         discussion: """
-            Servers alternate within each round, and medians are reported. A goal whose peer is not installed is \
-            shown as not measured. A missed goal is kernel-bound if the time in the kernel alone exceeds it. \
-            Idle traffic is read from the loopback device, so nothing else should use it.
+            Servers alternate within each round, and medians are reported with the lowest and the highest round. A \
+            goal whose peer is not installed is shown as not measured. A missed goal is kernel-bound if the time in \
+            the kernel alone exceeds it. Idle traffic is read from the loopback device, so nothing else should use \
+            it. The TLS workloads need the openssl program.
             """
     )
 
@@ -14,17 +15,32 @@ struct Peers: ParsableCommand {
         case connections
         case fanOut = "fan-out"
         case publish, commands, idle, shards, crowd
+        case tlsConnections = "tls-connections"
+        case tlsFanOut = "tls-fan-out"
+        case tlsPublish = "tls-publish"
+    }
+
+    enum Command: String, CaseIterable {
+        case get = "GET"
+        case set = "SET"
+        case incr = "INCR"
+        case lpush = "LPUSH"
+        case zadd = "ZADD"
     }
 
     @Option(help: "Workloads separated by commas.")
     var workloads = Choice<Workload>()
     @Option(help: "Rounds of each workload.")
     var rounds = 5
+    @Option(help: "Prolongs each round to this many seconds, except those of bare loops and unsynced publishes.")
+    var seconds = 0.0
+    @Option(help: "The Redis commands of the workload commands, separated by commas.")
+    var commands = Choice<Command>()
     @Option(help: "Multiplies all counts and durations. The goals are meant for 1.")
     var scale = 1.0
     @Option(help: "Shards of each node, except where a workload sets them; by default the server's choice.")
     var threads: Int?
-    @Option(help: "A WebSocket relay that takes a port, as described in docs/internals/benchmarking.md.")
+    @Option(help: "A WebSocket relay that takes PORT [CERT KEY], as described in docs/internals/benchmarking.md.")
     var uwebsockets: String?
     @Option(help: "The nats-server program; by default the installed one, if there is one.")
     var natsServer: String?
@@ -34,6 +50,7 @@ struct Peers: ParsableCommand {
 
     func validate() throws {
         try requireOption("rounds", rounds, in: 1...1000)
+        try requireOption("seconds", seconds, in: 0...600)
         try requireOption("scale", scale, in: 0.01...1)
         try requireOption("threads", threads ?? 1, in: 1...256)
         for case let path? in [uwebsockets, natsServer] where findExecutable(path) == nil {
@@ -43,7 +60,7 @@ struct Peers: ParsableCommand {
 
     func run() throws {
         let scene = try PeerScene(self)
-        var run = PeerRun(scene: scene, rounds: rounds, scale: scale)
+        var run = PeerRun(scene: scene, rounds: rounds, scale: scale, seconds: seconds, commands: commands.cases)
         var failures: [String] = []
         var progress = Progress()
         for (index, workload) in workloads.cases.enumerated() {
@@ -60,7 +77,7 @@ struct Peers: ParsableCommand {
         let report = BenchmarkReport(
             "peers",
             versions: scene.versions,
-            ["rounds": rounds, "scale": scale],
+            ["rounds": rounds, "scale": scale, "seconds": seconds],
             details: [table] + run.details,
             breaches: failures + missed
         )

@@ -1,12 +1,12 @@
-/// Stored publishes of 128 bytes to 64 rooms, over one RESP or NATS connection. Both answer in order.
+/// Stored publishes to 64 rooms, over one RESP or NATS connection. Both answer in order.
 struct QuorumRound {
     let rate: Double
     let cpuMicroseconds: Double
     let kernelShare: Double?
     let latency: LatencySummary
 
-    /// Runs the round. Throws unless every publish is acknowledged.
-    init(_ target: Deployment, node: Int, count: Int, inFlight: Int) throws {
+    /// Runs the round, with at least `count` publishes and `seconds`. Throws unless every publish is acknowledged.
+    init(_ target: Deployment, node: Int, count: Int, inFlight: Int, size: Int = 128, seconds: Double = 0) throws {
         let (loop, port, isRedis) = (try LoadLoop(), target.ports[node % target.ports.count], target.speaksRedis)
         let connection = try isRedis ? loop.openRedis(port: port, tag: 0) : JetStream.connect(loop, port: port)
         // In NATS, the subject for the reply follows the message's own.
@@ -26,19 +26,20 @@ struct QuorumRound {
             }
         }
         let (meter, start) = (ProcessorMeter(target.servers), Clock.now())
-        _ = loop.turn(seconds: 60) {
-            while sentAt.count < min(count, latencies.count + inFlight) {
-                publish(connection, rooms[sentAt.count % rooms.count], UInt64(sentAt.count), 128)
+        let isComplete = loop.turn(seconds: seconds + 60) {
+            let limit = Clock.seconds(since: start) < seconds ? Int.max : count
+            while sentAt.count < min(limit, latencies.count + inFlight) {
+                publish(connection, rooms[sentAt.count % rooms.count], UInt64(sentAt.count), size)
                 sentAt.append(Clock.now())
             }
-            return latencies.count == count || failure != nil
+            return latencies.count == sentAt.count || failure != nil
         }
-        guard latencies.count == count else {
+        guard isComplete, failure == nil else {
             let (server, reason) = (target.servers[node % target.ports.count], failure ?? "timed out")
-            throw BenchError("\(server.name) acknowledged \(latencies.count) of \(count): \(reason)")
+            throw BenchError("\(server.name) acknowledged \(latencies.count) of \(sentAt.count): \(reason)")
         }
-        rate = Double(count) * 1e9 / Double(Clock.now() - start)
-        (cpuMicroseconds, kernelShare) = (meter.microseconds / Double(count), meter.kernelShare)
+        rate = Double(sentAt.count) / Clock.seconds(since: start)
+        (cpuMicroseconds, kernelShare) = (meter.microseconds / Double(sentAt.count), meter.kernelShare)
         latency = LatencySummary(nanoseconds: latencies)
     }
 }

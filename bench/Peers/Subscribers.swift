@@ -7,7 +7,8 @@ enum Subscribers {
         let commands = #"{"id":1,"connect":{}}\#n{"id":2,"subscribe":{"channel":"\#(room)"}}"#
         let isOwn = contender.deployment.wire == .centrifugo
         let (path, request) = isOwn ? ("/connection/websocket", commands) : ("/", "S \(room)")
-        let loop = try LoadLoop()
+        let loop = try LoadLoop(usesTLS: contender.deployment.usesTLS)
+        let (port, token) = (contender.deployment.ports[0], contender.deployment.token)
         var (subscribed, closed) = (0, 0)
         loop.onClose = { _ in closed += 1 }
         loop.onReady = { [unowned loop] in loop.send(request, on: $0) }
@@ -19,7 +20,7 @@ enum Subscribers {
             }
         }
         for tag in 0..<count {
-            _ = try loop.openWebSocket(port: contender.deployment.ports[0], tag: tag, path: path, encoding: nil)
+            _ = try loop.openWebSocket(port: port, tag: tag, path: path, token: token, encoding: nil)
             // Stay below the server's listen backlog.
             guard loop.turn(seconds: 10, until: { tag - subscribed < 256 || closed > 0 }), closed == 0 else { break }
             if tag % 128 == 127 { loop.turn(milliseconds: 1) }

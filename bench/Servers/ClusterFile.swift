@@ -52,6 +52,11 @@ struct ClusterFile {
     /// More namespaces: a prefix, and the lines that make it special.
     var special: [(prefix: String, lines: String)] = []
 
+    /// More lines of `[limits]`.
+    var limits = ""
+    /// More tables, with their headers.
+    var tables = ""
+
     /// True if the load generator names the clients' users, as a trusted proxy does.
     var knowsUsers = false
     static let userHeader = "X-User"
@@ -153,6 +158,7 @@ struct ClusterFile {
             \(shedsLoad ? "overload_delay = \"25ms\"" : "")
             max_connections = \(maxConnections)
             redirect_above = \(redirectAbove)
+            \(limits)
 
             [log]
             retention_count = 0
@@ -161,6 +167,6 @@ struct ClusterFile {
             """
         if !awaitsSync { out += "sync = \"everysec\"\n" }
         if let retentionSeconds { out += "retention_time = \"\(retentionSeconds)s\"\n" }
-        return out
+        return out + tables
     }
 }

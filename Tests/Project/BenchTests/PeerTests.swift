@@ -45,18 +45,15 @@ import Testing
         #expect(detail.rows[0][7] == verdict && !breaches.isEmpty)
     }
 
-    @Test(
-        "a latency goal is kernel-bound only if the bare system calls miss it too",
-        arguments: [(6.0, "not met, kernel-bound (1.50 x)"), (4, "not met")]
-    )
-    func bareLatency(bare: Double, verdict: String) {
-        let figure = PeerFigure("p50", "ms", .ratio(.atMost(1)))
+    @Test("the ranges are those of the rounds, and a ratio's is taken within each round")
+    func ranges() {
+        let figure = PeerFigure("p50", "ms", nil)
         var table = PeerTable()
-        table.add(figure, 8)
-        table.addBare(figure, bare)
-        table.add(figure, 4, of: "peer")
-        #expect(table.judge().detail.rows[0][7] == verdict)
-        #expect(table.bare(figure) == bare)
+        for (own, peer) in [(1.0, 2.0), (4, 8), (9, 3)] {
+            table.add(figure, own)
+            table.add(figure, peer, of: "peer")
+        }
+        #expect(Array(table.judge().detail.rows[0].suffix(3)) == ["1.00 to 9.00", "2.00 to 8.00", "0.500 to 3.00"])
     }
 
     @Test("a bare crowd delivers each record to a whole room")
