@@ -15,7 +15,7 @@ struct Bench: ParsableCommand {
             """,
         subcommands: [
             Fanout.self, Encodings.self, Propagation.self, Publish.self, Failover.self, Faults.self, Regions.self,
-            Idle.self,
+            Idle.self, Controls.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Overload.self,
             Rooms.self,
             BackupBenchmark.self, Resubscribe.self,

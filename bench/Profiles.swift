@@ -97,6 +97,10 @@ struct List: ParsableCommand {
                     "admission", "clients with valid and forged tokens",
                     "CPU for refusing, compared with admitting",
                 ],
+                [
+                    "controls", "TLS, tokens, rate limits and auditing, on and off",
+                    "CPU per connection and per message",
+                ],
                 ["backup", "publishes on 3 nodes while they are backed up", "latency, compared with the time before"],
                 ["publish", "quorum publishes on 3 nodes", "acknowledgements/s, latency, nothing acknowledged lost"],
                 [

@@ -90,7 +90,7 @@ struct Admission: ParsableCommand {
     }
 
     /// Creates a token with the program under test, signed with the secret of its configuration or another one.
-    private static func makeToken(_ binary: String, _ file: String, secret: String? = nil) throws -> String {
+    static func makeToken(_ binary: String, _ file: String, secret: String? = nil) throws -> String {
         let launcher = secret.map { ["/bin/sh", "-c", "export VENCEJO_AUTH_TOKEN_SECRET=\($0); exec \"$@\"", "sh"] }
         let command = [binary, "token", "--user", "ann", "--ttl", "86400", "--config", file]
         // Warnings come before the token.
