@@ -1,12 +1,10 @@
-"""Runs the benchmarks of docs/reference/measurements.md, and rewrites that page's tables and plots.
+"""Runs the benchmarks of docs/reference/measurements.md, and rewrites that page's tables.
 
 Sections that already have a result are skipped, so an interrupted run can be resumed.
 """
 
 import argparse
 import json
-import os
-import shutil
 import subprocess
 import sys
 import time
@@ -26,7 +24,6 @@ def parse_options() -> argparse.Namespace:
     add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
     add("--vencejo", type=Path, help="by default the one next to bench")
     add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
-    add("--python", help="as for `bench regions`; by default that of scripts/test or this one, if it has the SDK")
     add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
     add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")
@@ -42,16 +39,6 @@ def parse_options() -> argparse.Namespace:
     return options
 
 
-def find_sdk() -> str | None:
-    """A Python that has centrifuge-python."""
-    for python in os.environ.get("VENCEJO_PYTHON", ""), str(ROOT / ".build/venv/bin/python"), sys.executable:
-        probe = [python, "-c", "import centrifuge"]
-        if shutil.which(python) and subprocess.call(probe, stderr=subprocess.DEVNULL) == 0:
-            return python
-    print("regions: the SDK is not measured; run `pip install centrifuge-python`, or pass --python", flush=True)
-    return None
-
-
 def cpu_ticks() -> tuple[int, int]:
     """The time that a hypervisor has given to other guests, and all CPU time, since the boot."""
     *others, stolen = map(int, Path("/proc/stat").read_text().split()[1:9])
@@ -59,7 +46,7 @@ def cpu_ticks() -> tuple[int, int]:
 
 
 def measure(section: Section, options: argparse.Namespace, seconds: float) -> str:
-    """Stores the section's report, also if it has missed a goal. Returns the outcome in words."""
+    """Stores the section's report after a missed goal too, but not after an error. Returns the outcome in words."""
     result = options.results / f"{section.name}.json"
     partial, log = result.with_suffix(".partial"), result.with_suffix(".log")
     for stale in result, partial:
@@ -68,10 +55,8 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
     shown = f"{section.arguments} {section.tiny if options.tiny else ''}".split()
     command = [options.bench, *shown, "--vencejo", options.vencejo]
     command += ["--json", partial, "--html", result.with_suffix(".html")]
-    for benchmark, option in ("peers", "uwebsockets"), ("regions", "python"):
-        if shown[0] == benchmark and (program := getattr(options, option)):
-            command += [f"--{option}", program]
-            shown += [f"--{option}", "PROGRAM"]
+    if shown[0] == "peers" and options.uwebsockets:
+        command += ["--uwebsockets", options.uwebsockets]
     before = cpu_ticks()
     with log.open("w") as output:
         limit = ["timeout", "--foreground", "--kill-after=5", f"{seconds:.0f}"]
@@ -79,6 +64,8 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
     if not partial.exists() or status not in (0, 1):
         return f"{'TIMED OUT' if status == 124 else 'FAILED'}, see {log}"
     report = json.loads(partial.read_text())
+    if errors := [breach for breach in report["breaches"] if not breach.startswith("target missed")]:
+        return f"FAILED, see {log}: {errors[0].splitlines()[0]}"
     stolen, total = (now - then for now, then in zip(cpu_ticks(), before, strict=True))
     report["steal"] = stolen / max(1, total)
     report["command"] = " ".join(["bench", *shown])
@@ -94,8 +81,6 @@ def main() -> int:
     files = {section.name: options.results / f"{section.name}.json" for section in SECTIONS}
     wanted = options.sections or [name for name, file in files.items() if not file.exists()]
     deadline = time.monotonic() + options.minutes * 60
-    if "regions" in wanted and options.minutes > 0:
-        options.python = options.python or find_sdk()
     for section in (section for section in SECTIONS if section.name in wanted):
         start = time.monotonic()
         if start + section.seconds > deadline:
@@ -111,8 +96,6 @@ def main() -> int:
     write_page(source, target, reports)
     missing = [name for name in files if name not in reports]
     print(f"wrote {target}" + (f", without {', '.join(missing)}" if missing else ""))
-    if failed := [name for name, report in reports.items() if report["breaches"]]:
-        print(f"the page lists missed goals or errors of {', '.join(failed)}")
     return 1 if missing else 0
 
 

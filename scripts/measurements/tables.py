@@ -3,8 +3,6 @@
 import re
 from typing import Any
 
-from plots import number
-
 Report = dict[str, Any]
 Row = dict[str, Any]
 
@@ -30,17 +28,22 @@ def measurements(report: Report, scenario: str = "") -> list[Row]:
     return rows
 
 
+def number(value: float) -> str:
+    """About three significant digits."""
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
 def cell(value: str | float) -> str:
     if not isinstance(value, str) or re.fullmatch(r"\d+(\.\d+)?", value):
         return number(float(value))
-    value = re.sub(r"([<>]= )([\d.]+)", lambda match: match[1] + number(float(match[2])), value)
-    return re.sub(r"\bus\b", "µs", value).replace("<=", "≤").replace(">=", "≥").replace("|", "\\|")
+    return re.sub(r"\bus\b", "µs", value).replace("|", "\\|")
 
 
 def table(rows: list[Row], *columns: str) -> str:
     """A column is `key` or `key=heading`. Columns without any value are left out."""
     pairs = [(column.split("=")[0], column.split("=")[-1]) for column in columns]
     used = [(key, heading) for key, heading in pairs if any(row.get(key, "") != "" for row in rows)]
-    lines = [[heading for _, heading in used], ["---"] * len(used)]
+    lines = [[heading for _, heading in used]]
     lines += [[cell(row.get(key, "")) for key, _ in used] for row in rows]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines) if used else ""
+    head, *body = (f"| {' | '.join(line)} |" for line in lines)
+    return "\n".join([head, "|---" * len(used) + "|", *body]) if used else ""
