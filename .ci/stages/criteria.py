@@ -47,7 +47,7 @@ HEARTBEATS = Benchmark(
 OVERLOAD = Benchmark("overload", "overload", "--seconds 4 --publishers 6 --fan-out 3")
 ADMISSION = Benchmark("admission", "admission", "--clients 200 --rounds 3")
 ADMISSION_SURGE = Benchmark("admission-surge", "admission --in-flight 64", ADMISSION.small)
-CONTROLS = Benchmark("controls", "--rounds 9 --seconds 2", "--rounds 3 --seconds 0.5", script="control_costs.py")
+CONTROLS = Benchmark("controls", "controls --rounds 9 --seconds 2", "--rounds 3 --seconds 0.5")
 
 SMOKE = [
     Criterion(

@@ -24,7 +24,6 @@ class Benchmark:
     name: str
     arguments: str
     small: str = ""  # further arguments for --small, which override earlier ones
-    script: str = ""  # a script in this folder that reports in the format of bench
     is_comparable: bool = True  # false if its load varies between runs, so that it has no baseline
 
 
@@ -61,12 +60,10 @@ class Evidence:
         options, name = self._options, benchmark.name
         arguments = benchmark.arguments.format(soak=options.soak).split()
         arguments += benchmark.small.split() if options.small else []
-        program = [sys.executable, Path(__file__).with_name(benchmark.script)] if benchmark.script else [options.bench]
-        command = [*program, *arguments, "--vencejo", options.vencejo, "--json", options.output / f"{name}.json"]
-        if not benchmark.script:
-            command += ["--html", options.output / f"{name}.html"]
+        command = [options.bench, *arguments, "--vencejo", options.vencejo]
+        command += ["--json", options.output / f"{name}.json", "--html", options.output / f"{name}.html"]
         settings = {f"VENCEJO_SLO_{key.upper()}": value for key, value in self.objectives.items()}
-        return self._run(name, shlex.join([benchmark.script or "bench", *arguments]), command, settings)
+        return self._run(name, shlex.join(["bench", *arguments]), command, settings)
 
     def test(self, identifier: str) -> Run:
         options, name = self._options, identifier.replace("/", ".")

@@ -14,13 +14,7 @@ OPEN_ROOMS = 'prefix = "", anonymous_subscribe = true, anonymous_publish = true'
 
 
 class Node(NamedTuple):
-    pid: int
     port: int
-    directory: Path
-
-    def cpu_seconds(self) -> float:
-        threads = Path(f"/proc/{self.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
 def is_ready(admin_port: int) -> bool:
@@ -57,7 +51,7 @@ def local_node(program: str, settings: str) -> Iterator[Node]:
                     log.seek(0)
                     raise RuntimeError(f"the node did not start:\n{log.read()}")
                 time.sleep(0.1)
-            yield Node(process.pid, port, Path(directory))
+            yield Node(port)
         finally:
             process.kill()
             process.wait()

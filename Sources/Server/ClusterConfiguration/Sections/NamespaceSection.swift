@@ -310,8 +310,8 @@ extension ClusterConfiguration.Namespace {
             \.compression,
             """
             Compress messages (permessage-deflate) for clients that support it, as browsers do. Each message is \
-            compressed once for all of them, and longer ones shrink more. For an example and its CPU cost, see \
-            docs/reference/measurements.md.
+            compressed once for all of them, and longer ones shrink more. `bench encodings` measures the savings \
+            and the CPU cost.
             """
         ),
         .boolean(
