@@ -72,6 +72,8 @@ package final class TLSContext: @unchecked Sendable {
         for (context, identity) in zip(contexts, identities) {
             guard vencejo_tls_require_1_2(context) == 1 else { throw OpenSSLError("SSL_CTX_set_min_proto_version") }
             vencejo_tls_save_memory(context)
+            // One ticket is enough for a reconnect, which gets a new one. OpenSSL's second adds 7 % to a handshake.
+            SSL_CTX_set_num_tickets(context, 1)
             // Restricts session resumption to this application.
             SSL_CTX_set_session_id_context(context, Array("vencejo".utf8), 7)
             try TLSContext.show(identity.certificate, identity.key, in: context)

@@ -16,6 +16,24 @@ import Testing
         } catch { return "refused" }
     }
 
+    @Test("a full handshake ends with one session ticket")
+    func tickets() throws {
+        let files = try Certificates()
+        let context = try TLSContext(serving: [(files.path("server.crt"), files.path("server.key"))])
+        let client = try TLSSession(connecting: TLSContext(authorities: files.path("ca.crt")))
+        let server = try TLSSession(accepting: context)
+        var plain: [UInt8] = []
+        try client.start()
+        for _ in 0..<3 where !server.isConnected {
+            try server.takeOutput().withUnsafeBytes { try client.receive($0, into: &plain) }
+            try client.takeOutput().withUnsafeBytes { try server.receive($0, into: &plain) }
+        }
+        let record = server.takeOutput()
+        try #require(record.count > 5)
+        let length = Int(record[3]) * 256 + Int(record[4])
+        #expect(record.count == 5 + length)
+    }
+
     @Test("a trusted certificate may be for the host or for its alias")
     func aliases() throws {
         let files = try Certificates()
