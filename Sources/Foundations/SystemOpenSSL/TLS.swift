@@ -182,17 +182,49 @@ package final class TLSSession {
     private let session: OpaquePointer
     /// A handshake still needs the context's list of certificates.
     private let context: TLSContext
-    private let input: OpaquePointer
-    private let output: OpaquePointer
     /// The handshake is done, as far as this end knows: a TLS 1.3 client only learns later that it was rejected.
     package private(set) var isConnected = false
     /// Plaintext queued before the handshake was done.
     private var waiting: [UInt8] = []
-    /// Encrypted output that was already taken from `output`.
+    /// During `receive`: the bytes that OpenSSL has not read yet.
+    private var unread = UnsafeRawBufferPointer(start: nil, count: 0)
+    /// What OpenSSL has written since the last `takeOutput`.
     private var encrypted: [UInt8] = []
-    /// The most plaintext bytes in a TLS record. Input and output pass through OpenSSL's buffers in pieces of this
-    /// size, because these never shrink.
+    /// The most plaintext bytes in a TLS record.
     private static let recordSize = 16 << 10
+
+    /// A BIO that reads `unread` and appends to `encrypted`. OpenSSL's memory BIOs would copy every byte into buffers
+    /// of their own, which never shrink. Immutable once it is made.
+    nonisolated(unsafe) private static let transport: OpaquePointer? = {
+        guard let method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "vencejo") else { return nil }
+        BIO_meth_set_read(method) { bio, bytes, capacity in
+            let count = TLSSession.owner(of: bio).read(
+                UnsafeMutableRawBufferPointer(start: bytes, count: Int(capacity))
+            )
+            let wantsInput = BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY
+            if count > 0 { BIO_clear_flags(bio, wantsInput) } else { BIO_set_flags(bio, wantsInput) }
+            return count > 0 ? Int32(count) : -1
+        }
+        BIO_meth_set_write(method) { bio, bytes, count in
+            TLSSession.owner(of: bio).encrypted.append(
+                contentsOf: UnsafeRawBufferPointer(start: bytes, count: Int(count))
+            )
+            return count
+        }
+        BIO_meth_set_ctrl(method) { _, command, _, _ in command == BIO_CTRL_FLUSH ? 1 : 0 }
+        return method
+    }()
+
+    private static func owner(of bio: OpaquePointer?) -> TLSSession {
+        Unmanaged<TLSSession>.fromOpaque(BIO_get_data(bio)).takeUnretainedValue()
+    }
+
+    private func read(_ buffer: UnsafeMutableRawBufferPointer) -> Int {
+        let count = min(buffer.count, unread.count)
+        buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: unread[..<count]))
+        unread = UnsafeRawBufferPointer(rebasing: unread[count...])
+        return count
+    }
 
     /// A client that accepts any trusted certificate, whatever its host name.
     package convenience init(connecting context: TLSContext) throws(OpenSSLError) {
@@ -231,14 +263,16 @@ package final class TLSSession {
 
     private init(_ context: TLSContext) throws(OpenSSLError) {
         guard let session = SSL_new(context.pointer) else { throw OpenSSLError("SSL_new") }
-        guard let input = BIO_new(BIO_s_mem()), let output = BIO_new(BIO_s_mem()) else {
+        guard let method = TLSSession.transport, let bio = BIO_new(method) else {
             SSL_free(session)
             throw OpenSSLError("BIO_new")
         }
-        // The session owns both from here on.
-        SSL_set_bio(session, input, output)
-        (self.session, self.input, self.output) = (session, input, output)
+        self.session = session
         self.context = context
+        BIO_set_data(bio, Unmanaged.passUnretained(self).toOpaque())
+        BIO_set_init(bio, 1)
+        // The session owns it from here on.
+        SSL_set_bio(session, bio, bio)
     }
 
     deinit { SSL_free(session) }
@@ -280,14 +314,13 @@ package final class TLSSession {
 
     /// Decrypts bytes from the network, and appends the result to `plain`.
     package func receive(_ bytes: UnsafeRawBufferPointer, into plain: inout [UInt8]) throws(OpenSSLError) {
-        var rest = bytes
-        while !rest.isEmpty, !hasPeerEnded {
-            let count = BIO_write(input, rest.baseAddress, Int32(min(rest.count, TLSSession.recordSize)))
-            guard count > 0 else { throw OpenSSLError("BIO_write") }
-            rest = UnsafeRawBufferPointer(rebasing: rest[Int(count)...])
-            if !isConnected { try shakeHands() }
-            if isConnected { try decrypt(into: &plain) }
-        }
+        guard !bytes.isEmpty, !hasPeerEnded else { return }
+        unread = bytes
+        defer { unread = UnsafeRawBufferPointer(start: nil, count: 0) }
+        if !isConnected { try shakeHands() }
+        if isConnected { try decrypt(into: &plain) }
+        // OpenSSL keeps the start of an unfinished record itself.
+        guard unread.isEmpty || hasPeerEnded else { throw OpenSSLError("SSL_read", reason: "input was left unread") }
     }
 
     private func decrypt(into plain: inout [UInt8]) throws(OpenSSLError) {
@@ -319,32 +352,18 @@ package final class TLSSession {
             waiting += plain
             return
         }
-        var place = 0
-        while place < plain.count {
-            let size = min(plain.count - place, TLSSession.recordSize)
-            ERR_clear_error()
-            // A memory BIO never does a partial write.
-            let count = plain.withUnsafeBytes { SSL_write(session, $0.baseAddress! + place, Int32(size)) }
-            guard count == size else { return try check(count, "SSL_write") }
-            place += size
-            if place < plain.count { drainOutput() }
-        }
+        guard !plain.isEmpty else { return }
+        // A record adds about 30 bytes.
+        if encrypted.isEmpty { encrypted.reserveCapacity(plain.count + 32 * (plain.count / TLSSession.recordSize + 1)) }
+        // The BIO takes everything, so no write is partial.
+        var written = 0
+        guard SSL_write_ex(session, plain, plain.count, &written) == 1 else { throw OpenSSLError("SSL_write") }
     }
 
     /// Removes and returns the bytes to write to the network.
     package func takeOutput() -> [UInt8] {
-        drainOutput()
         defer { encrypted = [] }
         return encrypted
-    }
-
-    private func drainOutput() {
-        let pending = BIO_ctrl_pending(output)
-        guard pending > 0 else { return }
-        withUnsafeTemporaryAllocation(byteCount: pending, alignment: 16) { chunk in
-            let count = BIO_read(output, chunk.baseAddress, Int32(clamping: pending))
-            encrypted.append(contentsOf: UnsafeRawBufferPointer(rebasing: chunk[..<Int(max(0, count))]))
-        }
     }
 
     private func shakeHands() throws(OpenSSLError) {

@@ -16,6 +16,30 @@ import Testing
         } catch { return "refused" }
     }
 
+    @Test("records arrive whole, however the network divides them", arguments: [1, 7, 20_000, 1 << 20])
+    func pieces(of size: Int) throws {
+        let files = try Certificates()
+        let context = try TLSContext(serving: [(files.path("server.crt"), files.path("server.key"))])
+        let client = try TLSSession(connecting: TLSContext(authorities: files.path("ca.crt")))
+        let ends = try [client, TLSSession(accepting: context)]
+        let message = (0..<40_000).map { UInt8($0 % 251) }
+        var plain: [UInt8] = []
+        try client.start()
+        for end in ends { try end.send(message) }
+        for turn in 0..<6 {
+            let output = ends[turn % 2].takeOutput()
+            for start in stride(from: 0, to: output.count, by: size) {
+                let piece = output.dropFirst(start).prefix(size)
+                try piece.withUnsafeBytes { try ends[1 - turn % 2].receive($0, into: &plain) }
+            }
+        }
+        client.end()
+        let last = client.takeOutput() + message
+        try last.withUnsafeBytes { try ends[1].receive($0, into: &plain) }
+        #expect(plain == message + message)
+        #expect(ends[1].hasPeerEnded)
+    }
+
     @Test("a full handshake ends with one session ticket")
     func tickets() throws {
         let files = try Certificates()
