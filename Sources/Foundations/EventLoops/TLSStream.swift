@@ -111,9 +111,10 @@ package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked S
             return stream.finish(linger: .seconds(1))
         }
         input = plain[...]
-        let answer = session.takeOutput()
-        if !answer.isEmpty { stream.send(answer) }
+        // If the handler answers at once, the end of the handshake shares its packet.
         offer()
+        let rest = session.takeOutput()
+        if !rest.isEmpty { stream.send(rest) }
         finishIfEnded()
     }
 
