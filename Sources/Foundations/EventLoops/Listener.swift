@@ -142,7 +142,8 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
 
     override func ready(_ events: UInt32) {
         // Further connections are accepted in the next turn.
-        for _ in 0..<16 {
+        for attempt in 0..<16 {
+            if attempt == 1, isQueueEmpty { return }
             let socket = vencejo_accept(descriptor)
             guard socket >= 0 else {
                 switch errno {
@@ -162,6 +163,13 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
                 taker.shard.loop.execute { self.begin(socket, on: taker) }
             }
         }
+    }
+
+    /// Most connections arrive alone. To find that no other one waits, accept(2) creates and destroys a socket, which
+    /// takes three times as long as this.
+    private var isQueueEmpty: Bool {
+        var watched = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        return Glibc.poll(&watched, 1, 0) == 0
     }
 
     private func begin(_ socket: Int32, on taker: SocketGroup) {
