@@ -91,9 +91,9 @@ package final class ClientConnection: ByteStreamHandler {
     }
 
     /// Acquires a permit for the client's address. Returns false if the limit is reached.
-    func acquirePermit(forwarded: @autoclosure () -> [String]) -> Bool {
+    func acquirePermit(for request: HTTPRequest) -> Bool {
         guard let quota = edge.configuration.quota else { return true }
-        permits.address = quota.permit(at: stream.peerAddress, forwarded: forwarded())
+        permits.address = quota.permit(at: request.peerAddress, forwarded: request.forwardedFor)
         return permits.address != nil
     }
 

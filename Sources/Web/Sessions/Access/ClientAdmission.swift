@@ -87,7 +87,7 @@ struct ClientAdmission {
             request.refuseAdmission()
             return false
         }
-        guard request.connection.acquirePermit(forwarded: request.forwardedFor) else {
+        guard request.connection.acquirePermit(for: request) else {
             request.refuseSurplus("this address has too many connections")
             return false
         }

@@ -41,8 +41,11 @@ final class HTTPRequest {
 
     // MARK: The client
 
+    /// The other end of the connection, which may be a proxy. Kept, because it takes a system call.
+    private(set) lazy var peerAddress: String = connection.stream.peerAddress
+
     var isFromTrustedProxy: Bool {
-        guard let peer = IPAddress(connection.stream.peerAddress) else { return false }
+        guard let peer = IPAddress(peerAddress) else { return false }
         return edge.configuration.trustedProxies.contains { $0.contains(peer) }
     }
 
@@ -53,7 +56,7 @@ final class HTTPRequest {
     }
 
     var clientAddress: String {
-        let (peer, forwarded) = (connection.stream.peerAddress, forwardedFor)
+        let (peer, forwarded) = (peerAddress, forwardedFor)
         guard !forwarded.isEmpty else { return peer }
         return ClientAddress.find(peer, forwarded, proxies: edge.configuration.trustedProxies) ?? peer
     }
