@@ -31,7 +31,13 @@ package struct RoleLimits: Sendable {
 
     /// The roles of a client that have limits, with the WebSockets that each may have.
     func connections(of identity: Identity) -> [(role: String, limit: Int)] {
-        rows.isEmpty ? [] : Set(identity.limitedRoles).compactMap { role in rows[role].map { (role, $0.connections) } }
+        guard !rows.isEmpty else { return [] }
+        var found: [(role: String, limit: Int)] = []
+        for role in identity.limitedRoles {
+            guard let row = rows[role], !found.contains(where: { $0.role == role }) else { continue }
+            found.append((role, row.connections))
+        }
+        return found
     }
 
     /// The highest limit among the user's roles, or else the general one.
@@ -47,8 +53,10 @@ package struct RoleLimits: Sendable {
         largest(\.publishesPerAddress, identity) ?? general
     }
 
-    private func largest(_ limit: KeyPath<Row, Int>, _ identity: Identity) -> Int? {
-        rows.isEmpty
-            ? nil : identity.limitedRoles.compactMap { rows[$0]?[keyPath: limit] }.filter { $0 > 0 }.max()
+    private func largest(_ limit: (Row) -> Int, _ identity: Identity) -> Int? {
+        guard !rows.isEmpty else { return nil }
+        var most = 0
+        for role in identity.limitedRoles { most = max(most, rows[role].map(limit) ?? 0) }
+        return most > 0 ? most : nil
     }
 }
