@@ -20,14 +20,17 @@ struct SignedToken {
         guard token.count <= SignedToken.byteLimit else {
             throw TokenRefusal(.malformed, "the token has more than \(SignedToken.byteLimit) bytes")
         }
-        let parts = token.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 3, let signature = Base64.url.decode(parts[2]) else {
+        // `split` would take a quarter of the time of checking a token.
+        let dot = UInt8(ascii: ".")
+        guard let first = token.firstIndex(of: dot), let second = token[(first + 1)...].firstIndex(of: dot),
+            let signature = Base64.url.decode(token[(second + 1)...])
+        else {
             throw TokenRefusal(.malformed, "not a JSON Web Token: header.claims.signature in base64url")
         }
-        (algorithm, keyID) = try SignedToken.readHeader(parts[0])
+        (algorithm, keyID) = try SignedToken.readHeader(token[..<first])
         self.signature = signature
-        signed = token[..<parts[1].endIndex]
-        claimText = parts[1]
+        signed = token[..<second]
+        claimText = token[(first + 1)..<second]
     }
 
     private static func readHeader(_ part: ArraySlice<UInt8>) throws(TokenRefusal) -> (TokenAlgorithm, keyID: String?) {
