@@ -60,22 +60,28 @@ extension LoadLoop {
     }
 
     /// Sends `PUBLISH room payload` in RESP.
-    func redisPublish(_ connection: Connection, room: [UInt8], message number: UInt64, size: Int) {
+    func redisPublish(
+        _ connection: Connection,
+        room: [UInt8],
+        message number: UInt64,
+        size: Int,
+        filler: Payload.Filler = .letters
+    ) {
         scratch.removeAll(keepingCapacity: true)
         append("*3\r\n$7\r\nPUBLISH\r\n$")
         appendNumber(UInt64(room.count))
         append("\r\n")
         scratch.append(contentsOf: room)
         append("\r\n$")
-        finishPublish(connection, number, size)
+        finishPublish(connection, number, size, filler)
     }
 
     /// Completes the command in `scratch` with the length and the payload, in the format that RESP and NATS share, and
     /// sends it.
-    private func finishPublish(_ connection: Connection, _ number: UInt64, _ size: Int) {
+    private func finishPublish(_ connection: Connection, _ number: UInt64, _ size: Int, _ filler: Payload.Filler) {
         appendNumber(UInt64(max(size, Payload.minimumSize)))
         append("\r\n")
-        Payload.append(number, size: size, to: &scratch)
+        Payload.append(number, size: size, filler: filler, to: &scratch)
         append("\r\n")
         connection.output.append(contentsOf: scratch)
         markDirty(connection)
@@ -87,12 +93,18 @@ extension LoadLoop {
     }
 
     /// Sends `PUB room size` and the payload.
-    func natsPublish(_ connection: Connection, room: [UInt8], message number: UInt64, size: Int) {
+    func natsPublish(
+        _ connection: Connection,
+        room: [UInt8],
+        message number: UInt64,
+        size: Int,
+        filler: Payload.Filler = .letters
+    ) {
         scratch.removeAll(keepingCapacity: true)
         append("PUB ")
         scratch.append(contentsOf: room)
         append(" ")
-        finishPublish(connection, number, size)
+        finishPublish(connection, number, size, filler)
     }
 
     /// Subscribes, and sends a PING. NATS does not acknowledge subscriptions, but it answers the PING.

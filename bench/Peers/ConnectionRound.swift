@@ -7,13 +7,15 @@ struct ConnectionRound {
     let bytes: Double
 
     /// Runs the round, for one crowd or at least `seconds`. The first crowd idles for `settle` seconds.
-    init(_ contender: Contender, room: String, count: Int, seconds: Double, settle: Double = 0) throws {
+    init(_ contender: Contender, room: String, count: Int, inFlight: Int = 256, seconds: Double, settle: Double = 0)
+        throws
+    {
         let server = contender.deployment.servers[0]
         let (before, descriptors) = (Double(server.ownBytes()), server.descriptorCount())
         let (meter, start) = (ProcessorMeter([server]), Clock.now())
         var (growth, total) = (0.0, 0)
         repeat {
-            let loop = try Subscribers.connect(count, to: contender, room: room)
+            let loop = try Subscribers.connect(count, to: contender, room: room, inFlight: inFlight)
             if total == 0 {
                 _ = loop.turn(seconds: settle) { false }
                 growth = Double(server.ownBytes()) - before

@@ -41,6 +41,7 @@ struct PeerRun {
     private mutating func connections(_ certificate: Certificate?) throws {
         let (suffix, goal) = certificate == nil ? ("", 1.5) : (", TLS", 1.2)
         let cpu = PeerFigure("CPU to upgrade, subscribe and close\(suffix)", "us", .ratio(.atMost(goal)))
+        let loneCPU = PeerFigure("\(cpu.name), one at a time", "us", cpu.goal)
         let memoryGoal: PeerFigure.Goal? = certificate == nil ? .absolute(.atMost(0.6)) : nil
         let memory = PeerFigure("memory per idle connection\(suffix)", "KiB", memoryGoal)
         // TLS handshakes take ten times as long.
@@ -62,6 +63,10 @@ struct PeerRun {
                 )
                 table.add(cpu, result.cpuMicroseconds, of: contender.name, kernel: result.kernelShare)
                 table.add(memory, result.bytes / 1024, of: contender.name)
+                // A client that arrives alone shares no turn of the event loop. Beside TLS, that cost is small.
+                guard certificate == nil else { continue }
+                let lone = try ConnectionRound(contender, room: name, count: count / 5, inFlight: 1, seconds: seconds)
+                table.add(loneCPU, lone.cpuMicroseconds, of: contender.name, kernel: lone.kernelShare)
             }
         }
     }

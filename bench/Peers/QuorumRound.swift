@@ -29,7 +29,8 @@ struct QuorumRound {
         let isComplete = loop.turn(seconds: seconds + 60) {
             let limit = Clock.seconds(since: start) < seconds ? Int.max : count
             while sentAt.count < min(limit, latencies.count + inFlight) {
-                publish(connection, rooms[sentAt.count % rooms.count], UInt64(sentAt.count), size)
+                // Vencejo compresses its log, so a repeated letter would favour it.
+                publish(connection, rooms[sentAt.count % rooms.count], UInt64(sentAt.count), size, .words)
                 sentAt.append(Clock.now())
             }
             return latencies.count == sentAt.count || failure != nil

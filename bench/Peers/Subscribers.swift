@@ -2,7 +2,8 @@
 /// subscribes and is answered.
 enum Subscribers {
     /// Returns their loop once all are subscribed. They stay connected for as long as it exists.
-    static func connect(_ count: Int, to contender: Contender, room: String) throws -> LoadLoop {
+    /// `inFlight` must be below the server's listen backlog.
+    static func connect(_ count: Int, to contender: Contender, room: String, inFlight: Int = 256) throws -> LoadLoop {
         // centrifuge-js also sends its subscribes in the frame of the connect command.
         let commands = #"{"id":1,"connect":{}}\#n{"id":2,"subscribe":{"channel":"\#(room)"}}"#
         let isOwn = contender.deployment.wire == .centrifugo
@@ -21,8 +22,8 @@ enum Subscribers {
         }
         for tag in 0..<count {
             _ = try loop.openWebSocket(port: port, tag: tag, path: path, token: token, encoding: nil)
-            // Stay below the server's listen backlog.
-            guard loop.turn(seconds: 10, until: { tag - subscribed < 256 || closed > 0 }), closed == 0 else { break }
+            let hasRoom = loop.turn(seconds: 10) { tag + 1 - subscribed < inFlight || closed > 0 }
+            guard hasRoom, closed == 0 else { break }
             if tag % 128 == 127 { loop.turn(milliseconds: 1) }
         }
         guard loop.turn(seconds: 10, until: { subscribed == count || closed > 0 }), closed == 0 else {
