@@ -63,6 +63,8 @@ struct SortedRows: Sendable {
         return (chunk, low)
     }
 
+    private func place(of row: Row) -> (chunk: Int, index: Int) { place { Row.precedes($0, row) } }
+
     /// Returns how many rows are `before`.
     func rank(_ before: (Row) -> Bool) -> Int {
         let place = place(before)
@@ -146,7 +148,7 @@ struct SortedRows: Sendable {
             counts = [1]
             return
         }
-        var (chunk, index) = place { Row.precedes($0, row) }
+        var (chunk, index) = place(of: row)
         if chunk == chunks.count {
             // The row belongs after the last one. A full chunk is not divided here, so that chunks that are filled in
             // order stay full.
@@ -174,22 +176,26 @@ struct SortedRows: Sendable {
 
     /// Removes a row that exists.
     mutating func remove(_ row: Row) {
-        let place = place { Row.precedes($0, row) }
-        chunks[place.chunk].remove(at: place.index)
-        counts[place.chunk] -= 1
+        let (chunk, index) = place(of: row)
+        _ = take(chunk, index)
+    }
+
+    private mutating func take(_ chunk: Int, _ index: Int) -> Row {
+        let row = chunks[chunk].remove(at: index)
+        counts[chunk] -= 1
         count -= 1
-        join(place.chunk)
+        join(chunk)
+        return row
     }
 
     /// Changes the score of a row that exists.
     mutating func move(_ row: Row, to score: Double) {
-        let place = place { Row.precedes($0, row) }
-        let moved = Row(score: score, member: row.member)
-        if fits(moved, place.chunk, place.index) {
-            chunks[place.chunk][place.index].score = score
+        let (chunk, index) = place(of: row)
+        if fits(Row(score: score, member: row.member), chunk, index) {
+            chunks[chunk][index].score = score
         } else {
-            remove(row)
-            insert(moved)
+            // The stored member shares its memory with the table of scores.
+            insert(Row(score: score, member: take(chunk, index).member))
         }
     }
 
