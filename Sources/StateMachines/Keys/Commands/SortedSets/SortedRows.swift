@@ -21,6 +21,8 @@ struct SortedRows: Sendable {
     /// No chunk is empty.
     private var chunks: [[Row]] = []
     private var counts: [Int32] = []
+    /// The score of each chunk's last row, so that a search need not visit the chunks that it passes.
+    private var lastScores: [Double] = []
     private(set) var count = 0
 
     init() {}
@@ -32,6 +34,7 @@ struct SortedRows: Sendable {
             let end = min(rows.count, start + SortedRows.chunkFill)
             chunks.append(Array(rows[start..<end]))
             counts.append(Int32(end - start))
+            lastScores.append(rows[end - 1].score)
             start = end
         }
         count = rows.count
@@ -45,12 +48,20 @@ struct SortedRows: Sendable {
 
     /// Returns the first position whose row is not `before`. `before` must be true for the first rows and false for all
     /// others.
-    private func place(_ before: (Row) -> Bool) -> (chunk: Int, index: Int) {
+    ///
+    /// - Parameter score: if given, all rows with a lower score are `before`, and none with a higher one.
+    private func place(score: Double? = nil, _ before: (Row) -> Bool) -> (chunk: Int, index: Int) {
         var low = 0
         var high = chunks.count
         while low < high {
             let middle = (low + high) / 2
-            if before(chunks[middle][chunks[middle].count - 1]) { low = middle + 1 } else { high = middle }
+            let isBefore: Bool
+            if let score, score != lastScores[middle] {
+                isBefore = lastScores[middle] < score
+            } else {
+                isBefore = before(chunks[middle][chunks[middle].count - 1])
+            }
+            if isBefore { low = middle + 1 } else { high = middle }
         }
         guard low < chunks.count else { return (low, 0) }
         let chunk = low
@@ -63,7 +74,7 @@ struct SortedRows: Sendable {
         return (chunk, low)
     }
 
-    private func place(of row: Row) -> (chunk: Int, index: Int) { place { Row.precedes($0, row) } }
+    private func place(of row: Row) -> (chunk: Int, index: Int) { place(score: row.score) { Row.precedes($0, row) } }
 
     /// Returns how many rows are `before`.
     func rank(_ before: (Row) -> Bool) -> Int {
@@ -71,7 +82,10 @@ struct SortedRows: Sendable {
         return rowsBefore(chunk: place.chunk) + place.index
     }
 
-    func rank(of row: Row) -> Int { rank { Row.precedes($0, row) } }
+    func rank(of row: Row) -> Int {
+        let (chunk, index) = place(of: row)
+        return rowsBefore(chunk: chunk) + index
+    }
 
     private func rowsBefore(chunk: Int) -> Int {
         // Adds up the counts on the shorter side.
@@ -146,6 +160,7 @@ struct SortedRows: Sendable {
         guard !chunks.isEmpty else {
             chunks = [[row]]
             counts = [1]
+            lastScores = [row.score]
             return
         }
         var (chunk, index) = place(of: row)
@@ -156,9 +171,11 @@ struct SortedRows: Sendable {
             if counts[chunk] >= SortedRows.chunkMax {
                 chunks.append([row])
                 counts.append(1)
+                lastScores.append(row.score)
                 return
             }
             index = chunks[chunk].count
+            lastScores[chunk] = row.score
         }
         chunks[chunk].insert(row, at: index)
         counts[chunk] += 1
@@ -172,6 +189,7 @@ struct SortedRows: Sendable {
         counts[chunk] = Int32(half)
         chunks.insert(upper, at: chunk + 1)
         counts.insert(Int32(upper.count), at: chunk + 1)
+        lastScores.insert(chunks[chunk][half - 1].score, at: chunk)
     }
 
     /// Removes a row that exists.
@@ -184,8 +202,13 @@ struct SortedRows: Sendable {
         let row = chunks[chunk].remove(at: index)
         counts[chunk] -= 1
         count -= 1
+        noteLastScore(chunk)
         join(chunk)
         return row
+    }
+
+    private mutating func noteLastScore(_ chunk: Int) {
+        if counts[chunk] > 0 { lastScores[chunk] = chunks[chunk][Int(counts[chunk]) - 1].score }
     }
 
     /// Changes the score of a row that exists.
@@ -193,6 +216,7 @@ struct SortedRows: Sendable {
         let (chunk, index) = place(of: row)
         if fits(Row(score: score, member: row.member), chunk, index) {
             chunks[chunk][index].score = score
+            noteLastScore(chunk)
         } else {
             // The stored member shares its memory with the table of scores.
             insert(Row(score: score, member: take(chunk, index).member))
@@ -220,6 +244,7 @@ struct SortedRows: Sendable {
             removed.append(contentsOf: chunks[chunk][index..<(index + taken)])
             chunks[chunk].removeSubrange(index..<(index + taken))
             counts[chunk] -= Int32(taken)
+            noteLastScore(chunk)
             if counts[chunk] == 0 { emptied += 1 }
             left -= taken
             chunk += 1
@@ -231,6 +256,7 @@ struct SortedRows: Sendable {
             let from = counts[first] == 0 ? first : first + 1
             chunks.removeSubrange(from..<(from + emptied))
             counts.removeSubrange(from..<(from + emptied))
+            lastScores.removeSubrange(from..<(from + emptied))
         }
         if first < chunks.count { join(first) }
         return removed
@@ -242,6 +268,7 @@ struct SortedRows: Sendable {
         if counts[chunk] == 0 {
             chunks.remove(at: chunk)
             counts.remove(at: chunk)
+            lastScores.remove(at: chunk)
             return
         }
         guard counts[chunk] < SortedRows.chunkMax / 4 else { return }
@@ -251,6 +278,7 @@ struct SortedRows: Sendable {
             counts[lower] += counts[lower + 1]
             chunks.remove(at: lower + 1)
             counts.remove(at: lower + 1)
+            lastScores.remove(at: lower)
             return
         }
     }
