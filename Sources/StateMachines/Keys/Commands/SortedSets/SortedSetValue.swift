@@ -4,13 +4,14 @@ import Primitives
 /// exceeded the limits is a `SortedTable`, and remains one.
 package struct SortedSetValue: ContainerValue {
     private var pairs: Listpack
-    private var table: SortedTable?
+    /// In a box, because each command on a packed set copies this value several times.
+    private var table: Boxed<SortedTable>?
 
     package init(seed: UInt64) { pairs = Listpack(.sortedSet, seed: seed) }
 
     init(_ table: SortedTable) {
         pairs = .unused
-        self.table = table
+        self.table = Boxed(table)
     }
 
     /// Creates a sorted set of many members at once.
@@ -29,20 +30,20 @@ package struct SortedSetValue: ContainerValue {
     package static func value(of box: Boxed<SortedSetValue>) -> Value { .sortedSet(box) }
 
     package var isEmpty: Bool { count == 0 }
-    package var count: Int { table?.count ?? pairs.count / 2 }
+    package var count: Int { table?.content.count ?? pairs.count / 2 }
 
     /// The encoding that `OBJECT ENCODING` reports. At feature levels that pack no sorted sets, it is what Redis would
     /// use: a member that was too long counts as long as the set exists.
     func encodingName(_ configuration: KeyspaceConfiguration, level: UInt16) -> String {
-        guard let table else { return "listpack" }
+        guard let table = table?.content else { return "listpack" }
         let isSmall =
             count <= configuration.zsetMaxListpackEntries && table.longestMember <= configuration.zsetMaxListpackValue
         return isSmall && level < Keyspace.packingLevel ? "listpack" : "skiplist"
     }
 
     /// At the levels that use this estimate, a sorted set is only packed while it is empty.
-    package var byteEstimate: Int { table?.byteEstimate ?? 0 }
-    package var footprint: Int { table?.footprint ?? pairs.footprint }
+    package var byteEstimate: Int { table?.content.byteEstimate ?? 0 }
+    package var footprint: Int { table?.content.footprint ?? pairs.footprint }
 
     // MARK: Packed scores
 
@@ -73,16 +74,16 @@ package struct SortedSetValue: ContainerValue {
     // MARK: Reading
 
     func score(of member: [UInt8]) -> Double? {
-        isPacked ? packedRank(of: member).map(packedScore) : table?.score(of: member)
+        isPacked ? packedRank(of: member).map(packedScore) : table?.content.score(of: member)
     }
 
     /// Returns the rank, counted from the lowest score.
-    func rank(of member: [UInt8]) -> Int? { isPacked ? packedRank(of: member) : table?.rank(of: member) }
+    func rank(of member: [UInt8]) -> Int? { isPacked ? packedRank(of: member) : table?.content.rank(of: member) }
 
     /// Returns how many rows are `before`, which must be true for the first rows and false for all others.
     @inline(__always)
     func rank(_ before: (_ score: Double, _ member: BorrowedBytes) -> Bool) -> Int {
-        if let rows = table?.rows {
+        if let rows = table?.content.rows {
             return rows.rank { row in row.member.withUnsafeBufferPointer { before(row.score, $0) } }
         }
         return pairs.read { elements in
@@ -102,7 +103,7 @@ package struct SortedSetValue: ContainerValue {
     /// Redis. But it must not depend on how the rows are divided, which differs after a snapshot.
     @inline(__always)
     func lexRank(_ before: (BorrowedBytes) -> Bool) -> Int {
-        guard let rows = table?.rows, rows.count > 1, rows[0].score != rows[rows.count - 1].score else {
+        guard let rows = table?.content.rows, rows.count > 1, rows[0].score != rows[rows.count - 1].score else {
             return rank { _, member in before(member) }
         }
         var (low, high) = (0, rows.count)
@@ -119,7 +120,7 @@ package struct SortedSetValue: ContainerValue {
         reversed: Bool = false,
         _ body: (_ score: Double, _ member: BorrowedBytes) throws(Failure) -> Void
     ) throws(Failure) {
-        if let rows = table?.rows {
+        if let rows = table?.content.rows {
             return try rows.forEach(ranks, reversed: reversed) { (row) throws(Failure) in
                 try row.member.withUnsafeBufferPointer { (member) throws(Failure) in try body(row.score, member) }
             }
@@ -146,7 +147,7 @@ package struct SortedSetValue: ContainerValue {
         var rows: [SortedRows.Row] = []
         rows.reserveCapacity(ranks.count)
         if let table {
-            table.rows.forEach(ranks) { rows.append($0) }
+            table.content.rows.forEach(ranks) { rows.append($0) }
         } else {
             forEach(ranks) { rows.append(SortedRows.Row(score: $0, member: [UInt8]($1))) }
         }
@@ -157,7 +158,7 @@ package struct SortedSetValue: ContainerValue {
 
     /// The row at a position below `count`. Positions are ranks only in a listpack, but each is found quickly.
     func row(at place: Int) -> SortedRows.Row {
-        guard let scores = table?.scores else {
+        guard let scores = table?.content.scores else {
             return SortedRows.Row(score: packedScore(place), member: pairs[2 * place])
         }
         return SortedRows.Row(score: scores[Int32(place)], member: scores.key(at: Int32(place)))
@@ -165,13 +166,13 @@ package struct SortedSetValue: ContainerValue {
 
     /// Visits the rows in the order of their positions, until `body` returns false.
     func forEachByPosition(_ body: (_ member: [UInt8], _ score: Double) -> Bool) {
-        if let scores = table?.scores { return scores.forEach { _, member, score in body(member, score) } }
+        if let scores = table?.content.scores { return scores.forEach { _, member, score in body(member, score) } }
         for row in all where !body(row.member, row.score) { return }
     }
 
     /// See `HashTable.scan`. Up to `wholeMax` rows, and a listpack, are returned at once and in order, as in Redis.
     func scan(_ cursor: UInt64, _ wanted: Int, wholeMax: Int64, _ body: (SortedRows.Row) -> Void) -> UInt64 {
-        guard let scores = table?.scores, count > wholeMax else {
+        guard let scores = table?.content.scores, count > wholeMax else {
             for row in all { body(row) }
             return 0
         }
@@ -182,7 +183,7 @@ package struct SortedSetValue: ContainerValue {
 
     @discardableResult
     mutating func set(_ member: [UInt8], _ score: Double, _ limits: PackingLimits) -> SortedTable.Change {
-        if let change = table?.set(member, score) { return change }
+        if let change = table?.content.set(member, score) { return change }
         let known = packedRank(of: member)
         if let known {
             if packedScore(known) == score { return .unchanged }
@@ -201,7 +202,7 @@ package struct SortedSetValue: ContainerValue {
     }
 
     mutating func remove(_ member: [UInt8]) -> Bool {
-        if let isRemoved = table?.remove(member) { return isRemoved }
+        if let isRemoved = table?.content.remove(member) { return isRemoved }
         guard let rank = packedRank(of: member) else { return false }
         pairs.remove(2 * rank..<2 * rank + 2)
         return true
@@ -209,7 +210,7 @@ package struct SortedSetValue: ContainerValue {
 
     /// Removes and returns the rows with these ranks.
     mutating func remove(ranks: Range<Int>) -> [SortedRows.Row] {
-        if let removed = table?.remove(ranks: ranks) { return removed }
+        if let removed = table?.content.remove(ranks: ranks) { return removed }
         let removed = rows(ranks)
         if !ranks.isEmpty { pairs.remove(2 * ranks.lowerBound..<2 * ranks.upperBound) }
         return removed
@@ -217,7 +218,8 @@ package struct SortedSetValue: ContainerValue {
 
     /// Returns the same rows in a listpack, if they are in a table and fit into one.
     func packed(within limits: PackingLimits) -> SortedSetValue? {
-        guard let table, count <= limits.sortedMembers, table.longestMember <= limits.sortedMemberBytes else {
+        guard let table = table?.content, count <= limits.sortedMembers, table.longestMember <= limits.sortedMemberBytes
+        else {
             return nil
         }
         var packed = SortedSetValue(seed: table.scores.seed)
@@ -229,7 +231,7 @@ package struct SortedSetValue: ContainerValue {
 
     /// The two forms have tags of their own (see `Value.encode`), because a table's encoding has no space for a flag.
     package func encode(into writer: inout ByteWriter) {
-        if let table { return table.encode(into: &writer) }
+        if let table { return table.content.encode(into: &writer) }
         writer.write(pairs.bytes.seed)
         writer.writeVarint(UInt64(count))
         forEach(0..<count) { score, member in
