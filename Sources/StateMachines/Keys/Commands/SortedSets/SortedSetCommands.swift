@@ -410,16 +410,18 @@ extension Keyspace {
     /// ZADD and ZINCRBY.
     mutating func zadd(_ call: Call, isIncrement: Bool, _ reply: inout RESPWriter) throws(CommandError) {
         let options = try AddOptions(call, isIncrement: isIncrement)
-        var given: [Double] = []
-        given.reserveCapacity((call.count - options.first) / 2)
-        for index in stride(from: options.first, to: call.count, by: 2) { given.append(try call.double(index)) }
+        // All scores are checked before any is set. Most calls have only one, which needs no allocation.
+        let first = try call.double(options.first)
+        var others: [Double] = []
+        for index in stride(from: options.first + 2, to: call.count, by: 2) { others.append(try call.double(index)) }
 
         var added = 0
         var changed = 0
         var score: Double?
         _ = try modify(SortedSetValue.self, call, call[1], creating: !options.onlyOld) {
             (set, keys) throws(CommandError) in
-            for (index, number) in given.enumerated() {
+            for index in 0...others.count {
+                let number = index == 0 ? first : others[index - 1]
                 let member = call[options.first + 2 * index + 1]
                 score = try options.isPlain ? number : options.score(number, old: set.score(of: member))
                 guard let score else { continue }
