@@ -34,10 +34,23 @@ package final class RESPNode: Sendable {
     }
 
     struct SlowCommand: Sendable {
+        enum Shown: Sendable {
+            case arguments([[UInt8]])
+            /// Formatted only when it is read. One slow sync can make a whole pipeline of publishes slow.
+            case publish(PublishExcerpt)
+
+            var arguments: [[UInt8]] {
+                switch self {
+                case .arguments(let arguments): arguments
+                case .publish(let excerpt): excerpt.arguments
+                }
+            }
+        }
+
         var id: UInt64
         var time: Timestamp
         var microseconds: UInt64
-        var arguments: [[UInt8]]
+        var shown: Shown
         var address: String
         var name: [UInt8]
     }

@@ -37,12 +37,13 @@ extension CommandContext {
     private func write(slow commands: some Collection<RESPNode.SlowCommand>) {
         reply.array(commands.count)
         for command in commands {
+            let shown = command.shown.arguments
             reply.array(6)
             reply.integer(command.id)
             reply.integer(command.time)
             reply.integer(command.microseconds)
-            reply.array(command.arguments.count)
-            for argument in command.arguments { reply.bulk(argument) }
+            reply.array(shown.count)
+            for argument in shown { reply.bulk(argument) }
             reply.bulk(command.address)
             reply.bulk(command.name)
         }

@@ -3,19 +3,31 @@ import Primitives
 extension RESPConnection {
     /// `shortened` returns the command as SLOWLOG keeps it.
     func noteSlow(_ microseconds: UInt64, _ shortened: @autoclosure () -> [[UInt8]]) {
-        let threshold = shard.settings.slowerThan
-        guard threshold >= 0, microseconds >= UInt64(threshold) else { return }
+        guard isSlow(microseconds) else { return }
         let arguments = shortened()
         guard let name = arguments.first else { return }
         // AUTH and HELLO contain passwords. EXEC is left out, as in Redis.
         let word = String(decoding: name, as: UTF8.self).lowercased()
         guard word != "exec", word != "auth", word != "hello" else { return }
+        addSlow(microseconds, .arguments(CommandSecrets.redacted(arguments)))
+    }
+
+    func noteSlow(_ microseconds: UInt64, publish excerpt: PublishExcerpt) {
+        if isSlow(microseconds) { addSlow(microseconds, .publish(excerpt)) }
+    }
+
+    private func isSlow(_ microseconds: UInt64) -> Bool {
+        let threshold = shard.settings.slowerThan
+        return threshold >= 0 && microseconds >= UInt64(threshold)
+    }
+
+    private func addSlow(_ microseconds: UInt64, _ shown: RESPNode.SlowCommand.Shown) {
         shard.node.addSlow(
             RESPNode.SlowCommand(
                 id: 0,
                 time: shard.wall / 1000,
                 microseconds: microseconds,
-                arguments: CommandSecrets.redacted(arguments),
+                shown: shown,
                 address: client.address,
                 name: client.name
             )

@@ -132,7 +132,11 @@ extension RESPConnection {
     private func finishPublish(_ command: CurrentCommand) {
         let microseconds = (shard.now - command.started).nanoseconds / 1000
         shard.metrics.count(command.row, microseconds: microseconds, reply: reply.bytes)
-        noteSlow(microseconds, command.excerpt?.arguments ?? command.arguments)
+        if let excerpt = command.excerpt {
+            noteSlow(microseconds, publish: excerpt)
+        } else {
+            noteSlow(microseconds, command.arguments)
+        }
         flushReply()
     }
 
