@@ -303,8 +303,11 @@ extension Keyspace {
     // MARK: Setting
 
     fileprivate mutating func set(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
-        let options =
-            call.count == 3 ? StringOptions() : try StringOptions(call, from: 3, mayCompare: hasRedis8Commands)
+        guard call.count > 3 else {
+            setString(call.database, call[1], call[2], 0, keepsDeadline: false)
+            return reply.ok()
+        }
+        let options = try StringOptions(call, from: 3, mayCompare: hasRedis8Commands)
         let database = call.database
         let key = call[1]
         let deadline = try options.expiry.time?.keyDeadline(now, "set") ?? 0

@@ -8,8 +8,6 @@ struct StringOptions {
     private(set) var returnsOld = false
     private(set) var expiry = ExpiryOption.unspecified
 
-    init() {}
-
     init(_ call: Call, from first: Int, mayCompare: Bool) throws(CommandError) {
         var index = first
         while index < call.count {
