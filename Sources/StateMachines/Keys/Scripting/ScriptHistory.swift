@@ -21,7 +21,7 @@ struct ScriptHistory {
         var quick = Input()
         /// How many more quick runs it needs to count as quick, after a slow run that its input did not explain.
         var owed = 0
-        /// The value of `owed` after such a run. It doubles with each slow run that was not predicted.
+        /// The least value of `owed` after such a run. It doubles with each slow run that was not predicted.
         var probation = 1
     }
 
@@ -29,6 +29,10 @@ struct ScriptHistory {
     private static let slowEffort = 20_000
     /// A run on another thread copies a part of each large value that it changes, so probation is not free.
     private static let probationMax = 32
+    /// After a run of tens of milliseconds, probation lasts until it has cost about as much as that run.
+    private static let stallEffort = 10 * slowEffort
+    /// About what it costs to run a script on another thread.
+    private static let handOverEffort = 400
     private static let scriptsMax = 4096
     private static let loopWords = words("for while repeat function 'keys' 'KEYS' \"keys\" \"KEYS\"")
     /// Substrings that suggest commands that visit a whole value.
@@ -70,7 +74,8 @@ struct ScriptHistory {
             record.quick.number = max(record.quick.number, input.number)
         } else if !input.isMuchLarger(than: record.quick) {
             if record.owed == 0 { record.probation = min(2 * record.probation, ScriptHistory.probationMax) }
-            record.owed = record.probation
+            let forStall = effort >= ScriptHistory.stallEffort ? effort / ScriptHistory.handOverEffort : 0
+            record.owed = max(record.owed, record.probation, forStall)
         }
         records[name] = record
     }

@@ -114,6 +114,18 @@ struct EffortTests {
         }
     }
 
+    @Test("a very slow run requires hundreds of quick ones, even if a slightly slow one follows")
+    mutating func stall() throws {
+        let script = "EVAL for_i=1,ARGV[1]*1e6_do_end 0 "
+        for millions in ["6", "1"] { try run(script + millions) }
+        var quickRuns = 0
+        while quickRuns < 5000, isSlow(script + "0") {
+            try run(script + "0")
+            quickRuns += 1
+        }
+        #expect((500..<5000).contains(quickRuns))
+    }
+
     @Test("a script without a loop is slow once its commands have visited many elements")
     mutating func slowCalls() throws {
         let script = "EVAL return_redis.call('sunionstore','copy'" + String(repeating: ",'set'", count: 200) + ") 0"
