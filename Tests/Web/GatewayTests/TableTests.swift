@@ -82,4 +82,19 @@ struct TableTests {
         wheel.advance(to: at(900_010), due: &due)
         #expect(due == [4])
     }
+
+    @Test("connections that are due together do not enlarge one slot of the wheel after the other")
+    func wheelMemory() {
+        var wheel = TimerWheel(now: .zero)
+        var now = Instant.zero
+        var due: [TimerWheel.Entry] = Array(0..<1000)
+        for _ in 0..<20 {
+            for entry in due { wheel.arm(entry, at: now + Interval.seconds(15)) }
+            due = []
+            now = now + Interval.milliseconds(15_050)
+            wheel.advance(to: now, due: &due)
+        }
+        #expect(due.count == 1000)
+        #expect(wheel.capacity < 1000)
+    }
 }

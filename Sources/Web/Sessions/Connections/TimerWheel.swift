@@ -4,16 +4,23 @@ import Primitives
 ///
 /// The owners store the deadlines. An entry only says that its owner has to be checked in a certain slot. To postpone a
 /// deadline, the owner just changes it: when the entry is due, the owner finds that it is too early and arms the wheel
-/// again. Cancelling costs nothing either, and there are no allocations once the slots have grown.
+/// again. Cancelling costs nothing either.
 struct TimerWheel {
     /// An index into the caller's registry.
     typealias Entry = UInt32
+
+    /// Larger slots give their memory back. After a pause, many connections are due together, and stay together from
+    /// ping to ping, so they would enlarge one slot after the other.
+    private static let keptCapacity = 64
 
     private let granularity: UInt64
     private var slots: [[Entry]]
     /// The slot number (not wrapped) up to which all entries were returned.
     private var position: UInt64
     private(set) var count = 0
+
+    /// The number of entries for which the slots have memory.
+    var capacity: Int { slots.reduce(0) { $0 + $1.capacity } }
 
     /// Entries with deadlines further away than `slots * granularity` are returned early, once per revolution.
     init(granularity: Interval = .milliseconds(50), slots: Int = 1024, now: Instant) {
@@ -42,7 +49,8 @@ struct TimerWheel {
             let index = Int(slot % UInt64(slots.count))
             count -= slots[index].count
             due.append(contentsOf: slots[index])
-            slots[index].removeAll(keepingCapacity: true)
+            let isSmall = slots[index].capacity <= TimerWheel.keptCapacity
+            slots[index].removeAll(keepingCapacity: isSmall)
             slot += 1
         }
         position = target
