@@ -32,6 +32,8 @@ struct ClusterClock {
     private var leadError: Int64 = 0
     /// The clocks of a majority were known when `lead` was computed.
     private var isAgreed = false
+    /// The later of the two clocks in the middle, while `lead` is the earlier one.
+    private var rival: Int64?
     private let began: Instant
 
     /// A node that has not heard from a majority for this long uses the clocks that it knows.
@@ -87,8 +89,21 @@ struct ClusterClock {
         let (low, high) = (leads[(leads.count - 1) / 2], leads[leads.count / 2])
         let last = isAgreed ? lead ?? low : low
         isAgreed = isMajority
-        lead = (low &- last).magnitude <= (high &- last).magnitude ? low : high
-        leadError = lead == own ? 0 : peers.first { $0.lead == lead }?.error ?? 0
+        if (low &- last).magnitude <= (high &- last).magnitude { follow(low, rival: high) } else { follow(high) }
+    }
+
+    /// Notes a time that a log has reached. A node that has just started, and knows only two clocks, may have chosen
+    /// one that is far behind. The log shows that, if its time is closer to the other clock.
+    mutating func note(logTime: Timestamp, at now: Instant) {
+        let logLead = Int64(clamping: logTime) &- ClusterClock.monotonic(now)
+        guard let lead, let rival, (rival &- logLead).magnitude < (lead &- logLead).magnitude else { return }
+        isAgreed = true
+        follow(rival)
+    }
+
+    private mutating func follow(_ chosen: Int64, rival: Int64? = nil) {
+        (lead, self.rival) = (chosen, rival)
+        leadError = chosen == own ? 0 : peers.first { $0.lead == chosen }?.error ?? 0
     }
 
     /// Returns the milliseconds that each known clock is ahead of the agreed time. This node's own clock is first.

@@ -61,6 +61,12 @@ final class Timekeeper {
         return owner.newestTime > 0 || context.now - context.begunAt >= context.settings.formationTimeout
     }
 
+    /// Call it before an owner serves: its log can decide between two clocks.
+    func compare(with owner: Owner) {
+        clock.note(logTime: owner.newestTime, at: context.now)
+        context.advance(now: context.now, wall: clock.time(at: context.now) ?? ownWall)
+    }
+
     // MARK: Pulses
 
     private var sendsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }

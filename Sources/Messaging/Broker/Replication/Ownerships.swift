@@ -61,6 +61,7 @@ final class Ownerships {
             return
         }
         replica.awaitsTimeIn = 0
+        timekeeper.compare(with: owner)
         guard owner.begin() else { return }
         let relay = context.relays[owner.partition]
         memberships.beganToServe(replica)

@@ -101,6 +101,23 @@ import Testing
         #expect(alone.errors == [0])
     }
 
+    @Test("a node that starts and knows only two clocks follows the one that is closer to its log's time")
+    func tieAfterStart() {
+        for wrong in [Self.hour, -Self.hour] {
+            var pulses = Pulses(ahead: [0, wrong, 0])
+            pulses.cut = [2]
+            pulses.run(seconds: 3)
+            // The log of a new partition has no time, and the other one was last written a minute ago.
+            let now = pulses.now(0)
+            for logTime in [0, Self.epoch + pulses.time - 60_000, 0] {
+                pulses.clocks[0].note(logTime: logTime, at: now)
+            }
+            #expect(pulses.errors[0].magnitude <= 40)
+            pulses.run(seconds: 3)
+            #expect(pulses.errors[0].magnitude <= 40)
+        }
+    }
+
     @Test("a suspended machine, whose monotonic clock stopped too, has the right time one pulse later")
     func suspended() {
         var pulses = Pulses(ahead: [0, 0, 0])
