@@ -1,6 +1,7 @@
 """What the soak does. Each workload is repeated in rounds, and raises an error unless it sees its result.
 
-Most rounds use names that never return. Consumers and producers keep theirs, because nodes remember those for days.
+Most rounds use names that never return. Consumers, producers, streams and the rooms of webhooks keep theirs, because
+nodes remember those for days.
 """
 
 import json
@@ -106,6 +107,8 @@ def visit(way: type, this: Round) -> None:
     is_pusher = way in ways.PUSHER
     prefix = CLASSES[this.number // 6 % (2 if way is ways.DurableStream else 3)]
     room = this.room(ways.APPS["shop"] + way.marker if is_pusher else prefix)
+    if way is ways.DurableStream:
+        room = prefix + this.workload
     client = this.connect(way, user="" if way is ways.Redis else None)
     client.subscribe(room)
     marker = os.urandom(8).hex()
@@ -227,7 +230,7 @@ def consumers(this: Round) -> None:
 
 @every(12)
 def webhooks(this: Round) -> None:
-    this.publish(this.room("posted:"))
+    this.publish(f"posted:{this.number % 5}")
     this.site.await_request("/webhook", this.id.encode())
 
 
