@@ -23,7 +23,10 @@ extension RealProcesses {
 
         @Test("the cluster secret rotates without losing a link, and a node can restart in the middle")
         func clusterSecret() async throws {
-            try await ProcessCluster.run { cluster in
+            // A starved node's links would take a detour, which counts as a new link.
+            var options = ProcessCluster.Options()
+            options.sections = ProcessCluster.patientFailover
+            try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 let (old, new) = (cluster.options.secret, "the-next-secret-of-the-tests")
                 for (first, second) in [(old, new), (new, old), (new, "")] {
