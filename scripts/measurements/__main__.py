@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from page import disturbances, write_page
-from sections import SECTIONS, Section
+from sections import ALIASES, SECTIONS, Section
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -24,10 +24,12 @@ def parse_options() -> argparse.Namespace:
     add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
     add("--vencejo", type=Path, help="by default the one next to bench")
     add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
+    add("--python", help="as for `bench regions`")
     add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
     add("--tiny", action="store_true", help="try each section at a tiny size, and write the page into RESULTS/tiny")
     options = parser.parse_args()
+    options.sections = [name for given in options.sections for name in ALIASES.get(given, [given])]
     options.vencejo = options.vencejo or options.bench.with_name("vencejo")
     for name in set(options.sections) - set(names):
         parser.error(f"no section is called {name}: see --help")
@@ -57,6 +59,8 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
     command += ["--json", partial, "--html", result.with_suffix(".html")]
     if shown[0] == "peers" and options.uwebsockets:
         command += ["--uwebsockets", options.uwebsockets]
+    if shown[0] == "regions" and options.python:
+        command += ["--python", options.python]
     before = cpu_ticks()
     with log.open("w") as output:
         limit = ["timeout", "--foreground", "--kill-after=5", f"{seconds:.0f}"]

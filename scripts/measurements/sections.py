@@ -41,3 +41,4 @@ SECTIONS = [
     Section("memory", 90, "redis memory --no-delete", "--scale 0.001 --wait 0"),
     Section("regions", 80, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),
 ]
+ALIASES = {"sockets": ["connections", "fanout"], "storage": ["publish", "commands"], "100k": ["crowd"]}
