@@ -92,6 +92,17 @@ private final class Dialogue {
         await server.stop()
     }
 
+    @Test("SLOWLOG lists the commands of a transaction, but not EXEC")
+    func slowTransaction() async throws {
+        let server = try await LocalRESPServer.start()
+        let script = """
+            CONFIG SET slowlog-log-slower-than 0 → OK | MULTI → OK | SET a 1 → QUEUED | PUBLISH c x → QUEUED
+            EXEC → [OK :0] | SLOWLOG GET 2 → [[…[PUBLISH c x]…] […[SET a 1]…]]
+            """
+        try Dialogue(server.port).play(script)
+        await server.stop()
+    }
+
     @Test("the cluster and Sentinel listeners report failed nodes, epochs, offsets and this node's subscribers")
     func topology() async throws {
         let server = try await LocalRESPServer.start(keyPartitions: 4, roles: [.cluster, .sentinel])

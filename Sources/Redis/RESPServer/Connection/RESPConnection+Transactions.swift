@@ -243,6 +243,7 @@ extension RESPConnection {
         for queued in queue where queued.isKeys && next < replies.count {
             if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
             shard.metrics.count(queued.row, microseconds: each, reply: replies[next])
+            noteSlow(each, RESPConnection.shortened(queued.arguments))
             count(queued.row)
             next += 1
         }
