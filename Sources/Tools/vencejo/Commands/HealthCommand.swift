@@ -25,8 +25,10 @@ struct HealthCommand: AsyncParsableCommand {
     @OptionGroup var configurationOptions: ConfigurationOptions
 
     func run() async throws {
+        // Loading adds the installed variables, so it comes first.
+        let configuration = try configurationOptions.load()
         let name = node ?? ProcessEnvironment.all["VENCEJO_NODE"]
-        let client = try localClient(of: name)
+        let client = try localClient(of: name, in: configuration)
         let response: HTTPExchange.Response
         do {
             response = try await client.get("/health/\(check.rawValue)", timeout: .seconds(4))
@@ -39,8 +41,8 @@ struct HealthCommand: AsyncParsableCommand {
         if response.status != 200 { throw ExitCode.failure }
     }
 
-    private func localClient(of name: String?) throws -> AdminClient {
-        var configuration = try configurationOptions.load()
+    private func localClient(of name: String?, in loaded: ClusterConfiguration) throws -> AdminClient {
+        var configuration = loaded
         let candidates = configuration.nodes.filter { name == nil || $0.id == name }
         guard var own = candidates.first, Set(candidates.map(\.adminPort)).count == 1 else {
             throw ValidationError("which node? --node \(configuration.nodes.map(\.id).joined(separator: "|"))")

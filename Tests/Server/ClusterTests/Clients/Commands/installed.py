@@ -126,6 +126,11 @@ def test_installed_secrets_are_optional_and_stay_out_of_the_users_commands() -> 
     (HOME / "token").unlink()
 
 
+def test_health_checks_the_installed_node() -> None:
+    install()
+    assert "no node answers at 127.0.0.1:9000" in run("health", 1)
+
+
 def test_the_doctor_knows_why_a_directory_is_not_writable() -> None:
     install()
     (HOME / "data").mkdir(0o750)
