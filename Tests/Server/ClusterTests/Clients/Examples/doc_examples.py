@@ -151,7 +151,7 @@ def keyed_rooms(page):
 @example("web/editing.md")
 def editing(page):
     page.serve(page.block("toml"), auth_api_key=API_KEY, auth_token_secret=SECRET)
-    page.environment["KEY"] = API_KEY
+    page.environment["VENCEJO_AUTH_API_KEY"] = API_KEY
     replies = page.shell(page.block("sh").replace("; }", "; echo; }")).split()
     published, appended, history = (json.loads(reply)["result"] for reply in replies)
     assert (published["offset"], appended["offset"]) == (1, 2), replies
