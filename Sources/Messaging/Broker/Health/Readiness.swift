@@ -1,5 +1,6 @@
 import Hubs
 import Primitives
+import Raft
 
 /// Judges whether this node can serve clients as well as the others. Only the node itself counts: what is wrong with a
 /// partition or with the whole cluster is no better at another node, and must not take all of them out of a balancer at
@@ -26,6 +27,8 @@ package struct Readiness {
     private var hasReplayed = false
     /// The last check found all owners known, and no replica replaying.
     private var wasCurrent = false
+    /// What each replica had committed at the first such check.
+    private var targets: [GroupID: LogIndex] = [:]
     private var isInTouchSince: Instant?
     /// The feature level, and when this node saw it rise. Nil if it has not risen since the start.
     private var risen: (level: UInt16, at: Instant)?
@@ -82,11 +85,21 @@ package struct Readiness {
     }
 
     private mutating func judgeReplay(_ context: ShardContext) {
-        let count = context.replicas.all.count { $0.replay.isReplaying || Readiness.mayHaveErasures($0, context) }
+        let count = context.replicas.all.count { isReplaying($0) || Readiness.mayHaveErasures($0, context) }
         let isCurrent = hasStarted && count == 0
+        if isCurrent, targets.isEmpty {
+            for replica in context.replicas.all { targets[replica.group] = replica.withRaft { $0.commitIndex } }
+        }
         // What a follower has missed arrives just after it has learned who leads, so two consecutive checks must pass.
         hasReplayed = isCurrent && (wasCurrent || context.peers.isEmpty)
         wasCurrent = isCurrent
         if !hasReplayed { verdict = count > 0 ? .replaying(partitions: count) : .starting }
+    }
+
+    /// A replica notices only after a moment that it is replaying, which may be later than the second check.
+    private func isReplaying(_ replica: Replica) -> Bool {
+        let target = targets[replica.group] ?? 0
+        return replica.replay.isReplaying
+            || !replica.isFaulty && replica.withRaft { $0.appliedIndex < min(target, $0.commitIndex) }
     }
 }
