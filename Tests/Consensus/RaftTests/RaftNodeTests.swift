@@ -268,6 +268,13 @@ struct RaftNodeTests {
         #expect(follower.anomalies.refusedTruncations == 3 && ready.messagesAfterAppend.count == 1)
     }
 
+    @Test("a term that storage does not know contradicts nothing")
+    func unknownTerm() {
+        var follower = node(restored(last: 3, commit: 3))
+        follower.step(append(term: 2, after: 3, 0, []))
+        #expect(follower.anomalies.refusedTruncations == 0)
+    }
+
     // MARK: - Storage contract
 
     @Test("a reply that depends on an unfinished write waits for it")

@@ -133,7 +133,9 @@ package struct RaftLog: Sendable {
         // If two logs agree on an entry, they agree on all before it.
         let index = min(request.lastIndex, commit)
         let leaders = request.entries.dropLast(Int(request.lastIndex - index)).last?.term ?? request.previousTerm
-        return term(at: index).map { $0 != leaders } ?? false
+        // After a restart, storage may not know the term of the entry before its first one, and reports 0.
+        guard let own = term(at: index), own != 0, leaders != 0 else { return false }
+        return own != leaders
     }
 
     /// The reply to an append whose previous entry is not in this log.
