@@ -477,11 +477,11 @@ package struct RaftNode: Sendable {
     }
 
     private mutating func handleHeartbeat(commit: LogIndex, context: UInt64, from sender: NodeID) {
-        // The leader caps `commit` at what it believes this replica has. After damage, that may be too high.
-        if !storage.isInstallingSnapshot, !isFaulty {
-            if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
-        } else if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
+        if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
             outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
+        } else if !storage.isInstallingSnapshot, !isFaulty || log.term(at: commit) == term {
+            // The leader caps `commit` at what it believes we have. After a loss, only an entry of its term proves it.
+            if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
         }
         if context != 0 { voter.givePromise() }
         outbox.send(.heartbeatReply(context: context), to: sender, term: term)

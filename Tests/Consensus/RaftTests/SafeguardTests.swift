@@ -75,6 +75,18 @@ import Testing
         #expect(sent.isEmpty)
     }
 
+    @Test("a replica in doubt takes a heartbeat's commit index only for an entry of the leader's term")
+    func heartbeatEndsDoubt() throws {
+        var node = replica(mayLackEnd: true)
+        let entries = [Entry(term: 1, index: 1), Entry(term: 2, index: 2)]
+        let request = AppendRequest(previousIndex: 0, previousTerm: 0, commit: 0, entries: entries)
+        try node.hear(.append(request), term: 2)
+        for unproven: LogIndex in [1, 3] { try node.hear(.heartbeat(commit: unproven, context: 0), term: 2) }
+        #expect(node.commitIndex == 0 && node.anomalies.commitsBeyondLog == 0)
+        try node.hear(.heartbeat(commit: 2, context: 0), term: 2)
+        #expect(node.commitIndex == 2 && node.isRepaired)
+    }
+
     @Test("a lease counts from the start of its round, and an earlier round does not renew it")
     func leaseStart() {
         var lease = ReadLease(promise: .milliseconds(100))
