@@ -271,6 +271,28 @@ import Testing
         #expect(mayRegisterLater)
     }
 
+    @Test("after a deletion by the primary, a standby forgets the missing rooms that have no listeners")
+    func missingRoomsOnStandby() throws {
+        var (state, deletions, audience) = (try state(), RoomDeletions(), Audience())
+        func told(at time: Timestamp) -> [RoomName] {
+            defer { deletions.ended() }
+            return deletions.next(&state, audience, isPressing: true, time: time, at: .zero, vacancy: .seconds(60))
+                .commands.flatMap(\.told)
+        }
+        #expect(told(at: 100_000).isEmpty)
+        for room in ["left", "stayed"] { _ = deletions.mayRegister(RoomName(room), state, audience) }
+        audience.register(NodeID(2), in: RoomName("stayed"), subscribers: 1)
+
+        var (batch, effects) = (RoomEntryWriter(timestamp: 100_000), [PartitionState.Effect]())
+        batch.end([RoomName("short:a")], told: [])
+        let command = PublishCommand(room: RoomName("short:b"), body: [1]).encoded()
+        batch.publish(relay: relay, sequence: 3, acknowledgedBelow: 1, command: command[...])
+        try state.apply(index: 2, data: batch.bytes, into: &effects)
+        _ = deletions.mayRegister(RoomName("recent"), state, audience)
+        #expect(state.era == 1)
+        #expect(told(at: 200_000) == [RoomName("recent"), RoomName("stayed")])
+    }
+
     @Test("an interrupted log sweep is retried, and a complete one is not repeated needlessly")
     func interruptedSweep() throws {
         var state = try state()

@@ -19,6 +19,8 @@ struct RoomDeletions {
     private var lastDeletion = Instant.zero
     /// Rooms that do not exist, but whose epochs were given to a subscriber since the last deletion.
     private var told: Set<RoomName> = []
+    /// The era in which those epochs were given.
+    private var toldEra: UInt64 = 0
     /// When `told` reaches this size, the rooms without listeners are removed from it.
     private var pruneThreshold = RoomLimits().roomsPerPartition
     /// The era in which all rooms with listeners that do not exist are added to `told` again.
@@ -46,6 +48,9 @@ struct RoomDeletions {
         else { return true }
         if !ending.isEmpty { return false }
         if !state.contains(room) {
+            // On a standby, eras pass without a command from this owner, so it is too late to keep earlier epochs.
+            if toldEra != state.era, !told.isEmpty { (told, nextRefreshEra) = ([], 0) }
+            toldEra = state.era
             // If no room is deleted for a long time, `told` must not grow with rooms whose subscribers have left.
             if told.count >= pruneThreshold {
                 told = told.filter { audience.hasListeners($0) }
