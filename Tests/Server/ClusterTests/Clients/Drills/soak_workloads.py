@@ -4,6 +4,7 @@ Most rounds use names that never return. Consumers, producers, streams and the r
 nodes remember those for days.
 """
 
+import asyncio
 import json
 import os
 import shutil
@@ -23,7 +24,7 @@ from soak_site import API_KEY, PRIMARY, PROGRAM, Site, fetch, port, until
 # isort: split
 import ways
 from cells import Visitor
-from websockets.sync.client import connect
+from websockets.asyncio.client import connect
 
 CLASSES = ["guaranteed:", "retained:", "best_effort:"]
 
@@ -283,13 +284,18 @@ def tls_clients(this: Round) -> None:
     context.load_verify_locations(this.site.folder / "tls.pem")
     room, headers = this.room(), Visitor(this, this.id).headers_with_token
     address = f"{this.site.host}:{port(ways.GATEWAY, this.node)}"
-    with connect(f"wss://{address}/ws?room={room}", ssl=context, additional_headers=headers) as client:
-        while "joined" not in client.recv(ways.PATIENCE):
-            pass
-        link = HTTPSConnection(address, timeout=ways.PATIENCE, context=context)
-        fetch(link, "POST", "/api/publish", {"channel": room, "data": this.data}, {"X-API-Key": API_KEY})
-        while this.data["text"] not in client.recv(ways.PATIENCE):
-            pass
+
+    # The threaded client reads and writes one TLS socket from two threads, which sometimes hangs.
+    async def talk() -> None:
+        async with connect(f"wss://{address}/ws?room={room}", ssl=context, additional_headers=headers) as client:
+            while "joined" not in await client.recv():
+                pass
+            link = HTTPSConnection(address, timeout=ways.PATIENCE, context=context)
+            fetch(link, "POST", "/api/publish", {"channel": room, "data": this.data}, {"X-API-Key": API_KEY})
+            while this.data["text"] not in await client.recv():
+                pass
+
+    asyncio.run(asyncio.wait_for(talk(), ways.PATIENCE))
 
 
 @every(4)
