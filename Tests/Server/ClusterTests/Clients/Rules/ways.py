@@ -57,7 +57,7 @@ class Way:
         self.frames, self.changed = [], threading.Condition()
         # `end` is why the server has ended a subscription or the connection.
         self.end, self.is_connected = None, False
-        self.sockets, self.requests = [], None
+        self.sockets, self.websockets, self.requests = [], [], None
         cell.clients.append(self)
         self.open()
 
@@ -69,6 +69,9 @@ class Way:
             with suppress(OSError):
                 link.shutdown(socket.SHUT_RDWR)
             link.close()
+        # Without this, a WebSocket's reader can wait forever on the closed socket, and keeps three descriptors.
+        for link in self.websockets:
+            link.close_socket()
 
     # What the server sends
 
@@ -124,6 +127,7 @@ class Way:
             raise Refusal.by_status(error.response.status_code, error.response.body or b"") from None
         self.link = link.__enter__()
         self.sockets.append(link.socket)
+        self.websockets.append(self.link)
 
     def messages(self, refusal=Refusal.by_close):
         try:
