@@ -11,19 +11,20 @@ import time
 from pathlib import Path
 
 from page import disturbances, write_page
-from sections import ALIASES, SECTIONS, Section
+from sections import ALIASES, ON_REQUEST, SECTIONS, Section
 
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def parse_options() -> argparse.Namespace:
-    names = [section.name for section in SECTIONS]
+    names = [section.name for section in SECTIONS + ON_REQUEST]
     parser = argparse.ArgumentParser(prog="scripts/measure", description=__doc__)
     add = parser.add_argument
     add("sections", nargs="*", help=f"measure only these, even if they have a result: {', '.join(names)}")
     add("--bench", type=Path, default=ROOT / ".build/release/bench", help="by default the release build")
     add("--vencejo", type=Path, help="by default the one next to bench")
     add("--uwebsockets", help="as for `bench peers`; the other peers are taken from the PATH")
+    add("--uwebsockets-version", default="of unknown version", help="its version, for the page")
     add("--python", help="as for `bench regions`")
     add("--results", type=Path, default=ROOT / ".build/measurements", help="the directory for reports and logs")
     add("--minutes", type=float, default=120, help="skip what does not fit into this time; 0 only writes the page")
@@ -72,6 +73,8 @@ def measure(section: Section, options: argparse.Namespace, seconds: float) -> st
         return f"FAILED, see {log}: {errors[0].splitlines()[0]}"
     stolen, total = (now - then for now, then in zip(cpu_ticks(), before, strict=True))
     report["steal"] = stolen / max(1, total)
+    if "--uwebsockets" in command:
+        report["parameters"].append({"name": "uwebsockets", "value": options.uwebsockets_version})
     report["command"] = " ".join(["bench", *shown])
     report["version"] = subprocess.check_output([options.vencejo, "--version"], text=True).splitlines()[0]
     partial.write_text(json.dumps(report, indent=1))
@@ -85,7 +88,7 @@ def main() -> int:
     files = {section.name: options.results / f"{section.name}.json" for section in SECTIONS}
     wanted = options.sections or [name for name, file in files.items() if not file.exists()]
     deadline = time.monotonic() + options.minutes * 60
-    for section in (section for section in SECTIONS if section.name in wanted):
+    for section in (section for section in SECTIONS + ON_REQUEST if section.name in wanted):
         start = time.monotonic()
         if start + section.seconds > deadline:
             print(f"{section.name}: SKIPPED, its {section.seconds} s do not fit into --minutes", flush=True)
@@ -94,7 +97,7 @@ def main() -> int:
         print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
-        sys.exit(f"there are no results in {options.results}, so the page is unchanged")
+        sys.exit(f"no section of the page has a result in {options.results}, so the page is unchanged")
     source = ROOT / "docs/reference/measurements.md"
     target = options.results / source.name if options.tiny else source
     write_page(source, target, reports)

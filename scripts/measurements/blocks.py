@@ -1,84 +1,139 @@
-"""The generated blocks of the page. Each turns the report of a section into tables."""
+"""The generated blocks of the page. Each turns the reports of its sections into a table."""
 
+import re
+import statistics
 from collections.abc import Callable
 
-from tables import Report, detail, measurements, table
+from tables import Report, Row, detail, measurements, number, table
 
-PEERS = {"redis": "Redis", "valkey": "Valkey", "nats": "nats-server"}
-FAULTY = "faulty=lost, duplicated or reordered"
-P50, P99 = (f"{name}={name}, ms" for name in ("p50", "p99"))
-
-Block = Callable[[Report], list[str]]
+PEERS = {"redis": "Redis", "valkey": "Valkey", "nats": "nats-server", "uwebsockets": "uWebSockets"}
 
 
-def peers(report: Report) -> list[str]:
-    rows = [row | {"peer": PEERS.get(row["peer"], row["peer"])} for row in detail(report, "Peers")]
-    return [table(rows, "work", "unit", "vencejo=Vencejo", "peer", "its value", "ratio")]
+def spread(middle: str | float, extremes: str) -> str:
+    """A median, and its range as bench writes it. Empty if nothing was measured."""
+    ends = [number(float(end)) for end in re.findall(r"[\d.]+", extremes)]
+    return f"{number(float(middle))} ({'–'.join(ends)})" if ends else ""
 
 
-def crowd(report: Report) -> list[str]:
-    figures = [
-        ("failed handshakes", "handshakes", "failed"),
-        ("deliveries per second", "messages", "rate"),
-        ("delivery p95, ms", "messages", "p95"),
-        ("delivery p99, ms", "messages", "p99"),
-        ("memory of all nodes, MiB", "messages", "MiB"),
-        ("from `kill -9` until all have resumed, ms", "reconnect storm", "silenceMilliseconds"),
-        ("lost or duplicated", "", "faulty"),
+def spread_of(values: list[float]) -> str:
+    return spread(statistics.median(values), f"{min(values):f} to {max(values):f}") if values else ""
+
+
+def peers(heading: str, labels: dict[str, str]) -> Callable[[Report], str]:
+    """`labels` has the pattern of each row's work, and its name on the page."""
+
+    def make(report: Report) -> str:
+        rows = [
+            {
+                heading: label,
+                "Vencejo": spread(row["vencejo"], row["range"]),
+                "peer": spread(row["its value"], row["its range"]),
+                "ratio": spread(row["ratio"], row["ratio range"]),
+                "which": PEERS[row["peer"]] if row["peer"] in ("redis", "valkey") else "",
+            }
+            for pattern, label in labels.items()
+            for row in detail(report, "Peers")
+            if re.fullmatch(pattern, row["work"])
+        ]
+        return table(rows, heading, "Vencejo", "peer", "ratio", "which=faster peer")
+
+    return make
+
+
+def controls(report: Report) -> str:
+    rows = detail(report, "Cost")
+    for row in rows:
+        row["connection"] = spread(row["per connection us"], row["its range"])
+        row["message"] = spread(row["CPU us"], row["range"])
+    return table(rows, "control", "connection=µs per connection", "message=µs per message")
+
+
+def faults(*reports: Report) -> str:
+    rows, notes = [], []
+    for report in reports:
+        for line, row in zip(measurements(report), detail(report, "Longest silence"), strict=True):
+            pause = spread(row["longest of a round, median ms"], row["range"])
+            rows.append(line | {"pause": pause})
+        for row in detail(report, "Behind a balancer"):
+            pause = number(float(row["victim's subscribers again ms"]))
+            notes.append(f"Behind {row['balancer']}, the victim's own subscribers waited up to {pause} ms.")
+        notes += [f"Not run: {line['scenario']}." for line in report["measurements"] if "notRun" in line]
+    columns = "scenario=fault", "rounds=times", "pause=pause, ms", "faulty=lost, duplicated or reordered"
+    return "\n\n".join([table(rows, *columns), *notes])
+
+
+def crowd(report: Report) -> str:
+    def values(scenario: str, key: str) -> list[float]:
+        return [line[key] for line in measurements(report, scenario) if key in line]
+
+    figures = {
+        "delivery p95, ms": spread_of(values("messages", "p95")),
+        "delivery p99, ms": spread_of(values("messages", "p99")),
+        "memory of all nodes, MiB": spread_of(values("messages", "MiB")),
+        "all resumed after one kill, ms": max(values("reconnect storm", "silenceMilliseconds")),
+        "lost or duplicated": sum(values("", "faulty")),
+    }
+    return table([{"figure": name, "value": value} for name, value in figures.items()], "figure", "value")
+
+
+def ramp(report: Report) -> str:
+    """The highest good step, the one that broke an objective, and the peaks."""
+    lines = [line for line in measurements(report, "messages") if line["target"] != "afterwards"]
+    peaks = [line for line in lines if line["target"].startswith("peak")]
+    rows = [
+        line
+        | {
+            "step": "peak" if line in peaks else "step",
+            "publishes": re.search(r"[\d.]+", line["target"])[0],
+            "met": "yes" if line["remarks"] == "objectives met" else "no",
+        }
+        for line in lines[: len(lines) - len(peaks)][-2:] + peaks
     ]
-    rows = []
-    for name, scenario, key in figures:
-        if values := [line[key] for line in measurements(report, scenario) if key in line]:
-            rows.append({"figure": name, "value": sum(values) if key == "faulty" else max(values)})
-    return [table(rows, "figure", "value")]
+    columns = "step=phase", "connections", "publishes=publishes/s", "p95=p95, ms", "MiB=all nodes, MiB"
+    findings = {row["finding"]: row["remarks"] for row in detail(report, "Operating limit")}
+    bottleneck = findings.get("bottleneck", "not reached").split(":")[0]
+    return f"{table(rows, *columns, 'met=within objectives')}\n\nBottleneck: {bottleneck}."
 
 
-def ramp(report: Report) -> list[str]:
-    shown = ("highest load within objectives", "bottleneck")
-    rows = [row for row in detail(report, "Operating limit") if row["finding"] in shown]
-    return [table(rows, "finding", "remarks=result")]
-
-
-def faults(report: Report) -> list[str]:
-    """One row per fault, with the worst times and the total counts of its victims."""
-    lines, silences = measurements(report), detail(report, "Longest silence")
-    rows = []
-    for fault in dict.fromkeys(line["scenario"] for line in lines if "behind" not in line["target"]):
-        pauses = [row for row in silences if row["fault"] == fault]
-        row = {key: max(float(pause[key]) for pause in pauses) for key in ("publishers p50 ms", "p99 ms")}
-        faulty = sum(line["faulty"] for line in lines if line["scenario"] == fault)
-        rows.append(row | {"fault": fault, "faulty": faulty})
-    balanced = (
-        "publishes at ready nodes again ms=publishes again, ms",
-        "victim's subscribers again ms=subscribers again, ms",
-    )
-    return [
-        table(rows, "fault", "publishers p50 ms=pause p50, ms", "p99 ms=p99, ms", FAULTY),
-        table(detail(report, "Behind a balancer"), "fault", "balancer", *balanced, "lost"),
-        "\n".join(f"- Not run: {line['scenario']}" for line in report["measurements"] if "notRun" in line),
-    ]
-
-
-def memory(report: Report) -> list[str]:
-    rows: dict[str, dict[str, str]] = {}
-    for line in detail(report, "Growth"):
-        rows.setdefault(line["data set"], line)[line["server"]] = line["RSS MiB"]
-    servers = ["vencejo=Vencejo, MiB", "used_memory MiB=its `used_memory`", "redis=Redis", "valkey=Valkey"]
-    return [table(list(rows.values()), "data set", "keys", *servers)]
-
-
-def compare(report: Report) -> list[str]:
+def compare(report: Report) -> str:
     rows = measurements(report, "guaranteed publish, acknowledged")
-    pauses = {line["target"]: line["silenceMilliseconds"] for line in measurements(report, "kill")}
-    rows = [row | {"pause": pauses.get(row["target"], "")} for row in rows]
-    return [table(rows, "target=system", "rate=publishes per second", P50, P99, "pause=pause after `kill -9`, ms")]
+    for row in rows:
+        row["rate"] = spread(row["rate"], re.search(r"rounds ([^/]+)", row["remarks"])[1])
+        kills = [kill for kill in detail(report, "Kills") if kill["target"] == row["target"]]
+        row["pause"] = spread_of([float(kill["longest silence ms"]) for kill in kills])
+    return table(rows, "target=system", "rate=publishes/s", "pause=pause after `kill -9`, ms")
 
 
-def regions(report: Report) -> list[str]:
-    return [table(measurements(report), "scenario", "target=case", P50, P99)]
+def memory(report: Report) -> str:
+    rows: dict[str, Row] = {}
+    for line in detail(report, "Growth"):
+        rows.setdefault(line["data set"], line)[line["server"]] = spread(line["RSS MiB"], line["RSS range"])
+    servers = ["vencejo=Vencejo", "used_memory MiB=its `used_memory`", "redis=Redis", "valkey=Valkey"]
+    return table(list(rows.values()), "data set=keys", *servers)
 
 
-BLOCKS: dict[str, Block] = {
-    **dict.fromkeys(("publish", "fanout", "connections", "commands"), peers),
-    **{make.__name__: make for make in (crowd, ramp, faults, memory, compare, regions)},
+def regions(report: Report) -> str:
+    lags = [f"{spread(row['median ms'], row['range'])} ms at {row['lag']}" for row in detail(report, "Lag")]
+    return f"A message reaches a subscriber at the standby after {', and '.join(lags)}."
+
+
+PUBLISH = {
+    "quorum publishes, 256 in flight": "publishes/s, default",
+    "quorum publishes, 256 in flight, both sync": "publishes/s, always",
+    "quorum publishes of 1 KB.*": "publishes/s, always, TLS",
+    "quorum publish, 1 in flight, p50": "lone publish, ms, default",
+    "quorum publish, 1 in flight, both sync, p50": "lone publish, ms, always",
 }
+FAN_OUT = {rf"CPU per delivery to \d+, {count} in flight": f"{count}" for count in (1, 4, 64)} | {".*TLS": "4, TLS"}
+CONNECTIONS = {"CPU.*close": "CPU, µs", "CPU.*one at a time": "CPU, µs, one at a time", "CPU.*TLS": "CPU, µs, TLS"}
+CONNECTIONS |= {"memory.*connection": "memory, KiB", "memory.*TLS": "memory, KiB, TLS"}
+
+BLOCKS: dict[str, Callable[..., str]] = {
+    "publish": peers("work", PUBLISH),
+    "fanout": peers("in flight", FAN_OUT),
+    "connections": peers("per connection", CONNECTIONS),
+    "commands": peers("per second", {"SET.*": "`SET`", "ZADD.*": "`ZADD`"}),
+    **{make.__name__: make for make in (controls, faults, crowd, ramp, compare, memory, regions)},
+}
+# Any other block shows the section of its own name.
+SOURCES = {"faults": ["kills", "faults"]}

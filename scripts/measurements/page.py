@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from blocks import BLOCKS, PEERS
+from blocks import BLOCKS, PEERS, SOURCES
 from tables import Report
 
 TOLERATED_STEAL = 0.05
@@ -25,10 +25,11 @@ def disturbances(report: Report) -> list[str]:
 def block(name: str, reports: dict[str, Report]) -> str:
     if name == "conditions":
         return conditions(reports)
-    if (report := reports.get(name)) is None:
+    found = [reports[source] for source in SOURCES.get(name, [name]) if source in reports]
+    if not found:
         return "Not measured."
-    parts = [f"```sh\n{report['command']}\n```", *BLOCKS[name](report), *disturbances(report)]
-    return "\n\n".join(filter(None, parts))
+    commands = "\n".join(["```sh", *(report["command"] for report in found), "```"])
+    return "\n\n".join([commands, BLOCKS[name](*found), *(note for report in found for note in disturbances(report))])
 
 
 def write_page(source: Path, target: Path, reports: dict[str, Report]) -> None:

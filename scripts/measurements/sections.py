@@ -12,33 +12,62 @@ class Section(NamedTuple):
     tiny: str
 
 
-TINY_PEERS = "--scale 0.02 --rounds 1"
+def peers(name: str, seconds: int, load: str) -> Section:
+    return Section(name, seconds, f"peers --seconds 10 --workloads {load}", "--scale 0.02 --rounds 1 --seconds 0")
+
+
+def hold(name: str, seconds: int, load: str) -> Section:
+    arguments = f"capacity hold --connect-rate 2500 --profile {load}"
+    return Section(name, seconds, arguments, "--connections 200 --nodes 3 --publish-rate 20 --seconds 1")
+
+
+BRIEFLY = "--seconds 0.2 --rounds 1"
+TINY_FAULT = "--cells kill --rounds 1 --nodes 3"
 
 SECTIONS = [
-    Section("publish", 90, "peers --workloads publish", TINY_PEERS),
-    Section("fanout", 40, "peers --workloads fan-out", TINY_PEERS),
-    Section("connections", 30, "peers --workloads connections", TINY_PEERS),
-    Section("commands", 90, "peers --workloads commands --commands GET,INCR,LPUSH", TINY_PEERS),
-    Section("faults", 1050, "faults --rounds 1 --threads 2", "--cells kill --victims owner --nodes 3"),
-    Section(
-        "crowd",
-        85,
-        "capacity hold --profile 100k --connect-rate 2500 --publish-rate 100 --seconds 15",
-        "--connections 200 --nodes 3 --publish-rate 20 --seconds 1",
-    ),
+    peers("publish", 440, "publish,tls-publish"),
+    Section("kills", 160, "faults --victims owner --cells kill --rounds 30", TINY_FAULT),
+    peers("fanout", 420, "fan-out,tls-fan-out --no-redis --no-valkey"),
+    peers("connections", 230, "connections,tls-connections"),
+    peers("commands", 340, "commands --commands SET,ZADD"),
+    Section("controls", 420, "controls --seconds 10 --controls tls,tokens,audit", BRIEFLY),
+    Section("faults", 300, "faults --victims owner --cells stop,loss,mtu --balancers haproxy --rounds 5", TINY_FAULT),
     Section(
         "ramp",
-        55,
-        "capacity ramp --nodes 3 --publish-rate 1000 --connect-rate 2500 --seconds 2",
-        "--connections 200 --publish-rate 20 --max-publish-rate 50 --seconds 0.5",
+        400,
+        "capacity ramp --nodes 3 --publish-rate 3000",
+        "--connections 200 --publish-rate 20 --max-publish-rate 50 --seconds 1",
     ),
+    hold("crowd", 120, "100k --publish-rate 100 --seconds 50"),
     Section(
         "compare",
-        60,
-        "compare --quick --workloads guaranteed,failover --rounds 3 --seconds 1 --kills 3 --redis-kills 1",
-        "--seconds 0.2 --rounds 1 --kills 1",
+        200,
+        "compare --workloads guaranteed,failover --rounds 5 --seconds 10 --kills 5 --redis-kills 5",
+        f"{BRIEFLY} --kills 1 --redis-kills 1",
     ),
-    Section("memory", 90, "redis memory --no-delete", "--scale 0.001 --wait 0"),
-    Section("regions", 80, "regions --rounds 1 --seconds 4", "--nodes 1 --partitions 4 --rate 200 --seconds 1"),
+    Section(
+        "memory",
+        100,
+        "redis memory --sets hashes,sorted-sets --no-delete --rounds 5",
+        "--scale 0.01 --wait 0 --rounds 1",
+    ),
+    Section(
+        "regions", 190, "regions --rounds 5 --seconds 10", "--nodes 1 --partitions 4 --rate 200 --seconds 1 --rounds 1"
+    ),
+]
+# These run only when named, and leave a report but no table.
+ON_REQUEST = [
+    Section("cluster", 160, "peers --workloads idle,shards,crowd", "--scale 0.02 --rounds 1"),
+    Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
+    Section("link", 70, "faults --cells link --nodes 3 --rounds 1", "--quick --balancers nginx"),
+    *(hold(profile, 45, f"{profile} --seconds 5") for profile in ("10k", "20k", "50k")),
+    Section("replicated", 30, "redis replicated --commands GET,SET --rounds 3 --seconds 0.2", BRIEFLY),
+    Section("encodings", 12, "encodings --seconds 0.5", f"{BRIEFLY} --subscribers 10"),
+    Section("table", 35, "table --rounds 11", "--keys 1000 --rounds 1"),
+    Section("scale", 20, "scale --rounds 3 --seconds 0.5", f"{BRIEFLY} --clients 30 --missed 5"),
+    Section("presence", 10, "presence", "--members 200"),
+    Section("schedule", 20, "schedule --seconds 10 --kills 1", "--messages 200 --seconds 5"),
+    Section("neighbours", 60, "redis neighbours --rounds 1", "--members 1000 --linger 0.1"),
+    Section("backup", 45, "backup --fill 64 --seconds 3 --rounds 1", "--fill 1 --seconds 0.5"),
 ]
 ALIASES = {"sockets": ["connections", "fanout"], "storage": ["publish", "commands"], "100k": ["crowd"]}
