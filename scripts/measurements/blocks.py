@@ -56,7 +56,8 @@ def faults(*reports: Report) -> str:
             rows.append(line | {"pause": pause})
         for row in detail(report, "Behind a balancer"):
             pause = number(float(row["victim's subscribers again ms"]))
-            notes.append(f"Behind {row['balancer']}, the victim's own subscribers waited up to {pause} ms.")
+            fault = f"{row['fault']}, behind {row['balancer']}"
+            notes.append(f"{fault}: the victim's own subscribers waited up to {pause} ms.")
         notes += [f"Not run: {line['scenario']}." for line in report["measurements"] if "notRun" in line]
     columns = "scenario=fault", "rounds=times", "pause=pause, ms", "faulty=lost, duplicated or reordered"
     return "\n\n".join([table(rows, *columns), *notes])
