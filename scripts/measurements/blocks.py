@@ -71,7 +71,7 @@ def crowd(report: Report) -> str:
         "delivery p95, ms": spread_of(values("messages", "p95")),
         "delivery p99, ms": spread_of(values("messages", "p99")),
         "memory of all nodes, MiB": spread_of(values("messages", "MiB")),
-        "all resumed after one kill, ms": max(values("reconnect storm", "silenceMilliseconds")),
+        "until a killed node's clients have resumed, ms": max(values("reconnect storm", "silenceMilliseconds")),
         "lost or duplicated": sum(values("", "faulty")),
     }
     return table([{"figure": name, "value": value} for name, value in figures.items()], "figure", "value")
@@ -92,8 +92,10 @@ def ramp(report: Report) -> str:
     ]
     columns = "step=phase", "connections", "publishes=publishes/s", "p95=p95, ms", "MiB=all nodes, MiB"
     findings = {row["finding"]: row["remarks"] for row in detail(report, "Operating limit")}
+    missed = findings.get("first missed", "none")
     bottleneck = findings.get("bottleneck", "not reached").split(":")[0]
-    return f"{table(rows, *columns, 'met=within objectives')}\n\nBottleneck: {bottleneck}."
+    note = f"First objective missed, with times in seconds: `{missed}`. Bottleneck: {bottleneck}."
+    return f"{table(rows, *columns, 'met=within objectives')}\n\n{note}"
 
 
 def compare(report: Report) -> str:
@@ -119,11 +121,12 @@ def regions(report: Report) -> str:
 
 
 PUBLISH = {
-    "quorum publishes, 256 in flight": "publishes/s, default",
-    "quorum publishes, 256 in flight, both sync": "publishes/s, always",
-    "quorum publishes of 1 KB.*": "publishes/s, always, TLS",
-    "quorum publish, 1 in flight, p50": "lone publish, ms, default",
-    "quorum publish, 1 in flight, both sync, p50": "lone publish, ms, always",
+    "quorum publishes, 256 in flight": "publishes/s, peer unsynced",
+    "quorum publishes, 256 in flight, both sync": "publishes/s, peer synced",
+    "quorum publishes of 1 KB.*": "publishes/s, peer synced, TLS",
+    "quorum publish, 1 in flight, p50": "lone publish, p50 in ms, peer unsynced",
+    "quorum publish, 1 in flight, p99.9": "lone publish, p99.9 in ms, peer unsynced",
+    "quorum publish, 1 in flight, both sync, p50": "lone publish, p50 in ms, peer synced",
 }
 FAN_OUT = {rf"CPU per delivery to \d+, {count} in flight": f"{count}" for count in (1, 4, 64)} | {".*TLS": "4, TLS"}
 CONNECTIONS = {"CPU.*close": "CPU, µs", "CPU.*one at a time": "CPU, µs, one at a time", "CPU.*TLS": "CPU, µs, TLS"}
