@@ -100,10 +100,8 @@ def watch(site: Site, load: Load, file: Path | None) -> list[list[Sample]]:
     return thirds
 
 
-def levels(parts: list[list[Sample]], node: str, name: str) -> list[float]:
-    """The median of each part. For memory it is the minimum, because a node returns free memory only now and then."""
-    level = min if name == "memory" else median
-    return [level([one[node][name] for one in part if name in one[node]] or [0]) for part in parts]
+def medians(parts: list[list[Sample]], node: str, name: str) -> list[float]:
+    return [median([one[node][name] for one in part if name in one[node]] or [0]) for part in parts]
 
 
 def growing_gauges(samples: list[Sample]) -> list[str]:
@@ -112,7 +110,7 @@ def growing_gauges(samples: list[Sample]) -> list[str]:
     found = []
     for node in NODES:
         for name in sorted({name for one in samples for name in one[node]} - set(BOUNDS)):
-            a, b, c, d = levels(quarters, node, name)
+            a, b, c, d = medians(quarters, node, name)
             if a < b < c < d and not any(word in name for word in CLOCKS):
                 found.append(f"{node} {name}: {a:g}, {b:g}, {c:g}, {d:g}")
     return found
@@ -128,7 +126,7 @@ def judge(site: Site, load: Load, thirds: list[list[Sample]]) -> dict:
             failures.append(f"{name} has not succeeded" + " in the last third" * is_long)
     for node in NODES:
         for name, (share, amount) in BOUNDS.items():
-            middle, last = levels(thirds[1:], node, name)
+            middle, last = medians(thirds[1:], node, name)
             growth = last / middle - 1 if middle else 0
             figures.append({"node": node, "figure": name, "middle": middle, "last": last, "growth": growth})
             if is_long and last - middle > max(share * middle, amount):
