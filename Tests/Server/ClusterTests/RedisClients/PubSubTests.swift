@@ -190,10 +190,11 @@ extension RealProcesses {
                     let replies = try await publisher.pipeline(texts.map { ["PUBLISH", "best:slow", $0] })
                     receivers.append(replies.last?.number ?? -1)
                     sent += 16
+                    // A batch is half the limit, so the subscriber that reads never reaches it.
+                    let wanted = sent
+                    try #require(try await eventually(within: 30) { healthy.messageCount >= wanted })
                 }
                 #expect(receivers.last == 1, "\(receivers)")
-                let wanted = sent
-                #expect(try await eventually(within: 30) { healthy.messageCount >= wanted })
                 let heard = healthy.messages.map { Int($0.payload.prefix { $0 != " " }) ?? -1 }
                 #expect(heard == Array(0..<sent), "the other subscriber lost nothing")
 
