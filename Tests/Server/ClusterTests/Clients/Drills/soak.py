@@ -9,21 +9,16 @@ import signal
 import sys
 import threading
 import time
+import traceback
 from collections import Counter
 from contextlib import suppress
 from pathlib import Path
-from statistics import median
 
 from soak_site import NODES, Site
+from soak_verdict import MIB, Sample, judge
 from soak_workloads import WORKLOADS, Round, Workload
 
-MIB = 1 << 20
 SAMPLE_SECONDS, LEVELLING_MINUTES = 30, 30
-# A figure may grow from the middle third to the last by the share or by the amount, whichever is more. The disk is a
-# sawtooth, because logs are cut every two minutes.
-BOUNDS = {"memory": (0.02, MIB), "descriptors": (0.05, 4), "disk": (0.1, 2 * MIB)}
-CLOCKS = ("uptime", "timestamp")
-Sample = dict[str, dict[str, float]]
 
 
 class Load:
@@ -50,11 +45,18 @@ class Load:
                     workload.run(this)
                 self.successes[name] += 1
                 self.last_success[name] = self.elapsed()
-            except Exception as error:
+            except Exception:
                 self.errors[name] += 1
                 if self.errors[name].bit_count() == 1 and not self.is_over.is_set():
-                    say(f"{self.elapsed():.0f} s: error {self.errors[name]} of {name}: {error!r:.400}")
+                    say(f"{self.elapsed():.0f} s: error {self.errors[name]} of {name}: {traceback.format_exc():.2000}")
             pause = max(0.1, min(workload.period, self.seconds / 4) - (self.elapsed() - began))
+
+    def counts(self) -> dict[str, dict[str, int]]:
+        names = (workload.name for workload in self.workloads)
+        return {name: {"successes": self.successes[name], "errors": self.errors[name]} for name in names}
+
+    def stalled(self, since: float) -> list[str]:
+        return [one.name for one in self.workloads if self.last_success.get(one.name, -1) < since]
 
 
 def say(text: str) -> None:
@@ -100,41 +102,6 @@ def watch(site: Site, load: Load, file: Path | None) -> list[list[Sample]]:
     return thirds
 
 
-def medians(parts: list[list[Sample]], node: str, name: str) -> list[float]:
-    return [median([one[node][name] for one in part if name in one[node]] or [0]) for part in parts]
-
-
-def growing_gauges(samples: list[Sample]) -> list[str]:
-    """Those whose median has risen from each quarter of the samples to the next."""
-    quarters = [samples[len(samples) * index // 4 : len(samples) * (index + 1) // 4] for index in range(4)]
-    found = []
-    for node in NODES:
-        for name in sorted({name for one in samples for name in one[node]} - set(BOUNDS)):
-            a, b, c, d = medians(quarters, node, name)
-            if a < b < c < d and not any(word in name for word in CLOCKS):
-                found.append(f"{node} {name}: {a:g}, {b:g}, {c:g}, {d:g}")
-    return found
-
-
-def judge(site: Site, load: Load, thirds: list[list[Sample]]) -> dict:
-    is_long = load.seconds >= 60 * LEVELLING_MINUTES
-    failures = [f"{node} has exited" for node in site.exited()]
-    workloads, figures = {}, []
-    for name in (workload.name for workload in load.workloads):
-        workloads[name] = {"successes": load.successes[name], "errors": load.errors[name]}
-        if load.last_success.get(name, -1) < (load.seconds * 2 / 3 if is_long else 0):
-            failures.append(f"{name} has not succeeded" + " in the last third" * is_long)
-    for node in NODES:
-        for name, (share, amount) in BOUNDS.items():
-            middle, last = medians(thirds[1:], node, name)
-            growth = last / middle - 1 if middle else 0
-            figures.append({"node": node, "figure": name, "middle": middle, "last": last, "growth": growth})
-            if is_long and last - middle > max(share * middle, amount):
-                failures.append(f"{name} of {node} has grown by {growth:.1%}")
-    growing = growing_gauges(thirds[1] + thirds[2]) if is_long else []
-    return {"workloads": workloads, "figures": figures, "growing_gauges": growing, "failures": failures}
-
-
 def show(report: dict) -> None:
     print(f"{'Workload':24}{'Successes':>10}{'Errors':>8}")
     for name, counts in report["workloads"].items():
@@ -160,7 +127,10 @@ def main() -> None:
         say(f"The nodes run in {site.folder}" + ("" if site.database else "; skipped the outbox: needs PostgreSQL"))
         load = Load(site, 60 * options.minutes)
         site.callback(load.is_over.set)
-        report = judge(site, load, watch(site, load, options.samples))
+        thirds = watch(site, load, options.samples)
+        is_long = options.minutes >= LEVELLING_MINUTES
+        stalled = load.stalled(since=load.seconds * 2 / 3 if is_long else 0)
+        report = judge(thirds, load.counts(), stalled, site.exited(), must_level=is_long)
         if report["failures"]:
             say((site.folder / "log").read_text(errors="replace")[-4000:])
     print(json.dumps(report)) if options.json else show(report)
