@@ -95,6 +95,8 @@ def main() -> int:
             continue
         outcome = measure(section, options, min(deadline - start, 3 * section.seconds + 60))
         print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
+    if wanted and files.keys().isdisjoint(wanted):
+        return 0 if all((options.results / f"{name}.json").exists() for name in wanted) else 1
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
         sys.exit(f"no section of the page has a result in {options.results}, so the page is unchanged")
