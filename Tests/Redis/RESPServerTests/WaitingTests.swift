@@ -1,3 +1,4 @@
+import EventLoops
 import Hubs
 import LocalRESP
 import RESPServer
@@ -103,13 +104,17 @@ struct WaitingTests {
         var settings = RESPSettings()
         settings.idleTimeout = 1
         let server = try await LocalRESPServer.start(settings: settings)
+        // Without ticks, nobody is closed because the test stalls between two commands.
+        try await server.onLoop { _, _ in server.shards[0].stopTicking() }
         let (subscriber, waiting, idle) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
         #expect(subscriber("SUBSCRIBE c") == "[subscribe c :1]")
         waiting.send("BLPOP q 0")
         while try await server.onLoop({ _, edge in edge.metrics.blocked }) < 1 {}
         #expect(idle("PING") == "PONG")
+        try await server.onLoop { _, _ in server.shards[0].startTicking() }
         // The others have been silent for longer.
         #expect(idle.reply() == "end")
+        try await server.onLoop { _, _ in server.shards[0].stopTicking() }
         let other = try RESPClient(server)
         #expect(field(other("INFO clients"), "connected_clients") == "3")
         #expect(other("RPUSH q x") == ":1")

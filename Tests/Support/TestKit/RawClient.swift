@@ -19,6 +19,12 @@ package final class RawClient: RawSocket, @unchecked Sendable {
     /// More bytes; empty at the end of the stream or after a minute of silence.
     package func read() -> [UInt8] { receive() ?? [] }
 
+    /// There is something to read right now, or the stream has ended.
+    package var hasInput: Bool {
+        var byte: UInt8 = 0
+        return !held.isEmpty || recv(descriptor, &byte, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT)) >= 0
+    }
+
     /// Everything up to the end of the stream.
     package func readToEnd() -> [UInt8] {
         defer { held = [] }

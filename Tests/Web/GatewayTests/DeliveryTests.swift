@@ -191,11 +191,13 @@ struct DeliveryTests {
             $0.slowTimeout = .seconds(2)
             $0.pingInterval = .milliseconds(500)
         }
+        await node.holdTimers()
         let slow = try join(node, ["a"], receiveBuffer: 8 << 10)
         await flood(node, "a", 300)
         #expect(await node.metrics.pauses > 0)
         var last = 0
         while last < 299, let text = slow.text() { last = number(text) ?? last }
+        await node.releaseTimers()
         // These pings take longer than the slow-client timeout.
         for _ in 0..<6 {
             #expect(slow.frame() == .text("{}"))
@@ -437,6 +439,7 @@ struct DeliveryTests {
             }
         }
         #expect(count < 2900)
+        #expect(await node.eventually { broker, _ in broker.silenced.count >= 4 })
         #expect(await node.onLoop { broker, _ in broker.silenced.count } == 4)
         #expect(await node.metrics.readPauses >= 1)
         #expect(await node.metrics.bytesIn < 512 << 10)

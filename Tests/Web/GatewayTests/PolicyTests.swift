@@ -233,6 +233,7 @@ struct PolicyTests {
             $0.heartbeat = Heartbeat(pingInterval: .milliseconds(200), pingTimeout: .milliseconds(300))
         }
         let node = try await TestNode.start { $0.namespaces = [tight] }
+        await node.holdTimers()
         func join(_ room: String) throws -> RawClient {
             let client = try RawClient(port: node.port)
             _ = client.connect()
@@ -246,9 +247,11 @@ struct PolicyTests {
         let plain = try RawClient(port: node.port)
         #expect(plain.upgrade("/ws?room=tight:a") == 101)
         #expect(plain.text() == #"{"type":"joined","room":"tight:a"}"#)
+        try await node.runTimers(untilInputFor: plain)
         #expect(plain.frame() == .ping)
         let good = try join("tight:a")
         for _ in 0..<8 {
+            try await node.runTimers(untilInputFor: good)
             #expect(good.frame() == .text("{}"))
             good.say("{}")
         }
@@ -272,9 +275,11 @@ struct PolicyTests {
             $0.pingInterval = .milliseconds(200)
             $0.pingTimeout = .milliseconds(300)
         }
+        await node.holdTimers()
         let client = try RawClient(port: node.port)
         _ = client.connect()
         _ = client.ask(#"{"id":2,"subscribe":{"channel":"loose:a"}}"#, id: 2)
+        await node.releaseTimers()
         var last = RawClient.Frame.end
         while case let frame = client.frame(), frame != .end { last = frame }
         #expect(last == .close(3012))
@@ -289,8 +294,10 @@ struct PolicyTests {
         let http = try RawClient(port: node.port)
         #expect(post(http, "a") == 200)
         #expect(http.readToEnd().isEmpty)
+        await node.holdTimers()
         let client = try RawClient(port: node.port)
         _ = client.connect()
+        await node.releaseTimers()
         #expect(client.frame() == .close(3000))
         #expect(await node.eventually { _, edge in edge.metrics.activeConnections == 0 })
         await node.stop()

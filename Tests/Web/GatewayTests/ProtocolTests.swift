@@ -250,6 +250,7 @@ struct ProtocolTests {
             $0.pingInterval = .milliseconds(200)
             $0.pingTimeout = .milliseconds(300)
         }
+        await node.holdTimers()
         let silent = try RawClient(port: node.port)
         _ = silent.connect()
         let plain = try RawClient(port: node.port)
@@ -257,6 +258,7 @@ struct ProtocolTests {
         let good = try RawClient(port: node.port)
         _ = good.connect()
         for _ in 0..<8 {
+            try await node.runTimers(untilInputFor: good)
             #expect(good.frame() == .text("{}"))
             good.say("{}")
         }
@@ -284,9 +286,11 @@ struct ProtocolTests {
             $0.pingInterval = .milliseconds(200)
             $0.pingTimeout = .milliseconds(300)
         }
+        await node.holdTimers()
         let client = try RawClient(port: node.port)
         #expect(client.upgrade("/ws") == 101)
         for _ in 0..<5 {
+            try await node.runTimers(untilInputFor: client)
             #expect(client.frame() == .ping)
             client.send(pong)
         }
@@ -299,10 +303,12 @@ struct ProtocolTests {
             $0.pingInterval = .milliseconds(200)
             $0.pingTimeout = .seconds(1)
         }
+        await node.holdTimers()
         let silent = try RawClient(port: node.port)
         _ = silent.connect()
         _ = silent.ask(#"{"id":2,"subscribe":{"channel":"news"}}"#, id: 2)
         await node.publish("news", "1")
+        await node.releaseTimers()
         while case let frame = silent.frame(), frame != .close(3012) { try #require(frame != .end) }
         let before = await node.metrics
         await node.publish("news", "2")
@@ -315,8 +321,10 @@ struct ProtocolTests {
     @Test("a client that upgrades and never connects is closed as stale")
     func stale() async throws {
         let node = try await TestNode.start { $0.handshakeTimeout = .milliseconds(200) }
+        await node.holdTimers()
         let client = try RawClient(port: node.port)
         #expect(client.upgrade("/connection/websocket") == 101)
+        await node.releaseTimers()
         #expect(client.frame() == .close(3502))
         await node.stop()
     }

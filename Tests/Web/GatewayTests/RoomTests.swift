@@ -68,15 +68,22 @@ struct RoomTests {
     @Test("a client connects while its rooms have no owner, and gets them when they have one")
     func withoutOwner() async throws {
         let node = try await TestNode.start { $0.handshakeTimeout = .milliseconds(300) }
+        await node.holdTimers()
         await node.onLoop { broker, _ in broker.ownerless = ["#ann", "ws_broadcast"] }
         let client = try open(node, "?user=ann")
         let plain = try RawClient(port: node.port)
         #expect(plain.upgrade("/ws?user=ann&room=%23ann") == 101)
-        let start = ContinuousClock.now
         client.say(#"{"id":1,"connect":{}}"#)
+        await node.takeInput()
+        // The node gets less than 3 s for its reply: SDKs wait for 5 s, including the subscribes that follow.
+        await node.onLoop { _, shard in
+            let (now, wall) = (shard.loop.now, shard.loop.wall)
+            for passed in stride(from: UInt64(0), to: 3000, by: 100) {
+                shard.edge.tick(now: now + Interval.milliseconds(passed), wall: wall + passed)
+            }
+        }
         let reply = client.text() ?? ""
         #expect(reply.contains(##""subs":{"ws_broadcast":{},"#ann":{}}"##), "\(reply)")
-        #expect(ContinuousClock.now - start < .seconds(3), "SDKs wait for 5 s, including the subscribes that follow")
         #expect(client.ask(subscribe(2, "a"), id: 2).contains("\"epoch\""))
         await node.onLoop { broker, _ in broker.find("#ann") }
         let push = client.text() ?? ""

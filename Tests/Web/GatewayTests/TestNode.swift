@@ -7,6 +7,7 @@ import Primitives
 import Rooms
 import Sessions
 import TestKit
+import Testing
 
 /// A gateway with one shard on a free loopback port over a fake broker.
 final class TestNode: Sendable {
@@ -82,6 +83,30 @@ final class TestNode: Sendable {
     /// Waits until a condition on the loop holds. Returns false if it never does.
     func eventually(_ condition: @escaping @Sendable (FakeBroker, GatewayShard) -> Bool) async -> Bool {
         (try? await TestKit.eventually { await onLoop(condition) }) ?? false
+    }
+
+    /// Stops pings and timeouts, so that a stalled test cannot miss a short deadline. The clock keeps running.
+    func holdTimers() async { await onLoop { _, shard in shard.loop.stopTicking() } }
+
+    func releaseTimers() async {
+        await takeInput()
+        await onLoop { _, shard in shard.loop.startTicking() }
+    }
+
+    /// Runs the held timers until they send the client something. It then has unlimited time to answer.
+    func runTimers(untilInputFor client: RawClient) async throws {
+        await takeInput()
+        let hasInput = await eventually { _, shard in
+            if client.hasInput { return true }
+            shard.edge.tick(now: shard.loop.now, wall: shard.loop.wall)
+            return false
+        }
+        try #require(hasInput)
+    }
+
+    /// Gives the loop enough turns to accept a connection and to read what clients have sent.
+    func takeInput() async {
+        for _ in 0..<4 { await onLoop { _, _ in () } }
     }
 
     func stop() async {

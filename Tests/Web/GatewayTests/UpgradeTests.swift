@@ -62,16 +62,20 @@ struct UpgradeTests {
     @Test("a request that never ends is answered with 408 and closed")
     func slowHead() async throws {
         let node = try await TestNode.start { $0.handshakeTimeout = .milliseconds(500) }
+        await node.holdTimers()
         let client = try RawClient(port: node.port)
         client.send("GET /ws HT")
+        await node.releaseTimers()
         #expect(client.response().status == 408)
         #expect(client.readToEnd().isEmpty)
         // The second request of a connection has no more time than the first one.
+        await node.holdTimers()
         let backend = try RawClient(port: node.port)
         let body = #"{"channel":"a","data":1}"#
         backend.send("POST /api/publish HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)")
         #expect(backend.response().status == 200)
         backend.send("POST /api")
+        await node.releaseTimers()
         #expect(backend.response().status == 408)
         await node.stop()
     }
