@@ -248,10 +248,15 @@ import Testing
             for _ in 0..<8 { clients.append(try RawSocket(port: port)) }
             isHeld.store(false, ordering: .releasing)
             require(blockUntil { listener.acceptPauses.value >= 2 }, orExit: 11)
+            let start = MonotonicClock.now()
             let before = listener.acceptPauses.value
             usleep(500_000)
+            require(blockUntil { listener.acceptPauses.value > before }, orExit: 100)
             let during = listener.acceptPauses.value - before
-            require(during >= 1 && during <= 8, orExit: 100 + Int32(min(during, 50)))
+            // A pause lasts 100 ms, and the sleep may have taken much longer than it should.
+            let elapsed: Interval = MonotonicClock.now() - start
+            let allowed = Int(elapsed.milliseconds / 100) + 3
+            require(Int(during) <= allowed, orExit: 100 + Int32(min(during, 50)))
             // The open connection still answers.
             require(first.send([42]), orExit: 12)
             require(first.receiveExactly(1) == [42], orExit: 13)

@@ -89,8 +89,10 @@ struct TLSTests {
                 if fault == "another name" { $0.server.host = "localhost" }
                 $0.tls = context
                 $0.retryAttempts = 0
-                $0.connectTimeout = .seconds(2)
-                $0.socketTimeout = .seconds(2)
+                // Where the reason matters, a timeout must not come first.
+                let seconds: UInt64 = fault.hasPrefix("another") ? 60 : 2
+                $0.connectTimeout = .seconds(seconds)
+                $0.socketTimeout = .seconds(seconds)
             } _: { scene in
                 #expect(try await eventually { try await scene.status.isFallback })
                 let reason = try await scene.status.reason

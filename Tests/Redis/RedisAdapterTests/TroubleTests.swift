@@ -71,8 +71,10 @@ struct TroubleTests {
     @Test("the reason is reported when the server accepts no more clients")
     func full() async throws {
         try await Server.redis.run { server in
-            try server.command(["CONFIG", "SET", "maxclients", "1"])
-            let holder = try RawSocket(port: server.port)
+            // A holder that connected afterwards could be refused, while the server still counts the earlier client.
+            let holder = try RESPClient(server.port)
+            let reply = holder("CONFIG SET maxclients 1")
+            try #require(reply == "OK")
             defer { withExtendedLifetime(holder) {} }
             try await AdapterScene.run(port: server.port) {
                 $0.retryAttempts = 0

@@ -197,9 +197,16 @@ extension RealProcesses {
             try await ProcessCluster.runForBackups(Self.sections) { cluster, folder in
                 for number in 1...8 { try await call(cluster, "publish", "slow", #","data":\#(number)"#) }
                 try await cluster.succeed(["backup", "--to", folder])
+                let client = try await cluster.client(0)
+                var events = client.subscribe("brief").makeAsyncIterator()
+                _ = await events.next()
                 try await call(cluster, "publish", "brief", #","data":1"#)
+                var accepted: UInt64 = 0
+                if case .message(let message)? = await events.next() { accepted = message.time }
+                await client.close()
+                try #require(accepted > 0)
                 // The message may have expired by the next whole second.
-                let now = UInt64(Date().timeIntervalSince1970 * 1000) + 100
+                let now = accepted + 100
                 let moment = "\(UTCText.of(now).dropLast()).\(String(1000 + now % 1000).dropFirst())Z"
                 try await Task.sleep(for: .milliseconds(1200))
                 try await cluster.succeed(["backup", "--to", folder, "--since", "last"])
