@@ -30,6 +30,7 @@ extension RealProcesses {
             [[namespace]]
             prefix = "brief"
             retention = { time = "1s" }
+            anonymous_subscribe = true
             [[namespace]]
             prefix = "few"
             retention = { count = 3, bytes = 1048576 }
