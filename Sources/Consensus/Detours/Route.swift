@@ -94,7 +94,11 @@ package struct Route: Sendable {
 
     package var hasTriedDetour: Bool { attempts > 0 }
 
-    package func needsDirectLink(at now: Instant) -> Bool { path == nil || path == .detour && now >= returnsAt ?? now }
+    /// A blocked detour is not waited out, because the direct path may be the only one left.
+    package func needsDirectLink(heard: Instant?, at now: Instant) -> Bool {
+        guard path == .detour else { return path == nil }
+        return now >= returnsAt ?? now || isBlocked(heard: heard, at: now)
+    }
 
     private var half: Interval { Interval(nanoseconds: patience.nanoseconds / 2) }
 }

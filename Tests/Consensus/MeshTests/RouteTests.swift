@@ -54,6 +54,13 @@ import Testing
         #expect(!route(.detour).mayCarryDetour(heard: at(1000), at: at(1000)))
     }
 
+    @Test("a link whose detour is blocked tries the direct path at once")
+    func blockedDetour() {
+        #expect(!route(.detour).needsDirectLink(heard: at(1000), at: at(1499)))
+        #expect(route(.detour).needsDirectLink(heard: at(1000), at: at(1500)))
+        #expect(!route(.direct).needsDirectLink(heard: at(1000), at: at(1500)))
+    }
+
     @Test("each relapse of the direct path doubles the time on the detour, until that path has held for a minute")
     func returning() {
         var (route, time) = (route(.direct), UInt64(0))
@@ -61,7 +68,7 @@ import Testing
             time += secondsDirect * 1000
             route.linkCameUp(.detour, at: at(time))
             let start = time
-            while !route.needsDirectLink(at: at(time)) { time += 1000 }
+            while !route.needsDirectLink(heard: at(time), at: at(time)) { time += 1000 }
             route.linkCameUp(.direct, at: at(time))
             return (time - start) / 1000
         }

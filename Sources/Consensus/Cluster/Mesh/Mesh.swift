@@ -192,7 +192,7 @@ package final class Mesh: @unchecked Sendable {
         }
         for index in peers.indices where !peers[index].isGone && peers[index].link?.path != .direct {
             if mayDial(index) {
-                if !peers[index].isDialling, peers[index].nextDial <= now, paths.needsDirectLink(to: index, at: now) {
+                if !peers[index].isDialling, peers[index].nextDial <= now, paths.needsDirectLink(to: index, in: self) {
                     dial(index)
                 }
             } else if peers[index].link == nil, peers[index].peer.port != 0,

@@ -78,8 +78,8 @@ final class MeshPaths {
 
     // MARK: Detours
 
-    func needsDirectLink(to index: Int, at now: Instant) -> Bool {
-        paths[index].route?.needsDirectLink(at: now) != false
+    func needsDirectLink(to index: Int, in mesh: Mesh) -> Bool {
+        paths[index].route?.needsDirectLink(heard: mesh.currentLink(at: index)?.heard, at: mesh.now) != false
     }
 
     /// Whether the link that a dialled detour was to replace has recovered meanwhile.

@@ -11,7 +11,10 @@ extension SimulatedCluster {
         guard node.takesDetours else { return }
         for peer in nodes where peer !== node && !peer.isOutside {
             let (a, b) = (node.index, peer.index)
-            if a < b, network.pairs[network.pair(a, b)].carrier != nil, node.routes[b].needsDirectLink(at: now) {
+            if a < b, network.pairs[network.pair(a, b)].carrier != nil,
+                // Without its acknowledgements, TCP stalls in the other direction too.
+                node.routes[b].needsDirectLink(heard: min(heard(peer, at: node), heard(node, at: peer)), at: now)
+            {
                 after(swarm.latency * 4) { [unowned self] in returnToDirectPath(a, b) }
             }
             guard node.routes[b].startQuestion(heard: heard(peer, at: node), at: now) else { continue }
