@@ -46,6 +46,17 @@ extension SimulatedCluster {
         }
     }
 
+    func noteDigest(of group: GroupID, from node: SimulatedNode) {
+        if changedDigest?.group == group, changedDigest?.node == node.id { changedDigest = nil }
+        if changedLog?.group == group, changedLog?.node == node.id { changedDigest = (node.id, group) }
+    }
+
+    /// The node whose replica a comparison may find to differ.
+    func changedNode(in group: GroupID) -> NodeID? {
+        if changedLog?.group == group { return changedLog?.node }
+        return changedDigest?.group == group ? changedDigest?.node : nil
+    }
+
     func logWasReplaced(_ group: GroupID, at node: SimulatedNode) {
         if let changedLog, changedLog.group == group, changedLog.node == node.id {
             self.changedLog = nil

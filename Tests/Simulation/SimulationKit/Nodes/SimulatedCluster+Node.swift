@@ -414,11 +414,11 @@ extension SimulatedCluster {
             // A restored learner may have committed entries that all voters have lost.
             break
         case .replicaOutvoted(let group, let outvoted):
-            if changedLog?.group != group || changedLog?.node != outvoted {
+            if changedNode(in: group) != outvoted {
                 fail("node \(node.id): \(outvoted)'s replica of \(group) is said to differ, and nobody changed it")
             }
         case .replicasDiffer(let group, _):
-            if changedLog?.group != group {
+            if changedNode(in: group) == nil {
                 fail("node \(node.id): the replicas of \(group) are said to differ, and nobody changed one")
             }
         case .replicaAdded: sometimes.note(.replicaAdded)

@@ -29,6 +29,8 @@ final class SimulatedCluster {
     var nextHealer = 0
     /// The replica whose log on disk was altered (see `changeLog`).
     var changedLog: (node: NodeID, group: GroupID, upTo: LogIndex)?
+    /// Set while a replica's latest digest is of the changed log. The verdict may come after that log was replaced.
+    var changedDigest: (node: NodeID, group: GroupID)?
     /// The partitions of which a node has said that acknowledged entries may be missing.
     var reportedLosses: Set<PartitionID> = []
     /// A second process of the node whose disk may be corrupted.
