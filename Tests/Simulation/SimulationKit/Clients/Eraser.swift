@@ -116,7 +116,8 @@ final class Eraser: Client {
         }
         guard isSupported == true else { return }
         let partition = cluster.swarm.partition(of: Eraser.room)
-        let nodes = simulation.clusters.flatMap(\.nodes).filter { !$0.isOutside && !$0.isAbandoned }
+        // A node of the standby may still be leaving.
+        var nodes: [SimulatedNode] { simulation.clusters.flatMap(\.nodes).filter { !$0.isOutside && !$0.isAbandoned } }
         let goal: UInt64 = cluster.nodes.compactMap { progress(of: partition, at: $0)?.applied }.max() ?? 0
         var slow = ""
         let isComplete = simulation.wait(.seconds(120), "erasure \(goal) leaves the disk of \(slow)") {

@@ -85,6 +85,7 @@ final class WebhookBackend: Client {
         let events = batch.compactMap(parse)
         var previous: [RoomName: UInt64] = [:]
         for event in events {
+            node.cluster.log { "node \(node.id), webhook: sends \(event.place.room) \(event.place.offset)" }
             checkIdentity(of: event)
             checkOrder(at: event.place, after: previous.updateValue(event.place.offset, forKey: event.place.room))
             noteHold(of: event.place.room, at: node)
@@ -164,7 +165,8 @@ final class WebhookBackend: Client {
         else { return }
         let first = simulation.clusters.compactMap { committedState(of: room, in: $0)?.head(of: room).first }.max() ?? 0
         guard before.offset >= min(first, heldFrom[room] ?? .max) else { return }
-        simulation.fail("the webhook got \(room) \(place.offset) before \(before.offset)")
+        let kept = "the room keeps \(first) and later, with a backlog of up to \(settings.backlogLimit) bytes"
+        simulation.fail("the webhook got \(room) \(place.offset) before \(before.offset), although \(kept)")
     }
 
     /// During an upgrade, a node that does not know the new feature level yet may release the hold.
