@@ -65,7 +65,7 @@ final class HistoryReader {
     private var time: Timestamp { max(owner.withState { $0.now }, context.wall) }
 
     /// - Parameter reply: the answer without its messages.
-    func read(from: UInt64, limit: Int, readsHeld: Bool, _ reply: FetchReply, for node: NodeID) {
+    func read(from: UInt64, limit: Int, consumer: [UInt8], _ reply: FetchReply, for node: NodeID) {
         let request = HistoryReads.Request(node: node, token: reply.token)
         let deadline = context.now + context.settings.resendAfter * 2
         if reads.renew(request, until: deadline) { return }
@@ -76,7 +76,7 @@ final class HistoryReader {
             from: from,
             limit: limit,
             end: reply.mayBeOvertaken ? min(from + UInt64(limit), reply.head.next) : nil,
-            readsHeld: readsHeld
+            consumer: consumer
         )
         reads.join(part, request, HistoryReads.Requester(reply: reply, deadline: deadline))
         proceed()
@@ -154,7 +154,7 @@ final class HistoryReader {
     /// Finds a part in the current state, which may have changed while the part was waiting. Returns nil if it could be
     /// answered without the log.
     private func plan(_ part: HistoryReads.Part) -> Read? {
-        let (time, maxBytes) = (part.readsHeld ? 0 : time, context.settings.fetchBytes)
+        let (time, maxBytes) = (owner.isHeld(part.room, by: part.consumer) ? 0 : time, context.settings.fetchBytes)
         guard owner.isServing, reads.isAwaited(part, at: context.now) else {
             fail(part)
             return nil
@@ -290,8 +290,8 @@ final class HistoryReader {
     }
 
     private func head(of part: HistoryReads.Part) -> RoomHead {
-        let time = time
-        return owner.withState { part.readsHeld ? $0.head(of: part.room) : $0.head(of: part.room, at: time) }
+        let (time, isHeld) = (time, owner.isHeld(part.room, by: part.consumer))
+        return owner.withState { isHeld ? $0.head(of: part.room) : $0.head(of: part.room, at: time) }
     }
 
     /// - Parameter reached: the log was searched up to this offset.

@@ -19,8 +19,8 @@ struct HistoryReads {
         var limit: Int
         /// No message from this offset on is in the answer. Nil for registrations, which can continue from any reply.
         var end: UInt64?
-        /// It includes messages that a cursor holds beyond retention.
-        var readsHeld = false
+        /// It includes the messages that this consumer holds beyond retention. The hold may begin during the read.
+        var consumer: [UInt8] = []
     }
 
     struct Request: Hashable {

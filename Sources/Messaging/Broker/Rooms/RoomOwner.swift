@@ -477,7 +477,7 @@ final class RoomOwner: Owner {
             return context.send(request.reply(isKnown ? .tooManyCursors : .busy), to: node)
         }
         let time = max(state.now, context.wall)
-        let readsHeld = !request.consumer.isEmpty && state.cursorDetails(request.consumer, in: room).backlogLimit > 0
+        let readsHeld = isHeld(room, by: request.consumer)
         let head = readsHeld ? state.head(of: room) : state.head(of: room, at: time)
         if !acceptsWrites, request.linearizable, request.epoch == head.epoch, request.from > head.next {
             // The client comes from the primary, and is ahead of this copy. Its relay asks again.
@@ -518,8 +518,13 @@ final class RoomOwner: Owner {
             reply.publications = publications
             reply.pass(from, upTo: head.next)
             context.send(.fetched(reply), to: node)
-        case .log: histories.read(from: from, limit: limit, readsHeld: readsHeld, reply, for: node)
+        case .log: histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)
         }
+    }
+
+    /// Whether the consumer's cursor keeps the room's messages beyond their retention.
+    func isHeld(_ room: RoomName, by consumer: [UInt8]) -> Bool {
+        !consumer.isEmpty && withState { $0.cursorDetails(consumer, in: room).backlogLimit > 0 }
     }
 
     // MARK: Expired rooms and messages

@@ -96,6 +96,31 @@ struct HistoryReadTests {
         #expect(offsets(client, plain) == [])
     }
 
+    @Test("a read that began before its consumer's cursor was stored returns what that cursor holds")
+    func heldDuringRead() throws {
+        let cluster = try cluster()
+        cluster.announceLevels([1: 4, 2: 4, 3: 4])
+        cluster.run(milliseconds: 3000)
+        let client = MiniClient(cluster, on: 1)
+        for text in ["1", "2"] { client.publish("a", text) }
+        cluster.run(milliseconds: 50)
+        var options = SubscribeOptions(ackWindow: 10, consumer: [1])
+        (options.backlogLimit, options.fromBeginning) = (20_000, true)
+        cluster.holdsReads = true
+        client.subscribe("a", options)
+        cluster.run(milliseconds: 10)
+        #expect(!cluster.readsHeld.isEmpty)
+        for node in 1...3 {
+            _ = cluster.broker(node).watch(prefix: "a", excluded: "x", consumer: [1], backlogLimit: 20_000).takeRooms()
+        }
+        cluster.run(milliseconds: 700)
+        cluster.holdsReads = false
+        cluster.releaseReads()
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [client])
+        #expect(client.received["a"]?.map(\.text) == ["1", "2"])
+    }
+
     /// Gives each room `count` messages, each in an entry of its own, with 20 kB of another room after every round.
     private func spread(_ count: Int, over rooms: [String], _ cluster: MiniCluster) {
         let publisher = MiniClient(cluster, on: 1)
