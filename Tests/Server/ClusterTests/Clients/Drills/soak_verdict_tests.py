@@ -21,6 +21,9 @@ class Verdict(unittest.TestCase):
     def test_a_warm_up_and_a_sawtooth_pass(self):
         self.assertEqual(failures(memory=lambda m: min(m, 40) * MIB, disk=lambda m: m % 4 * 9 * MIB), [])
 
+    def test_alternating_between_the_same_two_values_passes(self):
+        self.assertEqual(failures(descriptors=lambda m: 82 if m % 5 < (3 if m >= 80 else 2) else 77), [])
+
     def test_steady_growth_of_each_resource_fails(self):
         self.assertEqual(failures(memory=lambda m: (30 + m / 30) * MIB), ["memory of n1 has grown by 4.2%"])
         self.assertEqual(failures(descriptors=lambda m: 60 + m / 8), ["descriptors of n1 has grown by 7.4%"])
