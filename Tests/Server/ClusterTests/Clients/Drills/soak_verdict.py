@@ -1,6 +1,6 @@
 """Decides whether a soak has passed."""
 
-from statistics import mean
+from statistics import mean, median
 
 MIB = 1 << 20
 # A figure may grow from the middle third to the last by the share or by the amount, whichever is more. The disk is a
@@ -14,18 +14,17 @@ def nodes(samples: list[Sample]) -> list[str]:
     return sorted({node for one in samples for node in one})
 
 
-def means(parts: list[list[Sample]], node: str, name: str) -> list[float]:
-    """Descriptors alternate between a few values, and a median would jump from one to the next."""
-    return [mean([one[node][name] for one in part if name in one[node]] or [0]) for part in parts]
+def values(parts: list[list[Sample]], node: str, name: str) -> list[list[float]]:
+    return [[one[node][name] for one in part if name in one[node]] or [0] for part in parts]
 
 
 def growing_gauges(samples: list[Sample]) -> list[str]:
-    """Those whose mean has risen from each quarter of the samples to the next."""
+    """Those whose median has risen from each quarter of the samples to the next."""
     quarters = [samples[len(samples) * index // 4 : len(samples) * (index + 1) // 4] for index in range(4)]
     found = []
     for node in nodes(samples):
         for name in sorted({name for one in samples for name in one[node]} - set(BOUNDS)):
-            a, b, c, d = means(quarters, node, name)
+            a, b, c, d = map(median, values(quarters, node, name))
             if a < b < c < d and not any(word in name for word in CLOCKS):
                 found.append(f"{node} {name}: {a:g}, {b:g}, {c:g}, {d:g}")
     return found
@@ -46,7 +45,8 @@ def judge(
     figures, samples = [], thirds[1] + thirds[2]
     for node in nodes(samples):
         for name, (share, amount) in BOUNDS.items():
-            middle, last = means(thirds[1:], node, name)
+            # Descriptors alternate between a few values, and a median would jump from one to the next.
+            middle, last = map(mean, values(thirds[1:], node, name))
             growth = last / middle - 1 if middle else 0
             figures.append({"node": node, "figure": name, "middle": middle, "last": last, "growth": growth})
             if must_level and last - middle > max(share * middle, amount):
