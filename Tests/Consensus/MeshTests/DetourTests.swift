@@ -141,6 +141,59 @@ private final class Triangle: Sendable {
         try await triangle.stop()
     }
 
+    /// The handshake of a detour, without its last message.
+    private func beginDetour(from node: MeshIdentity, to port: Int) throws -> RawSocket {
+        let hello = Hello(
+            protocolVersion: node.protocolVersion,
+            cluster: node.clusterName,
+            name: node.name,
+            node: node.node,
+            incarnation: node.incarnation,
+            features: DetourFrame.tunnelled,
+            nonce: [UInt8](repeating: 5, count: Hello.nonceBytes)
+        )
+        let (socket, own) = (try RawSocket(port: port, readTimeout: 60), HandshakeFrame.hello(hello).encoded())
+        socket.send(own)
+        let answer = socket.receiveFrame()
+        let proofs = try [LinkRole.dialler, .acceptor].map { role in
+            HandshakeFrame.proof(try role.proof(secret: node.secret, diallerHello: own, acceptorHello: answer))
+        }
+        socket.send(proofs[0].encoded())
+        try #require(socket.receiveFrame() == proofs[1].encoded())
+        return socket
+    }
+
+    @Test(
+        "a detour replaces the current link, unless the smaller name has dialled that at the same time",
+        arguments: ["a", "c"],
+        [false, true]
+    )
+    func simultaneousDials(name: String, isSimultaneous: Bool) async throws {
+        var settings = MeshSettings()
+        settings.handshakeTimeout = .seconds(600)
+        let node = TestNode(identity(name), port: 0, peers: [peer("b", 0)], settings: settings)
+        let b = TestNode(identity("b"), port: 0, peers: [peer(name, 0)], settings: settings)
+        let (port, peerPort) = (try await node.mesh.start(), try await b.mesh.start())
+        let early = isSimultaneous ? try beginDetour(from: b.identity, to: port) : nil
+        try await node.onLoop { mesh in
+            mesh.introduce(Mesh.asking, dialsAll: true)
+            mesh.setPeers([peer("b", peerPort)])
+        }
+        #expect(try await bothUp(node, b))
+
+        let detour = try early ?? beginDetour(from: b.identity, to: port)
+        detour.send(HandshakeFrame.ready.encoded())
+        if name == "a", isSimultaneous {
+            #expect(detour.receive() == [])
+            #expect(node.seen(\.downs) == [])
+        } else {
+            #expect(try await eventually { node.seen(\.downs).first == "b: replaced by a newer link" })
+        }
+        detour.shutDown()
+        try await node.stop()
+        try await b.stop()
+    }
+
     @Test("a repeated question gets the same ticket, until that has expired")
     func repeatedQuestion() async throws {
         let node = TestNode(identity("b"), port: 0, peers: [])

@@ -183,7 +183,7 @@ package final class Mesh: @unchecked Sendable {
             refusalRefill = now
             refusalBudget = Mesh.refusalsPerSecond
         }
-        while let oldest = handshakes.first(where: { $0.deadline <= now }) {
+        while let oldest = handshakes.first(where: { $0.openedAt + settings.handshakeTimeout <= now }) {
             timeOut(oldest)
         }
         if let lossy = paths.tick(self) { onEvent(.lossy(lossy)) }
@@ -439,8 +439,7 @@ package final class Mesh: @unchecked Sendable {
             role: role,
             expected: expected,
             address: address,
-            requests: requests,
-            deadline: MonotonicClock.now() + settings.handshakeTimeout
+            requests: requests
         )
         handshakes.append(link)
         return link
@@ -548,6 +547,15 @@ package final class Mesh: @unchecked Sendable {
         if let objection { return objection }
         if let why = admit(hello) { return why }
         return peerIndex(named: hello.name) == nil ? "no node '\(hello.name)' is known here" : nil
+    }
+
+    /// Whether this node keeps the link that it has dialled during the handshake of the peer's detour. If both nodes
+    /// took the other's link, both links would close, so that of the smaller name wins.
+    func winsTie(against link: MeshLink) -> Bool {
+        guard link.path == .detour, isDialler(to: link.name), let index = peerIndex(named: link.name),
+            let own = peers[index].link, own.role == .dialler
+        else { return false }
+        return own.since >= link.openedAt
     }
 
     // MARK: Link events

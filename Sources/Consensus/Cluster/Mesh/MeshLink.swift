@@ -35,8 +35,7 @@ final class MeshLink: ByteStreamHandler {
     private var lastInput = Instant.zero
     /// The `DetourFrame` bits that the dialler has set for this connection.
     private var requests: UInt64
-    /// The time at which the handshake must be complete.
-    let deadline: Instant
+    let openedAt = MonotonicClock.now()
     /// Why the connection ended: the reason of this side, the peer's refusal, or the socket's error.
     private(set) var reason: String?
     /// Whether the connection ended with a refusal by either side.
@@ -69,22 +68,13 @@ final class MeshLink: ByteStreamHandler {
     private var shared: SharedSocket?
     private var isLent = false
 
-    init(
-        mesh: Mesh,
-        stream: ByteStream,
-        role: LinkRole,
-        expected: Int?,
-        address: String,
-        requests: UInt64,
-        deadline: Instant
-    ) {
+    init(mesh: Mesh, stream: ByteStream, role: LinkRole, expected: Int?, address: String, requests: UInt64) {
         self.requests = requests
         self.mesh = mesh
         self.stream = stream
         self.role = role
         self.expected = expected
         self.address = address
-        self.deadline = deadline
         secret = mesh.identity.secret
     }
 
@@ -209,6 +199,7 @@ final class MeshLink: ByteStreamHandler {
             // so it is too late for a refusal.
             if let why = mesh.objectionToProven(self) { return reset(why) }
             if let why = witness?.objection(toOwn: knownWatermark, knownBy: name) { return reset(why) }
+            if mesh.winsTie(against: self) { return reset("both nodes dialled at once") }
             establish()
         case (_, .watermark(let watermark))
         where witness != nil && state == (role == .dialler ? .awaitingProof : .awaitingReady):
