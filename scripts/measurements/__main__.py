@@ -88,6 +88,7 @@ def main() -> int:
     files = {section.name: options.results / f"{section.name}.json" for section in SECTIONS}
     wanted = options.sections or [name for name, file in files.items() if not file.exists()]
     deadline = time.monotonic() + options.minutes * 60
+    measured: set[str] = set()
     for section in (section for section in SECTIONS + ON_REQUEST if section.name in wanted):
         start = time.monotonic()
         if start + section.seconds > deadline:
@@ -95,8 +96,10 @@ def main() -> int:
             continue
         outcome = measure(section, options, min(deadline - start, 3 * section.seconds + 60))
         print(f"{section.name}, {time.monotonic() - start:.0f} s: {outcome}", flush=True)
+        if (options.results / f"{section.name}.json").exists():
+            measured.add(section.name)
     if wanted and files.keys().isdisjoint(wanted):
-        return 0 if all((options.results / f"{name}.json").exists() for name in wanted) else 1
+        return 0 if measured.issuperset(wanted) else 1
     reports = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
     if not reports:
         sys.exit(f"no section of the page has a result in {options.results}, so the page is unchanged")
