@@ -88,6 +88,9 @@ import Testing
             "s:find('^%bxy')": 16_000, "string.gsub('x', 'x', s)": 16_000, "table.concat(t)": 8000,
             "table.remove(t, 1)": 3999, "table.maxn(t)": 4000, "select(1, unpack(t))": 1999, "loadstring(s)": 256_000,
             "cjson.encode(s)": 4000, "cmsgpack.pack(t)": 8000,
+            "table.insert(t, 1, 0)": 4000, "table.sort(t)": 16_000, "bit.bor(unpack(t))": 1999,
+            "cmsgpack.pack(s)": 2000, "struct.pack('c0', s)": 2000, "cjson.encode(t)": 24_000,
+            "cmsgpack.unpack(s:sub(1, 4000))": 16_000, "cjson.decode(cjson.encode(s))": 9000,
         ]
         let base = try cost("")
         for (work, count) in least { #expect(try cost(work) >= base + count, "\(work)") }
@@ -99,6 +102,41 @@ import Testing
     )
     func refusals(_ script: String) throws {
         #expect(try cause(script, LimitTests.small) == .script)
+    }
+
+    @Test("each limit allows its maximum, and not one more")
+    func maxima() throws {
+        let limits: KeyValuePairs<String, Int> = [
+            "unpack({}, 1, n)": 8000, "('x'):rep(n):byte(1, -1)": 8000, "('x'):find(('()'):rep(n))": 32,
+            "('x'):rep(n):find(('x?'):rep(n))": 199, "struct.size('i' .. n)": 32,
+            "('%' .. ('-'):rep(n) .. 'd'):format(1)": 5,
+            "assert(loadstring('local a' .. (',a'):rep(n - 1)))": 200,
+            "assert(loadstring('f(1' .. (',1'):rep(n - 2) .. ')'))": 250,
+            "assert(loadstring(('do '):rep(n - 1) .. ('end '):rep(n - 1)))": 200,
+            "local s = 'a' for i = 2, n do s = s .. ',a' .. i end "
+                + "assert(loadstring('local ' .. s .. ' return function() return ' .. s .. ' end'))": 60,
+            "local t = {x = 1} for i = 2, n do t = setmetatable({}, {__index = t}) end return t.x": 100,
+            "local t = {} for i = 2, n do t = setmetatable({}, {__newindex = t}) end t.x = 1": 100,
+            "local function f(i) if i < n then f(i + 1) end end f(2)": 1000,
+            "local function f(i) if i < n then assert(pcall(f, i + 1)) end end f(0)": 199,
+            "local function f(i) if i < n then assert(pcall(f, i + 1)) else loadstring('') end end f(0)": 50,
+        ]
+        for (text, most) in limits {
+            for count in [most, most + 1] {
+                let interpreter = LuaInterpreter(LuaEnvironment(ModuleTests.modules))
+                let script = try LuaScript(Array("local n = \(count); \(text)".utf8))
+                let isAllowed = (try? interpreter.run(script, limits: LimitTests.small)).map { _ in true } ?? false
+                #expect(isAllowed == (count == most), "\(count): \(text)")
+            }
+        }
+    }
+
+    @Test("a script may use its last instruction", arguments: ["return 1", "for i = 1, 9 do end"])
+    func lastInstruction(_ script: String) throws {
+        _ = try run(script, LuaLimits())
+        let used = interpreter.usedInstructions
+        #expect(try cause(script, LuaLimits(instructions: used)) == nil)
+        #expect(try cause(script, LuaLimits(instructions: used - 1)) == .instructions)
     }
 
     @Test("garbage does not count as memory for long")

@@ -35,4 +35,16 @@ import Testing
         let (found, taken) = (batch.update(of: [2], in: RoomName("r")), batch.take())
         #expect(found == updates[2] && taken == updates && batch.update(of: [2], in: RoomName("r")) == nil)
     }
+
+    @Test("a batch of 65,536 cursors takes no others, but still moves its own")
+    func full() {
+        var (batch, other) = (CursorBatch(), update(1))
+        for number in 0...65_536 {
+            batch.note(other)
+            other.consumer = Array(String(number).utf8)
+        }
+        batch.note(update(2))
+        let (count, own) = (batch.count, batch.update(of: [1], in: other.room))
+        #expect(count == 65_536 && own == update(2))
+    }
 }

@@ -300,5 +300,7 @@ extension Partition {
         var publications = [3, 7, 8, 10].map { Publication(offset: $0, timestamp: 0, body: []) }
         lineage.mark(&publications)
         #expect(publications.map(\.formerEpoch) == [3, 3, 4, 0])
+        for epoch in UInt64(10)...138 { lineage.close(at: Position(epoch: epoch, offset: epoch)) }
+        #expect(lineage.end(of: 10) == 138 && lineage.end(of: 11) == 11, "the newest 128 are kept")
     }
 }

@@ -56,7 +56,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         for n in 0..<20 { try partition.publish("r", ["\(n)"], producer: stamp("p", 1, UInt64(n))) }
         #expect(offset(try partition.publish("r", ["x"], producer: stamp("p", 1, 19)).first) == 20)
         #expect(offset(try partition.publish("r", ["x"], producer: stamp("p", 1, 12)).first) == 13)
-        #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 2)) == [.duplicateUnknownOffset])
+        #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 11)) == [.duplicateUnknownOffset])
         #expect(try partition.publish("r", ["x"], producer: stamp("p", 1, 21)) == [.sequenceGap(expected: 20)])
         #expect(try partition.publish("r", ["x"], producer: stamp("p", 2, 5)) == [.sequenceGap(expected: 0)])
         #expect(offset(try partition.publish("r", ["new"], producer: stamp("p", 2, 0)).first) == 21)

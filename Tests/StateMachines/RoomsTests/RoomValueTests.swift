@@ -25,6 +25,7 @@ func roundTrip<Value>(
         let changes = [MessageBody(payload: [49], key: [1]), MessageBody(removing: [1])].map {
             PublishCommand(room, $0)
         }
+        #expect(RoomOperation.onlyRemoves(RoomOperation.erase(room, .room, epoch: 0).encoded()[...]))
         let commands = operations.map { $0.encoded() } + changes.map { $0.encoded() }
         #expect(
             commands.map { RoomOperation.onlyRemoves($0[...]) } == [true, true, true, true, false, false, false, true]
@@ -81,5 +82,8 @@ func roundTrip<Value>(
         #expect(throws: DecodeError.self) { try PresenceMember(decoding: first.bytes.dropLast()) }
         let query = PresenceQuery(room: room, limit: .max, bytes: .max)
         #expect(query.limit == PresenceQuery.limitMax && query.bytes == PresenceQuery.bytesMax)
+        let rows = TableQuery(room: room, limit: .max, bytes: .max)
+        let figures: [Int] = [query.limit, query.bytes, rows.limit, rows.bytes, first.weight]
+        #expect(figures == [1000, 262_144, 1000, 524_288, 117])
     }
 }

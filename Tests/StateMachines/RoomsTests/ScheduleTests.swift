@@ -193,6 +193,9 @@ extension Partition {
         #expect(first.releases.map(\.command.room.description) == ["a", "other"] && first.units == 4)
         try partition.write(first.releases)
         #expect(partition.state.blockedCount == 2 && !partition.state.isReleaseDue(at: partition.now))
+        var deposed = partition.state
+        deposed.forgetReleases()
+        #expect(deposed.blockedCount == 0 && deposed.scheduledBytes == 520)
         try partition.perform(.clear(room))
         _ = try partition.end(["a"])
         #expect(partition.state.isReleaseDue(at: partition.now))

@@ -269,4 +269,13 @@ extension Partition {
         #expect(partition.state.nextKeyExpiry == partition.now + 100)
         #expect(try partition.set("unknown", nil, TableTerms(keysMax: 1)) != .tableFull)
     }
+
+    @Test("expired keys are removed a block at a time up to the limit, and the rest stay due")
+    func expiryLimit() throws {
+        var partition = try Partition()
+        let block = String(repeating: "1", count: 5000)
+        for key in ["a", "b", "c"] { try partition.set(key, block, TableTerms(timeToLive: 1)) }
+        let removals = partition.state.expiredKeys(at: partition.now + 1, limit: 2).count
+        #expect(removals == 2 && partition.state.nextKeyExpiry == 0)
+    }
 }

@@ -6,6 +6,7 @@ import Testing
 /// Options and refusals that the comparison with an installed Redis does not reach.
 @Suite struct CommandOptionTests {
     /// Commands, and their replies without quotes. Errors are cut after their code. EVENTS lists the events so far.
+    /// CONFIG sets a parameter, and LATER lets milliseconds pass.
     private static let rows = """
         SET n 1 IFNE x; SET m 1 IFEQ x; SET a 1 IFDNE 9555E8555C62DCFD; SET h 1 IFEQ x | OK; nil; nil; WRONGTYPE
         SET a 1 NX IFNE x; SET a 1 IFDEQ 95; SET a 1 EX 5 EX 9; TTL a; SET a 1 EX 5 EXAT 9 | ERR; ERR; OK; 9; ERR
@@ -54,6 +55,75 @@ import Testing
         RPUSH l 1 2 3; MSET w1 b w3 a; SORT l BY w* ALPHA DESC ASC; SORT l LIMIT 0 1 GET x | 3; OK; [2, 3, 1]; [nil]
         FLUSHALL; SET n 1; RANDOMKEY; MEMORY USAGE x SAMPLES 5; MEMORY USAGE n SAMPLES -1 | OK; OK; n; nil; ERR
         EVAL "return redis.call('wait',0,-1)" 0; EVAL "return redis.call('wait','x',0)" 0 | ERR; ERR
+        CONFIG proto-max-bulk-len 1mb; SETRANGE n 1048575 x; SETRANGE n 1048575 xx; APPEND n x | OK; 1048576; ERR; ERR
+        CONFIG proto-max-bulk-len 1mb; SETBIT n 8388607 1; SETBIT n 8388608 1; GETBIT n -1 | OK; 0; ERR; ERR
+        CONFIG proto-max-bulk-len 1mb; SETRANGE n 510 x; LCS n n LEN; APPEND n x; LCS n n LEN | OK; 511; 511; 512; ERR
+        CONFIG proto-max-bulk-len 1048575; CONFIG proto-max-bulk-len 512mb; CONFIG proto-max-bulk-len 536870913 \
+        | ERR; OK; ERR
+        CONFIG maxmemory-samples 1; CONFIG maxmemory-samples 65; CONFIG lfu-decay-time -1 | OK; ERR; ERR
+        SET n 1 PX 1; PTTL n; GETEX a PXAT 1700000000000; DBSIZE; SET n 1 PX 9223372036854775807 | OK; 1; hello; 4; ERR
+        INCREX n PXAT 1700000000000; EVENTS; INCREX n LBOUND 1 UBOUND 1 | [1, 1]; none; [1, 1]
+        INCREX n BYFLOAT 1 LBOUND 1 UBOUND 1; INCREX n UBOUND 1 EX 9; TTL n | [1, 1]; [1, 0]; -1
+        SET n -9223372036854775808; INCREX n LBOUND 0 SATURATE; INCREX m SATURATE SATURATE | OK; ERR; ERR
+        MSETEX 0 EX 9; MSETEX 2 a 1; SET a 1 XX NX; SET a 1 EX 1 KEEPTTL; SET a 1 IFEQ x IFNE x \
+        | ERR; ERR; ERR; ERR; ERR
+        SET a 1 IFDEQ 9555e8555c62dcfd0; DELEX a x y; LCS a h; INCRBYFLOAT h 1 | ERR; ERR; ERR; WRONGTYPE
+        EXPIRE a 9; MOVE a 15; SWAPDB 0 16; SWAPDB -1 0; SWAPDB 0 15; TTL a | 1; 1; ERR; ERR; OK; 9
+        SET n 1 EX 9; INCRBYFLOAT n 1; TTL n; INCR n; TTL n; GETSET n 1; TTL n | OK; 2; 9; 3; 9; 3; -1
+        MSET n 9999 m 10000; OBJECT REFCOUNT n; OBJECT REFCOUNT m; MEMORY USAGE x SAMPLES 0 | OK; 2147483647; 1; nil
+        SET n xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx; OBJECT ENCODING n; FLUSHALL SYNC x | OK; embstr; ERR
+        FLUSHDB; SCAN 0 COUNT 1; SCAN 0 COUNT; SORT n LIMIT 0; SORT n BY | OK; [0, []]; ERR; ERR; ERR
+        BITPOS a 2; BITPOS a 1 0 1 BIT x; BITCOUNT a 0 1 BIT x; BITFIELD n GET i0 0; BITFIELD n GET i65 0 \
+        | ERR; ERR; ERR; ERR; ERR
+        BITFIELD n OVERFLOW FAIL SET i4 0 7 SET i4 0 8 SET i4 0 -8 SET i4 0 -9 SET u4 0 0 | [0, nil, 7, nil, 8]
+        BITFIELD n OVERFLOW FAIL INCRBY i4 0 7 INCRBY i4 0 1 INCRBY i4 0 -15 INCRBY i4 0 -1 | [7, nil, -8, nil]
+        HGETEX h PX 0 FIELDS 1 f; HSETEX h PX 0 FIELDS 1 g 1; EVENTS | [1]; 1; hexpired hset hexpire hexpired del
+        HPEXPIRE h 1001 FIELDS 1 f; HTTL h FIELDS 1 f; HEXPIRE h -1 FIELDS 1 f; HSETEX h FIELDS 2 f 1 g \
+        | [1]; [2]; ERR; ERR
+        HSETEX h NX XX FIELDS 1 f 1; HSETEX h XX NX FIELDS 1 f 1; HEXPIRE h 1 NX GT FIELDS 1 f | ERR; ERR; ERR
+        HSETEX h FNX FXX FIELDS 1 f 1; HSETEX h FXX FNX FIELDS 1 f 1; HGETEX h PERSIST FIELDS 0 | ERR; ERR; ERR
+        HRANDFIELD n 4611686018427387903 WITHVALUES; HRANDFIELD n 4611686018427387904 WITHVALUES | []; ERR
+        ZRANDMEMBER n 4611686018427387903 WITHSCORES; ZRANDMEMBER n 4611686018427387904 WITHSCORES | []; ERR
+        LPOS n x RANK 0; LPOS n x COUNT -1; LPOS n x MAXLEN -1; LPOS n x MAXLEN 0; LMPOP 2 n LEFT \
+        | ERR; ERR; ERR; nil; ERR
+        CONFIG list-max-listpack-size 2; RPUSH l a b; OBJECT ENCODING l; RPUSH l c; OBJECT ENCODING l \
+        | OK; 2; listpack; 3; quicklist
+        SADD t 1 2; SPOP t 0; SPOP t -1; SPOP t 1 1; SRANDMEMBER t 1 1; SMOVE t a 1; SINTERCARD 1 t \
+        | 2; []; ERR; ERR; ERR; WRONGTYPE; 2
+        SADD t 1 2; SINTERCARD 1 t LIMIT 0; SINTERCARD 0 LIMIT 1; ZINTERCARD 1 z LIMIT -1 | 2; 2; ERR; ERR
+        ZADD z GT INCR 0 a; ZADD z LT INCR 0 a; ZADD z NX GT 1 a; ZADD z NX LT 1 a | nil; nil; ERR; ERR
+        ZPOPMIN z 0; ZPOPMIN z -1; ZPOPMIN z 1 1; ZMPOP 1 z MIN COUNT 0; ZPOPMIN a; EVENTS \
+        | []; ERR; ERR; ERR; WRONGTYPE; none
+        ZUNION 2 z; ZUNION 2 z z WEIGHTS 1; ZDIFF 1 z WEIGHTS 1; ZUNIONSTORE n 1 z WITHSCORES | ERR; ERR; ERR; ERR
+        ZRANGEBYSCORE z 1 3 LIMIT 0 0; ZRANGESTORE n z 0 1 WITHSCORES; ZRANK z a x; ZCOUNT z nan 1 | []; ERR; ERR; ERR
+        XSETID s 2 ENTRIESADDED 1; XSETID s 2 MAXDELETEDID 3; XSETID s 2 ENTRIESADDED 2 MAXDELETEDID 2; XSETID s 2 \
+        | ERR; ERR; OK; OK
+        XGROUP SETID s g 0 ENTRIESREAD -1; XGROUP SETID s g 0 MKSTREAM; XGROUP CREATE n g 0 MKSTREAM ENTRIESREAD 0 \
+        | OK; ERR; OK
+        XINFO GROUPS s | [[name, g, consumers, 1, pending, 1, last-delivered-id, 1-0, entries-read, 1, lag, 1]]
+        XPENDING s g - + 0; XPENDING s g - + 0 c; XPENDING s g 1 1 1 | []; []; [[1-0, c, 0, 1]]
+        XCLAIM s g c 0 2 FORCE JUSTID; XPENDING s g IDLE 0 - + 1 c; XPENDING s g - 1-0 9 c; XPENDING s g - 1-0 9 \
+        | [2-0]; [[1-0, c, 0, 1]]; [[1-0, c, 0, 1]]; [[1-0, c, 0, 1]]
+        XCLAIM s g d 0 1 TIME 1700000000009; LATER 5; XPENDING s g - + 9 | [[1-0, [f, v]]]; OK; [[1-0, d, 5, 2]]
+        XCLAIM s g d 0 1 TIME 0 RETRYCOUNT 0 JUSTID; XPENDING s g - + 9 | [1-0]; [[1-0, d, 1700000000000, 0]]
+        LATER 5; XCLAIM s g c 6 1; XAUTOCLAIM s g c 6 -; XINFO CONSUMERS s g \
+        | OK; []; [0-0, [], []]; [[name, c, pending, 1, idle, 0, inactive, 5]]
+        LATER 5; XCLAIM s g c 5 1 JUSTID; XINFO CONSUMERS s g | OK; [1-0]; [[name, c, pending, 1, idle, 0, inactive, 0]]
+        LATER 5; XAUTOCLAIM s g c 5 - JUSTID; XPENDING s g - + 9; XINFO CONSUMERS s g \
+        | OK; [0-0, [1-0], []]; [[1-0, c, 0, 1]]; [[name, c, pending, 1, idle, 0, inactive, 0]]
+        XREADGROUP GROUP g d COUNT 1 CLAIM 0 STREAMS s >; XPENDING s g - + 9 \
+        | [[s, [[1-0, [f, v], 0, 1]]]]; [[1-0, d, 0, 2]]
+        XREADGROUP GROUP g d CLAIM -1 STREAMS s >; XREAD BLOCK 9223372036854775807 STREAMS s 0 | ERR; ERR
+        XNACK s g FATAL IDS 1 1; XCLAIM s g d 0 1; XPENDING s g - + 9 \
+        | 1; [[1-0, [f, v]]]; [[1-0, d, 0, 9223372036854775807]]
+        XNACK s g FAIL IDS 1 1 RETRYCOUNT -1; XNACK s g FAIL IDS 1 1 RETRYCOUNT 0; XNACK s g SILENT IDS 1 1; \
+        XPENDING s g - + 9 | ERR; 1; 1; [[1-0, , 1700000000000, 0]]
+        XNACK s g FAIL FORCE RETRYCOUNT 1; XDELEX s ACKED DELREF IDS 1 1; XACK s g 1; XTRIM s MAXLEN 0 ACKED \
+        | ERR; ERR; 1; 1
+        EVAL redis.log(3,1) 0; EVAL redis.log(4,1) 0; EVAL redis.log(-1,1) 0; EVAL redis.log(1) 0 | nil; ERR; ERR; ERR
+        EVAL redis.set_repl(0) 0; EVAL redis.set_repl(4) 0; EVAL redis.setresp(1) 0 | nil; ERR; ERR
+        EVAL "redis.call('time',1)" 0; EVAL "redis.call('publish',1,2,3)" 0; EVAL "redis.call('get',1,2)" 0 \
+        | ERR; ERR; ERR
         """
 
     @Test("each option has its documented effect, and a wrong one is refused")
@@ -71,11 +141,33 @@ import Testing
                     let events = redis.keys.notifications.map(\.event)
                     return events.isEmpty ? "none" : events.joined(separator: " ")
                 }
+                let words: [String] = line.split(separator: " ").map { String($0) }
+                if words[0] == "CONFIG" {
+                    return (try? redis.keys.configurationSet(words[1], words[2])) == nil ? "ERR" : "OK"
+                }
+                if words[0] == "LATER", let pause = Int64(words[1]) {
+                    redis.keys.now += pause
+                    return "OK"
+                }
                 let reply: String = redis(String(line)).filter { $0 != "\"" }
                 return ["ERR", "WRONGTYPE"].first { reply.hasPrefix($0) } ?? reply
             }
             #expect(replies.joined(separator: "; ") == columns[1], "\(row)")
         }
+    }
+
+    @Test("repeated random members fill a reply up to proto-max-bulk-len")
+    func repeatedMembers() {
+        var redis = KeyspaceSession()
+        for line in ["HSET h a 1", "SADD s a", "ZADD z 1 a"] { _ = redis(line) }
+        for (line, size): (String, Int64) in [("HRANDFIELD h", 14), ("SRANDMEMBER s", 18), ("ZRANDMEMBER z", 18)] {
+            redis.keys.configuration.protoMaxBulkLength = size
+            #expect(redis("\(line) -2") == #"["a", "a"]"#)
+            redis.keys.configuration.protoMaxBulkLength = size - 1
+            #expect(redis("\(line) -2").hasSuffix("proto-max-bulk-len"))
+        }
+        #expect(redis("HRANDFIELD h -16777216").hasSuffix("proto-max-bulk-len"))
+        #expect(redis("HRANDFIELD h -16777217").hasPrefix("ERR value is out of range"))
     }
 
     @Test("DIGEST is XXH3 for values of every range of lengths")

@@ -85,6 +85,39 @@ import Testing
         #expect(redis("EXISTS a") == "0")
     }
 
+    @Test("GT and LT need a strictly later or earlier deadline, for keys and fields", arguments: ["GT", "LT"])
+    func strictComparison(condition: String) {
+        for step: Int64 in [-1, 0, 1] {
+            var redis = KeyspaceSession()
+            let old = redis.keys.now + 5000
+            _ = redis("HSET h f v")
+            _ = redis("PEXPIREAT h \(old)")
+            _ = redis("HPEXPIREAT h \(old) FIELDS 1 f")
+            let isMet = condition == "GT" ? step > 0 : step < 0
+            let new = old + step
+            let (reply, deadline) = isMet ? ("1", new) : ("0", old)
+            #expect(redis("PEXPIREAT h \(new) \(condition)") == reply)
+            #expect(redis("PEXPIRETIME h") == "\(deadline)")
+            #expect(redis("HPEXPIREAT h \(new) \(condition) FIELDS 1 f") == "[\(reply)]")
+            #expect(redis("HPEXPIRETIME h FIELDS 1 f") == "[\(deadline)]")
+        }
+    }
+
+    @Test("XX combines with GT and LT but NX does not, and a past deadline deletes only if its conditions hold")
+    func combinedConditions() {
+        var redis = KeyspaceSession()
+        _ = redis("SET a 1")
+        #expect(redis("EXPIRE a 100 NX GT").hasPrefix("ERR NX and XX, GT or LT"))
+        #expect(redis("EXPIRE a 100 LT NX").hasPrefix("ERR NX and XX, GT or LT"))
+        #expect(redis("EXPIRE a 100 XX LT") == "0")
+        #expect(redis("EXPIRE a 100 LT") == "1")
+        #expect(redis("EXPIRE a 200 XX GT") == "1")
+        #expect(redis("EXPIRE a -1 GT") == "0")
+        #expect(redis("TTL a") == "200")
+        #expect(redis("EXPIRE a 0 XX LT") == "1")
+        #expect(redis("DBSIZE") == "0")
+    }
+
     @Test("an expired key is invisible to all commands, and is removed on access")
     func due() throws {
         var redis = KeyspaceSession()

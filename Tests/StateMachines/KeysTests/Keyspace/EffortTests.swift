@@ -144,6 +144,39 @@ struct EffortTests {
         #expect(isSlow("FLUSHALL", limit: 1000))
     }
 
+    @Test("the effort of a command is the number of elements that it visits")
+    mutating func visits() throws {
+        try run("SETRANGE text 511 x")
+        let efforts: KeyValuePairs<String, Int> = [
+            "SUNION set few": 101, "SINTER none set": 100, "LRANGE list 1 -2": 98, "LRANGE list 0 100": 100,
+            "LTRIM list 0 9": 90, "XRANGE stream - + COUNT 0": 0, "XRANGE stream - + COUNT 101": 100,
+            "BITCOUNT text": 2, "LCS text text": 1024, ".run x": 2000,
+        ]
+        for (line, expected) in efforts {
+            let data = entry(.command(database: 0, arguments: arguments(line)))
+            #expect(keys.effort(ofEntry: data, limit: 2000) == expected, "\(line)")
+        }
+    }
+
+    @Test("an entry is cut before a slow batch, and after the batches that reach the limit together")
+    func firstPart() {
+        let cases: [([Int], Int, Int)] = [([25, 25, 1], 2, 50), ([1, 50], 1, 1), ([50, 1], 1, 50), ([9, 9], 2, 18)]
+        for (sizes, taken, effort) in cases {
+            var writer = KeyEntryWriter(timestamp: 1, randomSeed: 1)
+            var ends: [Int] = []
+            for size in sizes {
+                var batch = KeyBatch(kind: .commands)
+                batch.items = [.command(database: 0, arguments: arguments("LRANGE list 1 \(size)"))]
+                writer.batch(relay: RelayID(rawValue: 1), sequence: 1, acknowledgedBelow: 1, batch.encoded()[...])
+                ends.append(writer.byteCount)
+            }
+            let (part, sum) = (keys.firstPart(ofEntry: writer.bytes, limit: 50), sizes.reduce(0, +))
+            #expect(part.length == ends[taken - 1], "\(sizes)")
+            #expect(part.effort == effort, "\(sizes)")
+            #expect(keys.effort(ofEntry: writer.bytes, limit: 99) == sum)
+        }
+    }
+
     @Test("an entry keeps a bounded amount of garbage for another thread to free")
     mutating func garbage() throws {
         try run("RPUSH big " + String(repeating: "x", count: 8 << 20))

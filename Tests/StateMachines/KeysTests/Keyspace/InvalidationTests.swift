@@ -89,12 +89,15 @@ import Testing
         _ = pair("SET user:1 x")
         pair.other = try KeyPartition(partition: PartitionID(0), snapshot: pair.owner.encodeSnapshot())
         try #require(pair.other.invalidationBacklog.count > 0)
+        #expect(pair.owner.keyspace.statistics.total.invalidated == 16_385)
         for entry in pair.other.invalidationBacklog.batch(for: 0, after: 0) {
             let batch = try InvalidationStep.batch([entry.invalidation]).withUnsafeBytes { try KeyBatch(decoding: $0) }
             _ = pair.write(batch.items[0])
             pair.log { $0.invalidated(upTo: entry.number, by: 0) }
         }
         #expect(names(pair) == "user:1" && pair.other.invalidationBacklog.count == 0)
+        for command in ["SET page:1:a x", "SET user:1 y"] { _ = pair(command) }
+        #expect(names(pair) == "user:1", "each entry has a budget of its own")
     }
 
     @Test("only the scan for a category without an index counts as slow")

@@ -105,6 +105,10 @@ import Testing
         #expect(notes(script, tells: true) == expected)
         let many = notes("for i = 1, 20 do redis.pcall('incr','a') end redis.call('flushall')", tells: false)
         #expect(many.count == 17 && many.last == .flush(.all))
+        for (command, tells) in [("'ping'", true), ("'incr','a'", true), ("'flushdb'", false)] {
+            let count = notes("for i = 1, 1001 do redis.pcall(\(command)) end", tells: tells).count
+            #expect(count == 1000, "\(command)")
+        }
     }
 
     @Test("a script's payloads are limited by the first row that matches their channel, for one batch")
@@ -135,6 +139,8 @@ import Testing
         #expect(!isTaken("s3"))
         backlog.confirm([3, 1])
         #expect(isTaken("s4") && backlog.entries(after: 0).map(\.number) == [2, 4])
+        let longest = [233, 234].map { isTaken(String(repeating: "s", count: $0)) }
+        #expect(longest == [true, false], "a channel has up to 248 bytes")
     }
 
     @Test("a reply to a wait is kept until its relay has it, and a relay's successor ends its waits")
@@ -229,6 +235,8 @@ import Testing
         _ = outcome("SETRANGE long 65536 x", 8, seen: 8)
         let areKnown = (0..<2).map { _ in outcome("GET long", 9, seen: 9) != KeyOutcome.unknown }
         #expect(areKnown == [true, false])
+        let areKept = (0..<2).map { _ in outcome("GETRANGE long 1 65526", 10, seen: 10) != KeyOutcome.unknown }
+        #expect(areKept == [true, true], "a reply of exactly 64 KiB")
     }
 
     @Test("a new owner whose clock is behind loses no key and revives none, and one changed watch aborts")

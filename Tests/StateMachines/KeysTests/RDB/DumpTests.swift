@@ -181,6 +181,21 @@ import Testing
         #expect(redis("DUMP none") == "nil")
     }
 
+    @Test("RESTORE takes an IDLETIME from 0 and a FREQ from 0 to 255, and a refusal keeps the old value")
+    func usageRanges() throws {
+        var redis = KeyspaceSession()
+        _ = redis("MSET a new k old")
+        let payload = try #require(dump(&redis, "a"))
+        #expect(restore(&redis, payload, "REPLACE", "IDLETIME", "-1") == "ERR Invalid IDLETIME value, must be >= 0")
+        #expect(restore(&redis, payload, "REPLACE", "FREQ", "-1") == "ERR Invalid FREQ value, must be >= 0 and <= 255")
+        #expect(restore(&redis, [1, 2, 3], "REPLACE") == "ERR DUMP payload version or checksum are wrong")
+        #expect(redis("GET k") == "\"old\"")
+        for (option, value) in [("IDLETIME", "0"), ("FREQ", "0"), ("FREQ", "255")] {
+            #expect(restore(&redis, payload, "REPLACE", option, value) == "OK", "\(option) \(value)")
+        }
+        #expect(redis("GET k") == "\"new\"")
+    }
+
     @Test("the checksum is Redis's CRC-64")
     func checksum() {
         #expect(CRC64.checksum(Array("123456789".utf8)[...]) == 0xe9c6_d914_c4b8_d9ca)

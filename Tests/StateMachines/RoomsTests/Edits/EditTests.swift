@@ -269,4 +269,28 @@ import Testing
         for entry in partition.log { try replica.apply(index: entry.index, data: entry.data, into: &effects) }
         #expect(replica.digest == partition.state.digest)
     }
+
+    @Test("folded messages may fill their retention and a page exactly, and weigh 128 bytes more each")
+    func sizes() throws {
+        var partition = try Partition.editing(bytes: 6, rules: EditRules(maxBytes: 2))
+        for text in ["1", "2", "3", "4"] { try partition.post(Partition.message(text)) }
+        #expect(partition.state.foldedBytes == 390)
+        #expect(partition.page(bytes: 4).publications.map(\.offset) == [2, 3])
+        #expect(try partition.change(.edit, 4, "123") == refused(.tooLarge, 2))
+        try partition.change(.remove, 3)
+        try partition.change(.edit, 4, "12")
+        #expect(partition.state.foldedBytes == 389)
+        _ = try partition.send(RoomOperation.erase(Partition.editable, .messages([4]), epoch: 0).encoded())
+        #expect(partition.state.foldedBytes == 387)
+    }
+
+    @Test("the other tags of a change are reserved too, and no change may look like a notice")
+    func reserved() throws {
+        var (partition, message) = (try Partition.editing(), Partition.message("1"))
+        for tag in ["message", "version"] {
+            message.tags = Partition.quoted("{'vencejo.\(tag)':'1'}")
+            #expect(try partition.post(message) == refused(.imitation))
+        }
+        #expect(try partition.change(.edit, 1, "{'type':'vencejo.change'}") == refused(.imitation))
+    }
 }

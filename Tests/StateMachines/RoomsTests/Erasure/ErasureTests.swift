@@ -160,7 +160,7 @@ extension Partition {
         }
         var count = 0
         while count < 299, try partition.erase(scopes[count]) != refused(.tooManyErasures) { count += 1 }
-        #expect(count < 299 && !partition.state.erasures.lacksRecords(after: older))
+        #expect(count == 253 && !partition.state.erasures.lacksRecords(after: older))
         #expect(try partition.erase(scopes[0]) == .removed(size))
         try partition.rewrite()
         #expect(try partition.erase(scopes[count]) == .removed(size))
@@ -251,6 +251,12 @@ extension Partition {
         let record = try #require(partition.state.erasures.records(after: copy.state).first)
         #expect(copy.state.offsets(erasedBy: record) == [5])
         #expect(later.offsets(erasedBy: record) == [5, 7])
+        let (filter, former) = (ErasureFilter([record]), copy.head("a").epoch)
+        #expect(filter.messages(of: room, in: copy.state).unknownBefore == partition.now + 1)
+        #expect(filter.messages(of: room, in: later).unknownBefore == 0)
+        #expect(later.outcome(ofErasing: .messages([5]), in: room, epoch: former) == .removed(1))
+        #expect(later.outcome(ofErasing: .messages([6]), in: room, epoch: former) == refused(.unknown))
+        #expect(later.outcome(ofErasing: .messages([0, 1, 7, 8]), in: room, epoch: 0) == .removed(2))
     }
 
     @Test("a repeated erasure adds no record, unless its offset has another message by now")
@@ -284,5 +290,20 @@ extension Partition {
         #expect(!covers(MessageBody(payload: Partition.quoted("{'type':'message','user':'bob'}"))))
         #expect(!covers(MessageBody(payload: Partition.quoted("{'type':'invoice','user':'ann'}"))))
         #expect(record.covers(letter: Partition.quoted("{'channel':'a','pub':{'data':\(text)}}")))
+    }
+
+    @Test("the latest erasure covers the messages and dead letters before it, four letters deep")
+    func times() throws {
+        var text = "{'channel':'a','info':{'user':'ann'}}"
+        for _ in 0..<3 { text = "{'channel':'dead','data':\(text)}" }
+        let (body, state) = (Partition.message(text, from: "ann").encoded(), try Partition().state)
+        for scope in [ErasureScope.room, .user(UserKey(user: Array("ann".utf8)))] {
+            let records = [9, 5].map { ErasureRecord(room: room, scope: scope, epochs: [], before: $0) }
+            for (time, isCovered): (Timestamp, Bool) in [(8, true), (9, false)] {
+                let letter = Publication(offset: 1, timestamp: time, body: body[...])
+                #expect(ErasureFilter(records).covers(letter: letter) == isCovered)
+                #expect(ErasureFilter(records).messages(of: room, in: state).covers(letter) == isCovered)
+            }
+        }
     }
 }
