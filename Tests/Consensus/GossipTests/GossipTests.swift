@@ -222,6 +222,7 @@ import Testing
             #expect(received.datagramBytesIn == sent.datagramBytesOut)
             #expect(received.framesIn == sent.framesOut && received.streamBytesIn == sent.streamBytesOut)
             #expect(sent.framesOut > 0 && sent.datagramsIn > 0)
+            #expect(sent.streamsAccepted > 0 && received.streamsDialled > 0)
             let counters = try await a.counters()
             #expect(counters.packetsOut == sent.datagramsOut)
             let overhead = UInt64(GossipSeal.overhead)

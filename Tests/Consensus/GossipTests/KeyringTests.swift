@@ -30,6 +30,8 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
         for byte: UInt8 in 1..<8 { #expect(try ring.install(key(byte))) }
         #expect(throws: KeyringError.full) { try ring.install(key(8)) }
         #expect(ring.keys.count == GossipKeyring.capacity)
+        #expect(try GossipKeyring(decoding: ring.encoded()) == ring)
+        #expect(KeyFingerprint(hex: "0011223344") == nil)
         #expect(throws: KeyringError.keyLength(31)) { try GossipKey([UInt8](repeating: 0, count: 31)) }
         #expect(throws: KeyringError.notHexadecimal) { try GossipKey(hex: "0g") }
         #expect(throws: KeyringError.notHexadecimal) { try GossipKey(hex: "000") }
@@ -166,7 +168,8 @@ func key(_ byte: UInt8) throws -> GossipKey { try GossipKey([UInt8](repeating: b
     @Test("a seed is an address, an address in brackets, or a name, with or without a port")
     func forms() throws {
         for (text, host, port) in [
-            ("127.0.0.1:7", "127.0.0.1", 7), ("n1.example", "n1.example", 7947), ("n1.example:80", "n1.example", 80),
+            ("127.0.0.1:7", "127.0.0.1", 7), ("a:1", "a", 1), ("a:65535", "a", 65535),
+            ("n1.example", "n1.example", 7947), ("n1.example:80", "n1.example", 80),
             ("[2001:db8::1]:80", "2001:db8::1", 80), ("[::1]", "::1", 7947), ("2001:db8::1", "2001:db8::1", 7947),
         ] {
             let seed = try GossipSeed(text, defaultPort: 7947)

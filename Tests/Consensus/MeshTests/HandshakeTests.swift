@@ -25,6 +25,7 @@ import Testing
     func roundTrip() throws {
         for frame in [
             HandshakeFrame.hello(hello()), .proof([UInt8](repeating: 9, count: 32)), .ready, .refusal("because"),
+            .padding, .watermark([UInt8](repeating: 1, count: 64)), .refusal(String(repeating: "x", count: 300)),
         ] {
             let bytes = frame.encoded()
             #expect(try bytes.withUnsafeBytes { try HandshakeFrame.size(at: $0) } == bytes.count)

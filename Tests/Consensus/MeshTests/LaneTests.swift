@@ -200,6 +200,7 @@ import Testing
                 return mesh.linkStatistics[0]
             }
             #expect(row.bulkQueuedBytes <= 4 << 20 && row.bulkQueuedMessages == 3 && row.bulkDropped == 61)
+            #expect(row.bulkQueuedBytes > 3 << 20)
             release()
             #expect(try await eventually { b.seen { $0.numbers[a.identity.node] } == [1] })
             #expect(try await eventually { b.seen { $0.chunks } == 3 })

@@ -24,4 +24,14 @@ import Testing
         #expect(!flaps([(3, 1), (6, 2), (9, 3)], at: 10))
         #expect(!flaps([(3, 1), (6, 1), (30, 1)], at: 31))
     }
+
+    @Test("a link flaps for three times a long limit on silence, and is not up meanwhile")
+    func longSilence() {
+        var (flaps, row) = (LinkFlaps(), LinkStatistics(name: "b"))
+        for _ in 0..<3 { flaps.noteBreak(of: 1, maxSilence: .seconds(10), at: .zero) }
+        for (second, isUp): (UInt64, Bool) in [(29, false), (30, true)] {
+            (row.node, row.isFlapping) = (NodeID(1), flaps.isFlapping(at: Instant.zero + Interval.seconds(second)))
+            #expect(row.isUp == isUp)
+        }
+    }
 }

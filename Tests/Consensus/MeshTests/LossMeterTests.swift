@@ -43,7 +43,7 @@ import Testing
     @Test("a connection is renewed if it is older than the last loss, but only once in ten minutes")
     func renewal() {
         var meter = LossMeter()
-        let answers = [10, 20, 60, 620].map {
+        let answers = [15, 16, 615, 616].map {
             meter.startRenewal(ofConnectionFrom: .zero, at: Instant.zero + .seconds($0))
         }
         #expect(answers == [false, true, false, true])
@@ -73,5 +73,17 @@ import Testing
         guard let sample = LossMeter.Sample(socket: client.descriptor) else { return }
         #expect(sample.sent == 3 && sample.lost == 0)
         #expect((300...301).contains(sample.acknowledgedBytes))
+    }
+
+    @Test("a new connection counts from zero, and is lossy from its fifth loss in a row")
+    func threshold() {
+        var meter = LossMeter()
+        meter.note(LossMeter.Sample(sent: 1000, lost: 0, acknowledgedBytes: 9), at: .zero)
+        meter.beginConnection()
+        for lost in UInt32(1)...5 {
+            #expect(!meter.isLossy(at: .zero))
+            meter.note(LossMeter.Sample(sent: 0, lost: lost, acknowledgedBytes: lost), at: .zero)
+        }
+        #expect(meter.isLossy(at: .zero))
     }
 }

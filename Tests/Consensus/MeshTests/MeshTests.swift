@@ -43,6 +43,7 @@ import Testing
         #expect(out.bytesOut >= payload && out.bytesOut < payload + 512)
         #expect(inward.bytesIn >= payload && inward.bytesIn <= out.bytesOut)
         #expect(out.queuedBytes == 0)
+        #expect(out.problem == nil)
         try await a.stop()
         try await b.stop()
     }
@@ -309,9 +310,13 @@ import Testing
         #expect(a.seen { $0.downs }.isEmpty)
         let unsent = try await a.onLoop { mesh in
             mesh.send(to: NodeID(12345), PeerMessage.keepalive)
+            var batch = EncodedMessages(capacity: 2)
+            for _ in 0..<2 { batch.add(PeerMessage.keepalive, for: NodeID(12345)) }
+            mesh.direct.send(&batch)
+            mesh.send(batch)
             return mesh.unsent
         }
-        #expect(unsent == 1)
+        #expect(unsent == 3)
         try await a.stop()
         try await b.stop()
     }

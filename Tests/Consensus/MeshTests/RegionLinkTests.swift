@@ -1,4 +1,5 @@
 import EventLoops
+import Glibc
 import Locks
 import Logging
 import NIOCore
@@ -61,7 +62,7 @@ import Testing
     func delivery(secret: UInt8) async throws {
         try await withPair(dialler: { $0.secret = [secret] }) { dialler, acceptor in
             #expect(try await eventually { try await dialler.statistics().linkedNodes == 1 })
-            let messages: [[UInt8]] = [[1], [2, 3], Array(repeating: 4, count: 600_000)]
+            let messages: [[UInt8]] = [[1], [2, 3], Array(repeating: 4, count: 1_048_576)]
             for (sender, receiver) in [(dialler, acceptor), (acceptor, dialler)] {
                 let tooLong = [UInt8](repeating: 6, count: (1 << 20) + 1)
                 try await sender.send([tooLong] + messages + [[5]])
@@ -69,14 +70,16 @@ import Testing
                 #expect(try await sender.statistics().dropped == 2)
             }
             let counts = try await dialler.statistics()
-            #expect([counts.bytesSent, counts.bytesReceived] == [600_003, 600_003])
+            #expect([counts.bytesSent, counts.bytesReceived] == [1_048_579, 1_048_579])
             // A peer that is removed from the settings loses its links.
             try await dialler.shard.loop.submit {
                 var settings = dialler.links.settings
                 settings.peers = []
                 dialler.links.use(settings)
+                dialler.links.send([1], to: NodeID(1), lane: 0)
             }.get()
             #expect(try await dialler.statistics().linkedNodes == 0)
+            #expect(try await dialler.statistics().dropped == 3, "a message without a link is dropped too")
         }
     }
 
@@ -101,6 +104,44 @@ import Testing
             #expect(try await eventually { try await dialler.statistics().problems.joined().contains("for 50 ms") })
         }
         withExtendedLifetime(silent) {}
+    }
+
+    @Test("an address that has failed is dialled again after a second, with a single connection")
+    func redial() async throws {
+        let target = try RawSocket(boundTo: 0)
+        let opened = Lock<Int>(0)
+        let peer = try GossipSeed("127.0.0.1", defaultPort: target.localPort)
+        let loops = Shards(count: 1, uring: .never, pollsIfBusy: false)
+        let shard = loops[0]
+        let dialer = try await shard.loop.submit { () -> NIOLoopBound<RegionDialer> in
+            let made = RegionDialer(peer, on: shard) { _, _ in
+                opened.withLock { $0 += 1 }
+                return nil
+            }
+            return NIOLoopBound(made, eventLoop: shard.loop)
+        }.get()
+        /// Pauses afterwards, so that a superfluous connection would show.
+        func tick(_ now: Instant) async throws {
+            try await shard.loop.submit { for _ in 1...2 { dialer.value.tick(now, connections: 4) } }.get()
+            try await Task.sleep(for: .milliseconds(200))
+        }
+
+        let beforeFailure = MonotonicClock.now()
+        try await tick(beforeFailure)
+        let hasFailed = try await eventually { try await shard.loop.submit { !dialer.value.problems.isEmpty }.get() }
+        let afterFailure = MonotonicClock.now()
+        let isListening = Glibc.listen(target.descriptor, 16) == 0
+        #expect(hasFailed && isListening)
+
+        try await tick(beforeFailure + Interval.milliseconds(999))
+        let early: Int = opened.withLock { $0 }
+        try await tick(afterFailure + Interval.seconds(1))
+        _ = try await eventually { opened.withLock { $0 > early } }
+        let total: Int = opened.withLock { $0 }
+        #expect(early == 0)
+        #expect(total == 1)
+        try await loops.shutDown()
+        withExtendedLifetime(target) {}
     }
 
     @Test("a handshake refuses a mesh, the own cluster, and a proof that is early or made for another connection")

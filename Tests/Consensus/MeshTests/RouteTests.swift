@@ -11,10 +11,10 @@ import Testing
         return route
     }
 
-    /// The steps within three seconds if the peer is last heard at 0, and every question gets an offer.
-    private func steps(_ route: Route) -> [String] {
+    /// The steps before `end` if the peer is last heard at 0, and every question gets an offer.
+    private func steps(_ route: Route, until end: UInt64 = 3000) -> [String] {
         var route = route
-        return stride(from: UInt64(0), to: 3000, by: 50).compactMap { time in
+        return stride(from: UInt64(0), to: end, by: 50).compactMap { time in
             guard route.startQuestion(heard: at(0), at: at(time)) else { return nil }
             return "\(time) \(route.takeOffer(heard: at(0), at: at(time)))"
         }
@@ -24,6 +24,9 @@ import Testing
     func silence() {
         #expect(steps(route(.direct)) == ["500 takeDetour", "1500 takeDetour"])
         #expect(steps(route(.direct, isDialler: false)) == ["1000 takeDetour", "2000 takeDetour"])
+        let later = Array(steps(route(.direct), until: 12_000).dropFirst(2))
+        #expect(later == ["3500 takeDetour", "7500 takeDetour", "11500 takeDetour"])
+        #expect(Route.patience(suspectAfter: .milliseconds(400)) == .milliseconds(500))
     }
 
     @Test("a peer without a link may just have restarted, so the direct path is tried first")
@@ -48,8 +51,8 @@ import Testing
 
     @Test("a node only carries a detour over a direct link on which it has just heard the peer")
     func carrying() {
-        #expect(route(.direct).mayCarryDetour(heard: at(1000), at: at(1200)))
-        #expect(!route(.direct).mayCarryDetour(heard: at(1000), at: at(1400)))
+        #expect(route(.direct).mayCarryDetour(heard: at(1000), at: at(1299)))
+        #expect(!route(.direct).mayCarryDetour(heard: at(1000), at: at(1300)))
         #expect(!route(.direct).mayCarryDetour(heard: nil, at: at(0)))
         #expect(!route(.detour).mayCarryDetour(heard: at(1000), at: at(1000)))
     }
@@ -64,7 +67,7 @@ import Testing
     @Test("each relapse of the direct path doubles the time on the detour, until that path has held for a minute")
     func returning() {
         var (route, time) = (route(.direct), UInt64(0))
-        let holds = [1, 1, 1, 1, 1, 1, 1, 61].map { (secondsDirect: UInt64) in
+        let holds = [1, 1, 1, 1, 1, 1, 59, 60].map { (secondsDirect: UInt64) in
             time += secondsDirect * 1000
             route.linkCameUp(.detour, at: at(time))
             let start = time
@@ -73,5 +76,23 @@ import Testing
             return (time - start) / 1000
         }
         #expect(holds == [5, 10, 20, 40, 80, 160, 160, 5])
+    }
+
+    @Test("attempts are forgotten once a link has held for ten seconds, and each outage begins with a direct dial")
+    func startingOver() {
+        var route = route(nil)
+        func offer(_ time: UInt64) -> Route.Step {
+            _ = route.startQuestion(heard: nil, at: at(time))
+            return route.takeOffer(heard: nil, at: at(time))
+        }
+        var taken = [offer(250), offer(500)]
+        route.linkCameUp(.detour, at: at(1000))
+        for (time, isRemembered): (UInt64, Bool) in [(11_000, true), (11_001, false)] {
+            _ = offer(time)
+            #expect(route.hasTriedDetour == isRemembered)
+        }
+        route.linkWentDown(at: at(12_000))
+        taken += [offer(12_249), offer(12_250)]
+        #expect(taken == [.dialDirectly, .takeDetour, .ignore, .dialDirectly])
     }
 }

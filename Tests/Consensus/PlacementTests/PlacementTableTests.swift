@@ -235,6 +235,16 @@ private func checkInvariants(_ table: PlacementTable, _ nodes: [PlacementNode], 
         #expect(throws: PlacementError.weightOutOfRange(NodeID(1), 101)) { try repair(heavy) }
         #expect(throws: PlacementError.self) { try repair([PlacementNode(id: NodeID(1), weight: 0)]) }
     }
+
+    @Test("a table may have 1024 nodes and seven replicas, and reports its imbalance and the replicas it has lost")
+    func figures() throws {
+        let all = nodes(1024)
+        let wide = try repair(all, partitions: 1, factor: 7)
+        let narrow = try repair(wide, all, partitions: 1, factor: 4)
+        #expect(narrow.changes(from: wide).map(\.removed.count) == [3])
+        #expect(narrow.balance(over: all.map(\.id)).replicaMaxOverMean == 256)
+        #expect(throws: PlacementError.partitionsOutOfRange(32_769)) { try repair(nodes(1), partitions: 32_769) }
+    }
 }
 
 @Suite struct PlacementCodecTests {

@@ -228,4 +228,13 @@ struct CodecTests {
         #expect(total(\.decodeErrors) > 1_000 && total(\.unknownVersions) > 100 && total(\.suspicions) > 100)
         #expect(total(\.downs) > 100 && total(\.refutations) > 100 && total(\.nacks) > 100)
     }
+
+    @Test("packets and frames are read up to their limits", arguments: [0, 1])
+    func sizes(excess: Int) {
+        var talk = Conversation()
+        for (transport, limit): (GossipTransport, Int) in [(.datagram, 65_535), (.stream, 757_824)] {
+            talk.receive([UInt8](repeating: 1, count: limit + excess), from: address(2), over: transport)
+        }
+        #expect(talk.node.counters.droppedForBounds == UInt64(2 * excess))
+    }
 }

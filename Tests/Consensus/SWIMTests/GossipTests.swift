@@ -173,6 +173,7 @@ struct GossipTests {
         conversation.pass(.seconds(60), answering: true)
         let later = conversation.sent.filter { if case .pushPull? = $0.messages.first { true } else { false } }
         #expect(!later.contains { $0.to == address(2) })
+        #expect(conversation.node.joinAttempts == 0, "the next backoff starts over")
         // The only other member also tries the silent seed. On average, at least one of the two does so per interval.
         #expect((6...14).contains(later.count { $0.to == address(3) }), "\(later.count)")
     }
@@ -186,6 +187,7 @@ struct GossipTests {
         conversation.node.seedAnswered(address(2))
         conversation.node.join([address(2), address(4)], now: conversation.now)
         #expect(conversation.node.seeds == [Seed(address: address(2), hasAnswered: true), Seed(address: address(4))])
+        #expect(conversation.node.joinAttempts == 1 && conversation.node.counters.pushPulls == 4, "without a pause")
     }
 
     @Test(
@@ -230,5 +232,9 @@ struct GossipTests {
         var queue = BroadcastQueue(capacity: 2)
         for number in 1...3 { queue.queue(.alive(claim(number)), about: NodeID(UInt64(number))) }
         #expect(queue.broadcasts.map(\.subject.rawValue) == [3, 2])
+        var writer = ByteWriter()
+        let size = queue.broadcasts[0].bytes.count
+        queue.write(to: &writer, maxBytes: size, limit: 1)
+        #expect(writer.count == size, "a message may fill a packet exactly")
     }
 }

@@ -62,6 +62,15 @@ struct MembershipTests {
         #expect(conversation.node.members.map(\.node) == [NodeID(1), NodeID(2), NodeID(3), NodeID(4)])
     }
 
+    @Test("down_after counts from the first missed probe")
+    func firstMissedProbe() {
+        var settings = SWIMSettings()
+        settings.downAfter = .seconds(60)
+        let now = Instant.zero + .seconds(7)
+        let suspicion = Suspicion(accusation(2, from: 3), firstMissed: .zero, now: now, members: 3, settings: settings)
+        #expect(suspicion.deadline == Instant.zero + .seconds(60))
+    }
+
     @Test("Lifeguard: a suspicion's timeout shrinks logarithmically with each confirmation")
     func suspicionTimeout() {
         var settings = SWIMSettings()
@@ -176,6 +185,8 @@ struct MembershipTests {
         var conversation = Conversation(members: 3)
         conversation.hear([.suspect(accusation(1, incarnation: .max, from: 3))], from: 3)
         #expect(conversation.node.counters.decodeErrors == 1 && conversation.node.me.incarnation == 1)
+        conversation.hear([.suspect(accusation(1, incarnation: maxIncarnation, from: 3))], from: 3)
+        #expect(conversation.node.me.incarnation == maxIncarnation)
     }
 
     @Test("a leaving node notifies members and answers pings, but refutes no accusations")
@@ -259,6 +270,7 @@ struct MembershipTests {
             return
         }
         #expect(mine.node == NodeID(2) && theirs.node == NodeID(8))
+        #expect(conversation.node.counters.conflicts == 1)
         conversation.forget()
         conversation.hear([.alive(claim(8, incarnation: 2, name: "n2"))], from: 8)
         #expect(conversation.events.isEmpty)
@@ -296,6 +308,8 @@ struct MembershipTests {
         for number in 20..<40 { conversation.hear([.alive(claim(number))], from: 2) }
         conversation.hear([.alive(claim(8, incarnation: 2))], from: 8)
         #expect(conversation.state(8) == .down)
+        #expect(conversation.node.counters.droppedForBounds == 60, "31 members, 15 seeds and 14 indirect pings")
+        #expect(conversation.node.counters.conflicts == 10)
     }
 
     @Test("down members are forgotten by all at about the same time, and stale gossip does not revive them")
@@ -348,5 +362,17 @@ struct MembershipTests {
         // An answer is not answered.
         conversation.hear([.pushPull(isReply: true, [])], from: 9, over: .stream)
         #expect(conversation.replies.count == 1)
+    }
+
+    @Test("a node has left after five seconds, even if it has not told enough members")
+    func leaveTimeout() {
+        var settings = SWIMSettings()
+        settings.retransmitMultiplier = 1000
+        var talk = Conversation(members: 2, settings: settings)
+        talk.node.leave(now: .zero)
+        talk.pass(.milliseconds(4999))
+        #expect(!talk.node.isLeft)
+        talk.pass(.milliseconds(1))
+        #expect(talk.node.isLeft)
     }
 }

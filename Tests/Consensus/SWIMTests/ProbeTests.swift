@@ -48,6 +48,8 @@ struct ProbeTests {
             var conversation = Conversation(members: 6)
             let probe = try asking(&conversation)
             try #require(probe.helpers.count == 3)
+            let counters = conversation.node.counters
+            #expect([counters.probes, counters.indirectProbes, counters.streamProbes] == [1, 3, 1])
             #expect(!probe.helpers.contains(probe.target) && !probe.helpers.contains(1))
             let stream = try #require(conversation.sent.first { $0.transport == .stream })
             #expect(stream.to == address(probe.target))
@@ -233,5 +235,34 @@ struct ProbeTests {
             }
         }
         #expect(conversation.node.counters.pauses == 0)
+    }
+
+    @Test("packets and frames are counted with their bytes")
+    func traffic() {
+        var talk = Conversation()
+        let ping = SWIMMessage.ping(sequence: 1, target: NodeID(1))
+        for _ in 0..<3 { talk.hear([ping], from: 2) }
+        for _ in 0..<2 { talk.hear([ping], from: 2, over: .stream, replyTo: 1) }
+        let counted = talk.node.counters
+        #expect([counted.packetsIn, counted.framesIn, counted.framesOut] == [3, 2, 2])
+        #expect([counted.packetBytesIn, counted.frameBytesIn, counted.frameBytesOut] == [66, 44, 28])
+    }
+
+    @Test("an unanswered indirect ping gets one nack and lasts an interval; a probe without helpers costs health")
+    func unanswered() throws {
+        var talk = Conversation(members: 2)
+        _ = try talk.nextPing()
+        talk.hear([.pingRequest(sequence: 9, target: NodeID(3), address: address(3))], from: 2)
+        talk.pass(.milliseconds(499))
+        #expect(talk.node.relays.count == 1 && talk.node.counters.nacks == 1)
+        talk.pass(.milliseconds(1))
+        #expect(talk.node.relays.isEmpty && talk.node.healthScore == 1)
+    }
+
+    @Test("a tick may be 100 ms late without counting as a pause", arguments: UInt64(0)...1)
+    func lateTick(excess: UInt64) {
+        var node = Conversation().node
+        node.tick(now: node.nextGossipAt + Interval.milliseconds(100 + excess))
+        #expect(node.counters.pauses == excess)
     }
 }

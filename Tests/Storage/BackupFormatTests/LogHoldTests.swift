@@ -89,4 +89,16 @@ import Testing
         hold.trim(&copy)
         #expect(copy.first == 26 && copy.files.map(\.first) == [26, 51])
     }
+
+    @Test("a release waits a minute for a cut, and ends only the holds that need an entry below it")
+    func release() {
+        var hold = held()
+        hold.beginCut(behind: [one: 10], at: Self.hour)
+        let answers: [Bool] = [
+            hold.release(one, below: 12, at: Self.hour + 59_999), hold.release(one, below: 12, at: Self.hour + 60_000),
+            hold.release(two, below: 11, at: Self.hour),
+        ]
+        let dropped = hold.review(at: 2 * Self.hour - 1).map(\.group)
+        #expect(answers == [false, true, true] && dropped == [one])
+    }
 }

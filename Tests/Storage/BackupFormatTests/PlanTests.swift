@@ -127,9 +127,34 @@ import Testing
     func checkpoint() throws {
         var checkpoint = Self.source("n2").checkpoint
         #expect(try Checkpoint(decoding: checkpoint.encoded()) == checkpoint)
+        let longest = String(repeating: "a", count: 128)
+        #expect(LogFile.isName(longest) && !LogFile.isName(longest + "a"))
         for name in ["../identity", "a/../../identity", "..", ""] {
             checkpoint.groups[0].files[0].name = name
             #expect(throws: DecodeError.self) { try Checkpoint(decoding: checkpoint.encoded()) }
         }
+    }
+
+    @Test("groups go to the node with the fewest bytes so far, and the plan adds them up")
+    func spread() {
+        var (cut, sources) = (Self.cut, [Self.source("n2"), Self.source("n3")])
+        var copy = sources[0].checkpoint.groups[0]
+        for number in UInt32(1)...3 {
+            copy.group = GroupID(rawValue: number)
+            cut.groups.append(GroupCut(group: copy.group, index: 50, term: 2))
+            cut.leaders.append("n1")
+            for row in 0...1 { sources[row].checkpoint.groups.append(copy) }
+        }
+        let plan = BackupPlan(cut, since: [GroupCut(group: copy.group, index: 42, term: 1)], from: sources)
+        #expect(plan.parts.map(\.node) == ["n2", "n3", "n2", "n3"])
+        #expect(plan.wholePartitions.map(\.rawValue) == [1, 2])
+        #expect(plan.bytes == 115)
+    }
+
+    @Test("the segment with a cut comes from an intact replica with the cut's term")
+    func segment() {
+        let sources = [Self.source("n1", terms: [TermStart(index: 20, term: 1)]), Self.source("n2"), Self.source("n3")]
+        let damaged = BackupPlan.Copy(node: "n2", group: .control, file: "41.seg")
+        #expect(BackupPlan.segment(with: Self.cut.groups[0], from: sources, without: [damaged])?.node == "n3")
     }
 }

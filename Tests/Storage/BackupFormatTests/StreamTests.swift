@@ -169,11 +169,33 @@ struct SampleBackup {
         }
         let isWhole = try SampleBackup.read(start + writer.end()) == [.header(header), .manifest(writer.manifest)]
         #expect(isWhole)
+        let total = writer.manifest.bytes
+        #expect(total == 544_483_500)
     }
 
     @Test("a file that is not a backup is rejected immediately")
     func foreign() {
         #expect(throws: BackupDamage.notABackup) { try SampleBackup.read(Array("REDIS0011".utf8)) }
         #expect(throws: BackupDamage.notABackup) { try SampleBackup.read(Array("no".utf8)) }
+    }
+
+    @Test("damage is reported with its kind and place, and a piece may have 8 MiB")
+    func reasons() {
+        func head(kind: UInt8, length: UInt32) -> [UInt8] {
+            var writer = ByteWriter()
+            writer.write(kind)
+            writer.write(UInt64(length))  // Followed by the piece's number, 0.
+            writer.write(CRC32C.checksum([UInt8](), seed: CRC32C.checksum(writer.bytes)))
+            return Array("VNCJBAK1".utf8) + writer.bytes
+        }
+        let parts = SampleBackup(seed: 1).parts
+        let gap: [UInt8] = parts[0] + parts[3]
+        let rows: [([UInt8], BackupDamage)] = [
+            (head(kind: 4, length: 8_388_608), .truncated(offset: 21, place: "in the header")),
+            (head(kind: 4, length: 8_388_609), .flipped(offset: 8, place: "in the header")),
+            (head(kind: 6, length: 0), .laterVersion(offset: 8)),
+            (gap, .missing(pieces: 2, offset: parts[0].count, place: "after the header")),
+        ]
+        for (stream, damage) in rows { #expect(throws: damage) { try SampleBackup.read(stream) } }
     }
 }

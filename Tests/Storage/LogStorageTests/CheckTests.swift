@@ -72,4 +72,12 @@ struct CheckTests {
         #expect(throws: StorageError.locked("data")) { try LogCheck.run(disk: disk, directory: dataDirectory) }
         try store.close()
     }
+
+    @Test("damage is described with its place, records, groups and entries")
+    func described() {
+        let damage = Damage(.record, file: "f", offset: 1, lsns: 2...3, indices: 4...5)
+        #expect(damage.description == "damaged record: f at byte 1, records 2...3, all groups, entries 4...5")
+        #expect(Damage(.block, file: "f", groups: [group(1)]).description == "damaged block: f, groups p0")
+        #expect(Damage(.meta, file: "f").description == "damaged meta file: f")
+    }
 }

@@ -46,6 +46,8 @@ struct ComparisonTests {
             comparison.differences == [.init(group: group(3), index: 31, logs: [1, 2], isCommitted: true)]
         )
         #expect(comparison.lines(["a", "b", "c"]).first == "group \(group(3)): b and c DIFFER, from entry 31 on")
+        let summary = "1 groups, 2 pairs of replicas, 80 entries compared, 80 of them known as committed by both: "
+        #expect(comparison.lines(["a", "b", "c"])[1] == "\(summary)1 pairs differ, 0 in uncommitted tails")
     }
 
     @Test("uncommitted entries may differ, and are reported separately")

@@ -21,6 +21,9 @@ struct EarlySealTests {
         #expect(!seals(at: 1801), "a failed attempt is not repeated at once")
         #expect(!seals(at: 5000, isFlushing: true))
         #expect(seals(at: 5001), "the flush of a full file earns no rest")
+        #expect(!seals(at: 5100) && seals(at: 5101), "the shortest rest")
+        #expect(!seals(at: 20_000, isFlushing: true))
+        #expect(!seals(at: 29_999) && seals(at: 30_000), "the longest rest")
     }
 
     @Test("synced entries above the target move to segments long before their file is full")

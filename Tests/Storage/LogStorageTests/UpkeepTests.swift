@@ -42,6 +42,10 @@ struct UpkeepTests {
             "group p0.0: entries 1...12, snapshot at 8: good", "the log is good",
         ]
         #expect(try Array(LogCheck.run(disk: disk, directory: dataDirectory).lines.dropFirst()) == expected)
+        let report = try LogCheck.run(disk: disk, directory: dataDirectory)
+        let logBytes: Int = disk.files.filter { $0.hasSuffix(".wal") }.count * 4096
+        let read: [Int] = [report.recovery.segments, report.recovery.snapshots, report.bytes - logBytes]
+        #expect(read == [3, 1, bytes + 4])
     }
 
     @Test("the check reports each loss, and how far the log still reaches")
@@ -186,5 +190,116 @@ struct UpkeepTests {
         }
         #expect(throws: DiskError.self) { try disk.contents(of: directory.path + "/file", limit: 1) }
         #expect(StorageError(DiskError(.write, "a", EDQUOT)) == .full(DiskError(.write, "a", EDQUOT)))
+    }
+
+    /// Takes 5 bytes of a record, and 5 more for each entry of the default size.
+    private func item(_ indices: ClosedRange<LogIndex>, in number: UInt32 = 1, bytes: Int = 2) -> LogItem {
+        let data = [UInt8](repeating: 1, count: bytes)
+        return LogItem(group: group(number), entries: indices.map { Entry(term: 1, index: $0, data: data) })
+    }
+
+    @Test("statistics and the check count the records, items and bytes of batches and of single entries")
+    func writeFigures() throws {
+        let (store, _) = try openStore(disk)
+        try store.append([item(1...3), item(1...1, in: 2)])
+        try store.append(item(4...4).entries[0], of: group(1), hardState: nil)
+        var figures = store.statistics
+        let counts: [UInt64] = [figures.items, figures.entries, figures.plainBytes, figures.storedBytes]
+        #expect(counts == [3, 5, 40, 40])
+        #expect(store.progress.written == 3 && store.progress.durable == 1)
+        (figures.segmentPlainBytes, figures.segmentStoredBytes) = (60, 10)
+        #expect(figures.compressionRatio == 2)
+        #expect(LogStatistics().compressionRatio == 1)
+        try store.close()
+        let report = try LogCheck.run(disk: disk, directory: dataDirectory)
+        #expect(report.lines.first == "write-ahead log: 1 files, 4 good records")
+    }
+
+    @Test("a write-ahead file is full at its limit of plain bytes, and the next one counts from zero")
+    func plainLimit() throws {
+        var settings = smallSettings()
+        (settings.walPlainBytes, settings.walMemoryTarget) = (55, 1000)
+        let (store, _) = try openStore(disk, settings: settings)
+        for (next, isFull) in [(item(1...10), true), (item(11...11), false)] {
+            try store.append([next])
+            let signs: [Bool] = [!store.hasSpace(bytes: 1, items: 1), store.isNearlyFull, store.isOverMemoryTarget]
+            #expect(signs == [isFull, isFull, isFull])
+        }
+    }
+
+    @Test("a flush step ends at its limit of files or bytes", arguments: [(2, 1), (64, 1008)])
+    func flushLimits(files: Int, bytes: Int) throws {
+        var settings = smallSettings()
+        (settings.flushStepFiles, settings.spareFiles) = (files, 0)
+        let (store, _) = try openStore(disk, settings: settings)
+        for number in UInt32(1)...3 { try store.append([item(1...1, in: number, bytes: bytes)]) }
+        try store.beginFile()
+        #expect(try store.flushStep().count == 2)
+        try store.settle()
+        #expect(store.statistics.segmentsWritten == 3 && !disk.files.contains("data/wal/spare"))
+    }
+
+    @Test("a start loads entries only within its budget, and three segments are enough to merge", arguments: [26, 27])
+    func budget(bytes: Int) throws {
+        var settings = smallSettings()
+        settings.restoreBudget = bytes
+        var loaded: [Int] = []
+        for index in LogIndex(1)...3 {
+            let (store, recovery) = try openStore(disk, settings: settings, seed: index)
+            loaded.append(recovery.replica(1)?.entries.count ?? 0)
+            try store.append([item(index...index)])
+            try store.beginFile()
+            try store.settle()
+            try store.close()
+        }
+        let expected: [Int] = bytes == 26 ? [0, 1, 0] : [0, 1, 2]
+        #expect(loaded == expected && segments.count == 1)
+    }
+
+    @Test("an entry may have 16 MiB, and an installed log must be contiguous and touch its snapshot")
+    func refusals() throws {
+        let (store, _) = try openStore(disk)
+        var large = item(5...5, bytes: 16_777_217).entries
+        let gap: [Entry] = item(4...4).entries + item(6...6).entries
+        for entries in [large, gap, item(7...8).entries, item(3...4).entries] {
+            #expect(throws: StorageError.self) {
+                try store.installSnapshot(group: group(1), descriptor: sampleDescriptor(5), state: [], entries: entries)
+            }
+        }
+        #expect(throws: StorageError.unknownGroup(group(1))) { try store.discardGroup(group: group(1)) }
+        large[0].data.removeLast()
+        try store.stage([LogItem(group: group(1), entries: [Entry(term: 1, index: 1, data: large[0].data)])])
+    }
+
+    @Test("a large segment is rewritten once most of it is dropped, or for a purge")
+    func cutting() throws {
+        var settings = smallSettings()
+        settings.cutLimit = 0
+        let (store, _) = try openStore(disk, settings: settings)
+        try store.append([item(1...9)])
+        try store.beginFile()
+        try store.settle()
+        try store.saveSnapshot(group: group(1), descriptor: sampleDescriptor(9), state: [1])
+        for (below, first): (LogIndex, LogIndex) in [(5, 1), (6, 6), (7, 7)] {
+            try store.dropLog(group: group(1), below: below)
+            if below == 7 { _ = try store.purge(group: group(1), below: below) }
+            try store.clean()
+            try store.settle()
+            #expect(store.retained(group: group(1)).firstIndex == first)
+        }
+    }
+
+    @Test("the writer adds up the times of its syncs until they are reset")
+    func syncTimes() async throws {
+        let writer = LogWriter(store: try openStore(disk).store, onFailure: { Issue.record("\($0)") })
+        defer { writer.stop() }
+        for next in [item(1...1), item(2...2)] {
+            try await WriterTests.answer { writer.submit([next], sync: .always, completion: $0) }
+        }
+        let (times, rest) = (writer.syncTimes(reset: true), writer.syncTimes(reset: false))
+        #expect(times.count == 2 && rest.count == 0)
+        let twice: Interval = times.longest * 2
+        #expect(times.longest <= times.total && times.total <= twice)
+        #expect(times.histogram != rest.histogram)
     }
 }
