@@ -293,6 +293,55 @@ import Testing
         #expect(told(at: 200_000) == [RoomName("recent"), RoomName("stayed")])
     }
 
+    /// The room "short:a" has been empty since the time 100,000.
+    private func stateWithVacantRoom() throws -> PartitionState {
+        var state = try state()
+        var (batch, effects) = (RoomEntryWriter(timestamp: 100_000), [PartitionState.Effect]())
+        batch.housekeeping()
+        try state.apply(index: 2, data: batch.bytes, into: &effects)
+        return state
+    }
+
+    @Test("an empty room is deleted after the vacancy time, and at once near the room limit")
+    func vacantRoom() throws {
+        func ending(at time: Timestamp, isPressing: Bool) throws -> [RoomName] {
+            var (state, deletions) = (try stateWithVacantRoom(), RoomDeletions())
+            let vacancy = Interval.seconds(60)
+            return deletions.next(&state, Audience(), isPressing: isPressing, time: time, at: .zero, vacancy: vacancy)
+                .commands.flatMap(\.ending)
+        }
+        expectSame(try ending(at: 159_999, isPressing: false), [])
+        expectSame(try ending(at: 160_000, isPressing: false), [RoomName("short:a")])
+        expectSame(try ending(at: 100_000, isPressing: true), [RoomName("short:a")])
+    }
+
+    @Test("an empty room with a listener stays near the room limit, and is looked at again after the vacancy time")
+    func vacantRoomWithListener() throws {
+        var (state, deletions, audience) = (try stateWithVacantRoom(), RoomDeletions(), Audience())
+        audience.register(NodeID(2), in: RoomName("short:a"), subscribers: 1)
+        let steps: [(Timestamp, Int)] = [(100_000, 1), (100_999, 0), (101_000, 1)]
+        for (time, visited) in steps {
+            let found = deletions.next(&state, audience, isPressing: true, time: time, at: .zero, vacancy: .seconds(1))
+            expectSame([found.commands.count, found.visited], [0, visited])
+        }
+    }
+
+    @Test("deletions never overlap, and are a second apart unless the room limit is near")
+    func deletionPace() throws {
+        var (state, deletions) = (try stateWithVacantRoom(), RoomDeletions())
+        let began = Instant.zero + Interval.seconds(5)
+        func mayDelete(after milliseconds: UInt64, isPressing: Bool) -> Bool {
+            let now = began + Interval.milliseconds(milliseconds)
+            return deletions.mayDelete(isPressing: isPressing, at: now, registrationTime: .zero, vacancy: .zero)
+        }
+        _ = deletions.next(&state, Audience(), isPressing: false, time: 100_000, at: began, vacancy: .zero)
+        expectSame(mayDelete(after: 1000, isPressing: true), false)
+        deletions.ended()
+        expectSame(mayDelete(after: 0, isPressing: true), true)
+        expectSame(mayDelete(after: 999, isPressing: false), false)
+        expectSame(mayDelete(after: 1000, isPressing: false), true)
+    }
+
     @Test("an interrupted log sweep is retried, and a complete one is not repeated needlessly")
     func interruptedSweep() throws {
         var state = try state()

@@ -253,4 +253,141 @@ import Testing
             expectSame(broker.cut(for: 7) == nil, time == 250)
         }
     }
+
+    @Test func `a publish may fill the window exactly, and only refusals for limits are counted`() {
+        var settings = context.settings
+        settings.publishWindowBytes = 2
+        let shard = ShardContext(settings: settings, now: .zero, wall: 0)
+        let relay = RoomRelay(partition: partition, context: shard)
+        let outcomes: [PublishOutcome] = [.deferred(.full), .limitReached, .tableFull, .tooManyRoomsOfUser]
+        for (row, outcome) in outcomes.enumerated() {
+            relay.publish([1, 2], hub: 1, token: .nobody, deadline: .distantFuture, isCounted: false)
+            let result = PublishedResults.Result(sequence: UInt64(row + 1), outcome: outcome)
+            relay.receive(PublishedResults(partition: partition, relay: relay.id, results: [result]))
+            expectSame(shard.counters.publishesRefused, UInt64(row))
+        }
+    }
+
+    @Test func `a read fails at its own deadline, beyond the limit and without an owner, each with its reason`() {
+        let relay = RoomRelay(partition: partition, context: context)
+        let steps: [(UInt64, Int, [RequestError])] = [
+            (0, 3, [.busy]), (999, 0, []), (1000, 1, [.timeout, .timeout]), (1501, 1, [.noQuorum, .noQuorum]),
+        ]
+        for (time, reads, expected) in steps {
+            advance(to: time, ticking: relay)
+            let read = RoomRequest.Fetch(partition: partition, room: room, deadline: context.now + .seconds(1))
+            for _ in 0..<reads { relay.fetch(read, hub: 1) }
+            var errors: [RequestError] = []
+            for case (_, .hub(.fetched(_, _, .failure(let error)))) in context.outbox.shards { errors.append(error) }
+            expectSame(errors, expected)
+            context.outbox = Outbox()
+        }
+    }
+
+    @Test func `presence greets a silent owner twice a second, and gives up a question after four seconds`() {
+        for command in [founding(), .setFeatureLevel(3)] { _ = context.control.apply(command) }
+        let relay = RoomRelay(partition: partition, context: context)
+        relay.note(two, term: 1)
+        for _ in 1...3 { relay.neededPresence.receive(PresenceRequest.ask(PresenceQuery(room: room), hub: 1, .nobody)) }
+        expectSame(output(), "presence presenceAnswered")
+        for (time, expected): (UInt64, String) in [(499, ""), (500, "presence"), (3999, "presence")] {
+            advance(to: time, ticking: relay)
+            expectSame(output(), expected)
+        }
+        advance(to: 4000, ticking: relay)
+        expectSame(output(), "presenceAnswered presenceAnswered")
+    }
+
+    @Test func `a node waits 30 seconds for owners, counted from when it last regained the majority`() throws {
+        let broker = try Broker(settings: context.settings, restored: [], now: .zero, wall: 0)
+        _ = broker.context.control.apply(founding())
+        var readiness = Readiness()
+        let steps: [(UInt64, Readiness.Verdict)] = [
+            (0, .starting), (1501, .cutOff(reached: 1, members: 3)), (2000, .starting), (31_999, .starting),
+            (32_000, .ready),
+        ]
+        for (time, verdict) in steps {
+            broker.context.advance(now: .zero + .milliseconds(time), wall: 0)
+            if time != 1501 { broker.context.peers.connect(two, at: broker.context.now) }
+            for _ in 1...2 { readiness.judge(broker.context) }
+            expectSame(readiness.verdict, verdict)
+        }
+    }
+
+    @Test func `a removed node stops, and a possible loss is reported, once and after a second`() {
+        for command in [founding(), .remove(NodeID(1))] { _ = context.control.apply(command) }
+        let (departure, doubt) = (NodeDeparture(context), DoubtTracker(context))
+        doubt.notePossibleLoss(in: partition)
+        for (time, count): (UInt64, Int) in [(0, 0), (999, 0), (1000, 1), (5000, 1)] {
+            advance(to: time)
+            departure.tick()
+            doubt.tick()
+            expectSame([context.outbox.decisions.count, context.outbox.events.count], [count, count])
+        }
+    }
+
+    @Test func `a failed invalidation is repeated after 20 ms, and a mirror's failed read after 100 ms`() {
+        var (settings, backlog) = (context.settings, InvalidationBacklog())
+        (settings.keyPartitions, settings.hub.map) = (1, PartitionMap(partitions: 1, shards: 2))
+        backlog.add(CategoryInvalidation(category: [1], database: 0), number: 1, for: 0)
+        let shard = ShardContext(settings: settings, now: .zero, wall: 0)
+        let sender = InvalidationSender(shard) { _, _ in }
+        let mirror = KeyMirror(MirrorSettings(prefix: [1], room: room), shard)
+        let noKeys = KeyOutcome.replied(Array("*2\r\n$1\r\n0\r\n*0\r\n".utf8))
+        var (writes, scans): ([UInt64], [UInt64]) = ([], [])
+        // A refused row makes the mirror compare all keys again after ten seconds.
+        mirror.wasRefused()
+        for time: UInt64 in [0, 0, 19, 20, 99, 100, 9999, 10_000] {
+            shard.advance(now: .zero + .milliseconds(time), wall: 0)
+            sender.send(backlog)
+            _ = mirror.next(in: KeyedTable())
+            for case (_, .keyBatch(_, let token, _, _, _)) in shard.outbox.shards {
+                writes.append(time)
+                if time == 0 { shard.completeKeyRequest(token.command, with: .failure(.busy)) }
+            }
+            for case (_, .keyRead(_, let token, _, _)) in shard.outbox.shards {
+                scans.append(time)
+                mirror.take(time == 0 ? .failure(.busy) : .success(noKeys), to: token.command)
+            }
+            shard.outbox = Outbox()
+        }
+        expectSame([writes, scans], [[0, 20], [0, 100, 10_000]])
+        expectSame(shard.counters.publishesRefused, 1)
+    }
+
+    @Test func `a blocked command is polled every ten seconds, and its end is told to the owner once`() {
+        let relay = KeyRelay(partition: partition, context: context)
+        var batch = KeyBatch(kind: .commands)
+        batch.items = [.command(database: 0, arguments: [[1]])]
+        batch.ticket = 1
+        relay.execute(batch.encoded()[...], hub: 1, token: .nobody, deadline: .distantFuture)
+        relay.decide(1, .waits([]))
+        relay.note(two, term: 1)
+        let before = context.hub.backlog.total.commands
+        for (time, expected): (UInt64, String) in [(0, "keyRead keys"), (9999, ""), (10_000, "keyRead served")] {
+            advance(to: time, ticking: relay)
+            let state: KeyPartition.PollReply = time == 0 ? .waits : .unknown
+            let status = KeyReadReply.Status.ok(.replied([state.rawValue]))
+            for case .keyRead(let read) in context.outbox.peers.map(\.message) {
+                relay.receive(KeyReadReply(partition: partition, token: read.token, status: status), from: two)
+            }
+            expectSame(output(), expected)
+        }
+        for _ in 1...2 { relay.tick() }
+        expectSame(context.hub.backlog.total.commands, before + 1)
+    }
+
+    @Test func `ticks that are late by an eighth of the target delay show as a bottleneck for three seconds`() throws {
+        var settings = context.settings
+        settings.hub.overloadDelay = .milliseconds(25)
+        settings.hub.namespaces = NamespaceTable([NamespacePolicy(prefix: [97], priority: .low), NamespacePolicy()])
+        let broker = try Broker(settings: settings, restored: [], now: .zero, wall: 0)
+        let monitor = OverloadMonitor(broker.context)
+        let steps: [(UInt64, UInt64, [Bottleneck])] = [(50, 3, []), (100, 4, [.cpu]), (3099, 0, [.cpu]), (3100, 0, [])]
+        for (time, lateness, expected) in steps {
+            broker.context.advance(now: .zero + .milliseconds(time), wall: 0)
+            for _ in 1...3 where lateness > 0 { monitor.tick(lateness: .milliseconds(lateness)) }
+            expectSame(monitor.status.bottlenecks, expected)
+        }
+    }
 }

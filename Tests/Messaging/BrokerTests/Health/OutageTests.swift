@@ -80,8 +80,9 @@ import Testing
         let steps: [(standing: Outage.Standing, second: UInt64, isOn: Bool, isDue: Bool)] = [
             (.cutOff, 0, false, false), (.cutOff, 60, false, false), (.ready, 61, false, false),
             (.cutOff, 62, true, false), (.ready, 63, false, false), (.cutOff, 64, true, false),
-            (.cutOff, 70, true, true), (.other, 71, true, false), (.ready, 200, true, false),
-            (.ready, 300, false, false),
+            (.cutOff, 67, true, false), (.cutOff, 68, true, true), (.other, 71, true, false),
+            (.ready, 200, true, false),
+            (.ready, 229, true, false), (.ready, 230, false, false),
         ]
         for step in steps {
             outage.note(step.standing, at: Instant.zero + .seconds(step.second), Outage.Timing())

@@ -100,6 +100,17 @@ import Testing
         expectSame(owner.status().keys.count, 2)
     }
 
+    @Test("every replica's key count covers all databases")
+    func keysOfAllDatabases() throws {
+        let scene = try KeyScene()
+        for line in ["SET key a", "MOVE key 1", "SET key b", "MOVE key \(Keyspace.databaseCount - 1)", "SET key c"] {
+            scene.send(line)
+            scene.cluster.run(milliseconds: 50)
+        }
+        scene.cluster.run(milliseconds: 1000)
+        for number in 1...3 { expectSame(scene.cluster.broker(number).status().keys.count, 3) }
+    }
+
     @Test func `an isolated node reports each loss and each recovery once, and the others count the failovers`() throws
     {
         let scene = try KeyScene()

@@ -59,4 +59,26 @@ import Testing
         expectSame(sent, [#"{"event":"node_up","node":"b"}"#, #"{"event":"connected","id":"b"}"#])
         expectSame(feed.dropped, 1)
     }
+
+    @Test func `a feed reads its row every 200 ms until it has a lease, then every second, and bounds its queue`() {
+        var feed = LifecycleFeed(room: events.room, node: NodeID(2), name: "b", queueMax: 600, writesVacated: true)
+        for (time, reads): (UInt64, Int) in [(0, 1), (199, 0), (200, 1), (400, 1), (1399, 0), (1400, 1)] {
+            expectSame(feed.next(at: .zero + .milliseconds(time)).count, reads)
+            feed.read(time == 200 ? TablePage(position: Position(epoch: 1, offset: 0), count: 0) : nil)
+            for case .publish(_, let number) in feed.next(at: .zero) {
+                feed.decided(number, .appended(Position(epoch: 1, offset: 1)))
+            }
+        }
+        for number in 0...601 { feed.add(visit("\(number)")) }
+        expectSame([Int(feed.dropped), feed.next(at: .zero).count], [2, 512])
+    }
+
+    @Test func `an empty room that no node has vacated is vacated once, after ten seconds`() {
+        var (table, timers) = (KeyedTable(), VacancyTimers(room: events.room, delay: .zero))
+        let occupied = events.occupancy(of: RoomName("chat"), hasEnded: false, .present([]))
+        table.apply(Publication(offset: 1, timestamp: 1, body: occupied.body))
+        for (time, count): (UInt64, Int) in [(0, 0), (9999, 0), (10_000, 1), (30_000, 0)] {
+            expectSame(timers.next(in: table, at: .zero + .milliseconds(time)).count, count)
+        }
+    }
 }

@@ -72,6 +72,7 @@ import Testing
         run(100, publisher, reader)
         #expect(publisher.published.values.count { (try? $0.get()) != nil } == 3)
         #expect(link.value == 1 << 30, "no payload was added")
+        expectSame([owner, other].map { cluster.broker($0).counters.messagesShed > 0 }, [true, false])
         link.value = 0
         run(100, reader)
         #expect(reader.received["a"]?.map(\.offset) == [1, 2, 3])

@@ -1,9 +1,9 @@
-import Hubs
 import Primitives
 import Rooms
 import Testing
 
 @testable import Broker
+@testable import Hubs
 
 @Suite struct LoadShedderTests {
     /// A shedder in front of a queue that serves 60 messages per tick.
@@ -126,5 +126,36 @@ import Testing
         }
         #expect(pressures([.init(cpu: 99, log: 9), .init(log: 9, link: 9), .init(link: 9)]) == [.calm, .calm, .calm])
         #expect(pressures(Array(repeating: .init(cpu: 3, log: 1.5, link: 0.9), count: 3)) == [.severe, .mild, .calm])
+        expectSame(pressures(Array(repeating: .init(cpu: 1, log: 2, link: 2.1), count: 3)), [.calm, .mild, .severe])
+    }
+
+    @Test("a limited rate owes at most half a second, saves up 20 ms, and is lifted after a second without running out")
+    func rateBounds() {
+        var rate = AdaptiveRate(floor: 20)
+        rate.take(40_000)
+        rate.endPeriod(of: .seconds(1))
+        _ = rate.cut(to: 0.5)
+        rate.take(9000)
+        expectSame(rate.tokens, -5000)
+        rate.refill(after: .seconds(9))
+        expectSame(rate.tokens.rounded(), 200)
+        for (length, limit): (UInt64, Double?) in [(50, 10_000), (999, 10_000), (1, nil)] {
+            rate.endPeriod(of: .milliseconds(length))
+            expectSame(rate.limit, limit)
+        }
+    }
+
+    @Test("a window is full at three quarters, overrun beyond twice its size, and reported for 20 periods")
+    func windowBounds() {
+        for inFlight in [47, 48, 128, 129] {
+            var window = AdaptiveWindow()
+            window.note(inFlight: inFlight)
+            window.endPeriod(isCalm: false)
+            expectSame(window.isOverrun, inFlight == 129)
+            for _ in 1...19 { window.endPeriod(isCalm: true) }
+            expectSame(window.isBinding, inFlight >= 48)
+            window.endPeriod(isCalm: true)
+            expectSame(window.isBinding, false)
+        }
     }
 }

@@ -97,4 +97,58 @@ import Testing
         for _ in 1...2 { rate.spend(bytes: 100, at: at(1000)) }
         expectSame([1199, 1200].map { rate.allowsChunk(at: at($0)) }, [false, true])
     }
+
+    @Test func `reads beyond the window wait in order, and stall only while none is answered`() {
+        var backlog = FetchBacklog()
+        let read = RoomRequest.Fetch(partition: partition, room: room, limit: 1)
+        expectSame([511, 512, 0].map { backlog.hold(read, hub: $0, inFlight: $0, at: .zero) }, [false, true, true])
+        expectSame([512, 511].map { backlog.takeNext(inFlight: $0)?.hub }, [nil, 512])
+        backlog.noteAnswer(inFlight: 511, at: at(100))
+        backlog.noteAnswer(inFlight: 512, at: at(200))
+        expectSame([1099, 1100].map { backlog.take(stalledFor: .seconds(1), at: at($0))?.hub }, [nil, 0])
+    }
+
+    @Test func `a batch of presence is repeated once per timeout, until its own number is acknowledged`() {
+        var feed = PresenceFeed<PresenceReport>()
+        feed.append(.whole)
+        for time: UInt64 in [0, 999, 1000, 1999, 2000] {
+            expectSame(feed.batch(at: at(time), timeout: .seconds(1)) != nil, time.isMultiple(of: 1000))
+            feed.noted(time == 2000 ? 1 : 2)
+        }
+        expectSame(feed.awaitsAck, false)
+        expectSame([2, 1, 1, 2].map { feed.accept($0) }, [false, true, false, true])
+    }
+
+    @Test func `a commit is timed once, from the oldest proposal of its term`() {
+        var timer = CommitTimer()
+        for (index, term): (LogIndex, Term) in [(1, 1), (2, 2), (3, 2)] {
+            timer.proposed(index, in: term, at: at(index))
+        }
+        for (index, term, time): (LogIndex, Term, UInt64?) in [(2, 1, nil), (1, 2, nil), (2, 2, 8), (3, 2, nil)] {
+            expectSame(timer.applied(upTo: Entry(term: term, index: index), at: at(10))?.milliseconds, time)
+        }
+    }
+
+    @Test func `a purge rests for five cleanups at most, and a repeated request does not widen it`() {
+        var purge = KeyPurgeSchedule()
+        for (messages, erasures): (UInt64, UInt64) in [(5, 1), (9, 1), (3, 0)] {
+            purge.request(messages: messages, erasures: erasures)
+        }
+        expectSame([purge.messages, purge.erasures], [5, 1])
+        let began = [0, 1000, 1000, 10_999, 11_000].map { (time: UInt64) in
+            purge.begins(forwarded: 5, keyBytes: 1 << 30, at: at(time), delay: .seconds(1), cleanup: .seconds(2))
+        }
+        expectSame(began, [false, true, false, false, true])
+    }
+
+    @Test func `a node blames its own network only if most links are lossy and most peers see no such loss`() {
+        let nodes: [NodeID] = [2, 3, 4, 5].map { NodeID($0) }
+        for (links, others, isOwn) in [(2, 0, false), (3, 1, true), (3, 2, false)] {
+            var peers = PeerList(nodes)
+            peers.lossy = Array(nodes.prefix(links))
+            let pulse = NodePulse(sent: .zero, wall: 0, hasLossyLinks: true)
+            for node in nodes.prefix(others) { _ = peers.record(pulse, from: node, at: .zero) }
+            expectSame(peers.isOwnNetworkLossy, isOwn)
+        }
+    }
 }

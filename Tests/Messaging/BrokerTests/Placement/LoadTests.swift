@@ -309,4 +309,32 @@ import Testing
         let after = try #require(cluster.broker(1).placement)
         #expect(zip(table.replicas, after.replicas).allSatisfy { Set($0) == Set($1) }, "no data has moved")
     }
+
+    @Test("moves need auto_balance, are 15 s apart, and leave their partition alone for 150 s")
+    func pace() {
+        let nodes = [node(1, [load(0, 300), load(1, 200)]), node(2, [load(2, 100)])]
+        for isAutomatic in [true, false] {
+            var (balance, chosen, times) = (LoadBalance(), rule, [Int]())
+            chosen.autoBalance = isAutomatic
+            for second in 0...160 {
+                let verdicts = balance.judge(nodes, table([[1, 2], [1, 2], [2, 1]]), now: at(second), chosen)
+                for case .move in verdicts { times.append(second) }
+            }
+            expectSame(times, isAutomatic ? [10, 25, 160] : [])
+        }
+    }
+
+    @Test("load is uneven from 20 % above the mean until 15 %, but not below the hot rate or for a draining node")
+    func thresholds() {
+        var (balance, prompt) = (LoadBalance(), rule)
+        prompt.hotAfter = .zero
+        let steps: [(UInt64, UInt64, Bool)] = [
+            (119, 81, false), (121, 79, true), (116, 84, true), (114, 86, false), (99, 0, false), (100, 0, true),
+        ]
+        for (first, second, isUneven) in steps {
+            let nodes = [node(1, [load(0, first)]), node(2, [load(1, second)]), node(3, isAble: false, [])]
+            _ = balance.judge(nodes, table([[1], [2]]), now: .zero, prompt)
+            expectSame(balance.isUneven, isUneven)
+        }
+    }
 }

@@ -1,16 +1,18 @@
 import Broker
 import Hubs
-import PostgresOutbox
 import Primitives
 import Rooms
 import TestKit
 import Testing
+
+@testable import PostgresOutbox
 
 /// A table and a server API around the reader of a single node. A row's method is the room to which it publishes.
 private final class OutboxScene: OutboxAPI, OutboxSource {
     let cluster: MiniCluster
     var table: [OutboxRow] = []
     var isDown = false
+    var failsReads = false
     var busyRoom = ""
     /// Every publish is answered with a lasting refusal.
     var isFull = false
@@ -92,6 +94,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         skipped = request.skipping.count
         mostDeleted = max(mostDeleted, request.deleting.count)
         exchanges.append { [self] in
+            if failsReads { return done(.failure(OutboxFailure(reason: "away"))) }
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
             table.removeAll { request.deleting.contains($0.key) }
             let rows = table.filter { !request.skipping.contains($0.key.id) }.prefix(request.limit)
@@ -175,5 +178,58 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.isFull = false
         scene.run(reader, milliseconds: 1500)
         #expect(scene.table.isEmpty && reader.figures.failedRows == 1)
+    }
+
+    @Test("a reader polls every 300 ms, and its pauses after errors double up to a second, or 50 ms if it is notified")
+    func pauses() throws {
+        let scene = try OutboxScene([])
+        let reader = scene.makeReader(seed: 1)
+        for _ in 1...2 {
+            scene.failsReads = false
+            scene.run(reader, milliseconds: 1500)
+            var (before, times) = (scene.reads, [Int]())
+            scene.run(reader, milliseconds: 3000)
+            expectSame(scene.reads - before, 10)
+            scene.failsReads = true
+            for time in stride(from: 10, through: 2400, by: 10) {
+                if time == 10 || time == 2290 { reader.notify() }
+                before = Int(reader.figures.errors)
+                scene.run(reader, milliseconds: 10)
+                if Int(reader.figures.errors) == before + 1 { times.append(time) }
+            }
+            expectSame(times, [10, 20, 40, 80, 160, 320, 640, 1280, 2280, 2330])
+        }
+        for isOwner in [true, false] {
+            reader.tick(isOwner: isOwner)
+            expectSame(reader.figures.isReading, isOwner)
+        }
+    }
+
+    @Test("a report has 16 KiB of its row and says if there was more, and the lag is the age of the oldest row")
+    func reports() throws {
+        let scene = try OutboxScene(["a", "a", "bad", "bad", "bad"])
+        let reader = scene.makeReader(seed: 1)
+        scene.busyRoom = "a"
+        scene.table[1].ageMilliseconds = 5000
+        for row in 2...3 { scene.table[row].payload = [UInt8](repeating: 120, count: 16_382 + row) }
+        scene.table[4].isTruncated = true
+        scene.run(reader, milliseconds: 510)
+        expectSame([reader.figures.rows, reader.figures.failedRows, reader.figures.lag.milliseconds], [0, 3, 5500])
+        expectSame(scene.cluster.texts(in: "failed").map { $0.hasSuffix("true}") }, [false, true, true])
+    }
+
+    @Test("a refused claim is repeated after 250 ms, and a refused request to forget receipts after a second")
+    func claims() {
+        let scene = HubScene()
+        let lanes = OutboxPartitions(name: "shop", hub: scene.hub, session: scene.session, seed: 1)
+        let busy = OutboxAnswer.failure(OutboxRefusal("busy", isTemporary: true))
+        let steps: [(UInt64, Int)] = [(0, 1), (249, 1), (250, 2), (1000, 3), (1999, 3), (2000, 4), (3000, 4)]
+        for (time, sent) in steps {
+            lanes.claim(at: .zero + .milliseconds(time))
+            lanes.beginBatch()
+            lanes.noteFloor(nil, at: .zero + .milliseconds(time))
+            expectSame(scene.hub.requests.count, sent)
+            lanes.receive(sent.isMultiple(of: 2) ? .success(nil) : busy, to: UInt64(sent))
+        }
     }
 }

@@ -199,4 +199,18 @@ import Testing
             expectSame(scene.hub.isBackedUp, isBackedUp)
         }
     }
+
+    @Test("a subscription waits for its room for exactly its timeout")
+    func subscribeTimeouts() {
+        for (timeout, limit): (SubscribeOptions.Timeout, UInt64) in [(.brief, 2000), (.usual, 10_000)] {
+            let scene = HubScene()
+            scene.hub.subscribe(scene.token, room: scene.room, options: SubscribeOptions(timeout: timeout))
+            scene.wait(milliseconds: limit - 1)
+            scene.expect("register")
+            expectSame(scene.hub.subscribersByRoom.map { $0.count }, [1])
+            scene.wait(milliseconds: 1)
+            scene.expect("noQuorum; unregister")
+            expectSame([scene.hub.subscribersByRoom.count, scene.hub.roomCount], [0, 0])
+        }
+    }
 }
