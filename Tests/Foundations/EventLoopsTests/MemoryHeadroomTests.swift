@@ -21,6 +21,8 @@ import Testing
     @Test("a memory shortage only ends when clearly more is free")
     func shortStill() {
         #expect(isShort(130, resident: 400, isStill: true) && !isShort(130, resident: 400))
+        #expect(isShort(163, resident: 800) && !isShort(164, resident: 800))
+        #expect(isShort(204, resident: 800, isStill: true) && !isShort(205, resident: 800, isStill: true))
     }
 
     @Test("one partition with all keys needs space for them once more, which many small ones do not")

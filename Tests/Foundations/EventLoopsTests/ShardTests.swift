@@ -173,6 +173,9 @@ import Testing
         #expect(lag.percentile(99) == .milliseconds(1))
         #expect(lag.percentile(100) == .milliseconds(1500))
         #expect(lag.max == .milliseconds(1500))
+        lag.record(.milliseconds(2))
+        #expect(lag.percentile(99) == .milliseconds(2), "a bound belongs to its bucket, and a rank is rounded up")
+        #expect(lag.total == .microseconds(1_531_700) && lag.max == .milliseconds(1500))
     }
 
     @Test("a sleeping shard ticks when it is woken or resumed, and a stopped one is not stalled")

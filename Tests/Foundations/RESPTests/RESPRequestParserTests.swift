@@ -104,6 +104,9 @@ import Testing
         #expect(run("Host: x\r\n").error?.text == nil)
         #expect(run("Host: x\r\n").error == .crossProtocol)
         let line = String(repeating: "a", count: 64 << 10) + "\n"
+        #expect(run(String(line.dropLast())).error == nil)
+        #expect(run("*1048576\r\n").error == nil && run("*1048577\r\n").error == .invalidMultibulkLength)
+        #expect(run("*1\r\n$-1\r\n").error == .invalidBulkLength)
         #expect(run(line).error == nil && run("a" + line).error == .inlineTooBig)
         #expect(run(String(repeating: "a", count: 70_000)).error?.text == "ERR Protocol error: too big inline request")
         #expect(run("*" + String(repeating: "1", count: 70_000)).error == .multibulkTooBig)

@@ -6,6 +6,7 @@ import Testing
     func parts() throws {
         let plain = try RedisURL("redis://localhost:6379/0")
         #expect(plain == RedisURL())
+        #expect(try RedisURL("redis://h:65535/65535").database == 65535)
         #expect(try RedisURL("redis://") == RedisURL())
         let full = try RedisURL("rediss://ann:p%40ss%3a%2F@cache.example:7001/12")
         #expect(full.isTLS && full.host == "cache.example" && full.port == 7001 && full.database == 12)

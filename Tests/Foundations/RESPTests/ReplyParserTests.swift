@@ -86,6 +86,9 @@ private func bulk(_ text: String) -> RESPValue { .bulk(Array(text.utf8)) }
         limits.line = 16
         limits.elements = 5
         limits.depth = 3
+        #expect(throws: Never.self) { try parse("+0123456789abcdef\r\n=4\r\ntxt:\r\n", size: 1, limits: limits) }
+        #expect(throws: RESPReplyError.lineTooLong) { try parse("+0123456789abcdefg\r\n", limits: limits) }
+        #expect(throws: RESPReplyError.tooManyElements) { try parse("%2\r\n*1\r\n*1\r\n", limits: limits) }
         #expect(throws: RESPReplyError.bulkTooLong(11)) { try parse("$11\r\n", limits: limits) }
         #expect(throws: RESPReplyError.lineTooLong) {
             try parse("+" + String(repeating: "x", count: 40), limits: limits)

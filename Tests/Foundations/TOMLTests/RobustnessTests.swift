@@ -80,14 +80,14 @@ import Testing
         #expect(refusal("[" + many("a.", 30) + "a]\na = 1") == nil)
         let crowded = "more than 100000 names and values"
         #expect(refusal("a = [" + many("1,", most / 2 - 5) + "]") == crowded)
-        #expect(refusal(many("[[a]]\n", most / 6)) == crowded)
-        #expect(refusal(many("[[a]]\n", 99_000)) == nil)
+        #expect(refusal(many("[[a]]\n", 100_001)) == crowded)
+        #expect(refusal(many("[[a]]\n", 100_000)) == nil)
         #expect(refusal((0..<99_000).map { "\($0)=1\n" }.joined()) == nil)
         #expect(refusal("a = " + many("1", most)) == "this number is too large")
         #expect(refusal("a = 0." + many("1", most - 10)) == nil)
         #expect(refusal("a = '''" + many("''\n", most / 4)) != nil)
         #expect(refusal("a = \"\"\"" + many("\\\n", most / 2 - 10) + "\"\"\"") == nil)
-        #expect(refusal(many("\n", most)) == nil)
+        #expect(refusal(many("\n", TOMLBounds.bytes)) == nil)
     }
 
     // MARK: Edits

@@ -261,4 +261,52 @@ struct ClientFrameDecoderTests {
         }
         #expect(decoded > 1000)
     }
+
+    @Test("each text of a command is accepted up to its limit, and an object may have 512 members")
+    func lengths() throws {
+        let limits: [String: Int] = [
+            #""connect":{"name":"%"}"#: 255, #""connect":{"version":"%"}"#: 255, #""rpc":{"method":"%"}"#: 255,
+            #""subscribe":{"channel":"%"}"#: 255, #""subscribe":{"channel":"a","ack":{"cursor":"%"}}"#: 255,
+            #""publish":{"channel":"a","data":1,"type":1,"key":"%"}"#: 255,
+            #""publish":{"channel":"a","data":1,"idempotency_key":"%"}"#: 255,
+            #""publish":{"channel":"a","data":1,"producer":{"id":"%","epoch":1,"seq":1}}"#: 255,
+            #""nack":{"channel":"a","offset":1,"epoch":"1","reason":"%"}"#: 1024,
+        ]
+        func isAccepted(_ members: String) throws -> Bool { try decodeOne(#"{"id":1,\#(members)}"#).errorCode == nil }
+        for (members, limit) in limits {
+            for count in [limit, limit + 1] {
+                let found = try isAccepted(members.replacing("%", with: String(repeating: "a", count: count)))
+                #expect(found == (count == limit), "\(members): \(count)")
+            }
+        }
+        for count in [512, 513] {
+            let members: [String] = (0..<count).map { #""\#($0)":0"# }
+            let found = try isAccepted(#""ping":{\#(members.joined(separator: ","))}"#)
+            #expect(found == (count == 512))
+        }
+    }
+
+    @Test("ids on /ws, binary bodies, emulation and built-in calls have their limits, too")
+    func otherLengths() throws {
+        let (limits, cbor) = (ClientProtocolLimits(), try #require(BinaryType("application/cbor")))
+        func check(_ template: String, _ limit: Int, _ read: (ArraySlice<UInt8>) throws -> Bool) {
+            for count in [limit, limit + 1] {
+                let text: String = template.replacing("%", with: String(repeating: "a", count: count))
+                let isAccepted = (try? read(slice(text))) ?? false
+                #expect(isAccepted == (count == limit), "\(template): \(count)")
+            }
+        }
+        check(#"{"type":"ping","id":"%"}"#, 253) { try PlainMessage.decode($0).message == .ping }
+        check("application/cbor;%", 238) { BinaryType(string($0)) != nil }
+        check("%", 255) { try cbor.publish([1], to: [97], idempotencyKey: $0, limits: limits).isBinary }
+        check("%", 255) { try cbor.publish([1], to: $0, idempotencyKey: [], limits: limits).isBinary }
+        check(#"{"node":"%","session":"s","data":"{}"}"#, 255) { try !EmulationRequest($0, format: .json).data.isEmpty }
+        check(#"{"channel":"a","offset":1,"epoch":"1","reason":"%"}"#, 1024) {
+            try BuiltInCall(slice("vencejo.nack"), $0, limits: limits) != nil
+        }
+        #expect(throws: BodyRefusal.self) { try cbor.publish([], to: [97], idempotencyKey: [], limits: limits) }
+        for body in [#"{"channel":"a","offset":1}"#, #"{"channel":"a","epoch":"1"}"#] {
+            #expect(throws: BodyRefusal.self) { try BuiltInCall(slice("vencejo.ack"), slice(body), limits: limits) }
+        }
+    }
 }

@@ -223,4 +223,21 @@ struct EncoderTests {
         #expect(pushes.prefix(2) == ["dropped(count: 4)", #"gap(from: 2, to: 3, reason: "r")"#])
         #expect(pushes.last?.contains("data: [65, 65, 61, 61], offset: 0, time: 0, id: [], tags: [123, 125]") == true)
     }
+
+    @Test("results, close codes and errors say exactly what was counted, and whether to try again")
+    func figures() {
+        let results: [(ServerResult, String)] = [
+            (.scheduled([], total: 3, cursor: ScheduleCursor(due: 1, serial: 2)), #""total":3,"cursor":"1-2""#),
+            (.historyRemove(removed: 4), #"{"removed":4}"#), (.table(.mapStats, .count(5)), #"{"num_keys":5}"#),
+            (.report(SessionReport(), published: 6), #"{"published":6,"#),
+        ]
+        for (result, part) in results { #expect(encoded { ServerAPI.append(result, to: &$0) }.contains(part)) }
+        #expect(string(OutgoingPublication(data: [49]).json(in: [97], missed: 1)).hasSuffix(#""missed":1}"#))
+        let codes: [UInt16] = [3001, 3011, 3012, 3499, 3999, 4499, 4999]
+        let translated: [UInt16] = codes.map { Disconnect(code: $0, reason: "").forPusher.code }
+        #expect(translated == [4200, 4200, 4201, 4100, 4009, 4100, 4009])
+        let busy = ClientError(code: 400, message: "", isTemporary: true)
+        #expect(encoded { PlainEncoder.appendError(busy, to: &$0) }.contains(#""temporary":true"#))
+        #expect(encoded { ReplyEncoder.appendSubRefresh(id: 1, timeToLive: 1, to: &$0) }.contains(#""ttl":1"#))
+    }
 }

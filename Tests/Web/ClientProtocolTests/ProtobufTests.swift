@@ -217,4 +217,22 @@ struct ProtobufTests {
     private func command(_ id: UInt64, _ method: UInt64, _ request: [UInt8]) -> [UInt8] {
         framed(number(1, id) + message(method, request))
     }
+
+    @Test("texts and numbers are accepted up to their limits", arguments: [0, 1])
+    func limits(excess: Int) throws {
+        let name = String(repeating: "a", count: 255 + excess)
+        let reason = String(repeating: "a", count: 1024 + excess)
+        let (room, more) = (text(1, "a"), UInt64(excess))
+        let cases: [(method: UInt64, fields: [[UInt8]])] = [
+            (4, [text(4, name)]), (4, [text(5, name)]), (6, [text(1, name)]), (13, [text(2, name)]),
+            (7, [room, text(2, "1"), message(1002, text(1, name))]), (7, [room, text(2, "1"), text(4, name)]),
+            (1002, [room, text(3, "f"), text(4, reason)]), (5, [room, number(16, 2 + more)]),
+            (5, [room, message(1001, number(2, 0xFFFF_FFFF + more))]), (8, [room, number(1002, 0x7FFF_FFFF + more)]),
+        ]
+        for (index, row) in cases.enumerated() {
+            let decoded = try Self.decode(command(1, row.method, Array(row.fields.joined())))
+            let isAccepted = decoded[0].errorCode == nil
+            #expect(isAccepted == (excess == 0), "row \(index)")
+        }
+    }
 }

@@ -102,4 +102,17 @@ import Testing
         #expect(owners == ["70"])
         #expect(PusherEvent.attribute(slice(#"{"pusher_except":"1.1"}"#), to: [], client: []).isEmpty)
     }
+
+    @Test("a batch may have 1,000 events and a socket_id 64 bytes, but no more")
+    func triggerLimits() {
+        func decoded(events: Int, idBytes: Int) -> Int? {
+            let digits = String(repeating: "2", count: idBytes - 2)
+            let event = #"{"name":"a","channel":"a","data":1,"socket_id":"1.\#(digits)"}"#
+            let list = [String](repeating: event, count: events).joined(separator: ",")
+            return (try? PusherTrigger.decode(batch: ascii(#"{"batch":[\#(list)]}"#)))?.count
+        }
+        #expect(decoded(events: 1000, idBytes: 64) == 1000)
+        #expect(decoded(events: 1001, idBytes: 3) == nil)
+        #expect(decoded(events: 1, idBytes: 65) == nil)
+    }
 }

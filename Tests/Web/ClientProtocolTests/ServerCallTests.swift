@@ -98,4 +98,70 @@ import Testing
             #expect(call == (slice("a"), slice(data)))
         }
     }
+
+    @Test("each text and list of a call is accepted up to its limit")
+    func lengths() {
+        let cases: [(ServerMethod, fields: String, unit: String, limit: Int)] = [
+            (.publish, #""channel":"%","data":1"#, "a", 255), (.webhookRetry, #""name":"%""#, "a", 64),
+            (.publish, #""channel":"a","data":1,"delay_ms":1,"schedule_id":"%""#, "a", 255),
+            (.unschedule, #""channel":"a","schedule_id":"%""#, "a", 255),
+            (.mapRemove, #""channel":"a","key":"%""#, "a", 255),
+            (.mapReadState, #""channel":"a","key":"%""#, "a", 2048),
+            (.mapReadState, #""channel":"a","cursor":"%""#, "AAAA", 512),
+            (.disconnect, #""user":"a","disconnect":{"reason":"%"}"#, "a", 123),
+            (.disconnect, #""user":"a","whitelist":["a"%]"#, #","a""#, 999),
+            (.subscribe, #""user":"a","channel":"a","info":%"#, "7", 16_384),
+            (.channels, #""pattern":"%""#, "a", 255), (.channels, #""pattern":"%""#, "{a,b}", 8),
+            (.batch, #""commands":[{"info":{}},{"channels":{}}%]"#, #",{"connections":{}}"#, 30),
+            (.batch, #""commands":[{"scheduled":{"channel":"a"}}%]"#, #",{"map_read_stream":{"channel":"a"}}"#, 31),
+        ]
+        for (method, fields, unit, limit) in cases {
+            for count in [limit, limit + 1] {
+                let text: String = fields.replacing("%", with: String(repeating: unit, count: count))
+                #expect(problem(method, "{\(text)}").isEmpty == (count == limit), "\(fields): \(count)")
+            }
+        }
+    }
+
+    @Test("a value at its bound is accepted, and the next one is refused")
+    func values() {
+        let cases: [(ServerMethod, fields: String, good: String, bad: String)] = [
+            (.publish, #""data":1,"publish_at_ms":%"#, "7258118400", "7258118399"),
+            (.publish, #""data":1,"publish_at_ms":%"#, "7258118400000", "7258118400001"),
+            (.publish, #""data":1,"delay_ms":%"#, "316224000000", "316224000001"),
+            (.publish, #""data":1,"delay_ms":1,"publish_at_ms":%"#, "0", "1800000000000"),
+            (.publish, #""data":1,"schedule_id":"%""#, "", "s"), (.messageErase, #""offset":%"#, "1", "0"),
+            (.scheduled, #""limit":%"#, "1000", "1001"), (.scheduled, #""cursor":"%""#, "1-2", "1-2-3"),
+            (.connections, #""limit":%"#, "10000", "10001"), (.connections, #""expression":"%""#, "", "a"),
+            (.disconnect, #""disconnect":{"code":%}"#, "3000", "1"), (.connections, #""sort":"%""#, "age", "size"),
+            (.disconnect, #""disconnect":{"code":%}"#, "4999", "5000"), (.unsubscribe, #""user":"%""#, "a", ""),
+            (.subscribe, #""user":"a","expire_at":%"#, "999999999999", "1000000000000"),
+            (.mapRemove, #""key":"k","expected_position":{%}"#, #""offset":0"#, #""epoch":"1""#),
+            (.mapRemove, #""key":"k","expected_position":{"offset":0,"%":"1"}"#, "epoch", "era"),
+        ]
+        for (method, fields, good, bad) in cases {
+            for value in [good, bad] {
+                let text: String = fields.replacing("%", with: value)
+                #expect(problem(method, #"{"channel":"a",\#(text)}"#).isEmpty == (value == good), "\(text)")
+            }
+        }
+    }
+
+    @Test("a page has 100 scheduled messages or 1,000 connections, and a pipeline counts the lists of its batches")
+    func pages() throws {
+        let scheduled = try ServerAPI.decode(.scheduled, slice(#"{"channel":"a"}"#))
+        #expect(scheduled == .scheduled(channel: slice("a"), after: ScheduleCursor(), limit: 100))
+        let listing = try SessionCall(.connections, slice("{}"))
+        #expect(listing?.action == .list(.age, limit: 1000))
+        let (lists, rooms) = (Self.list(#"{"info":{}}"#, 16), Self.list(#""a""#, 1000))
+        let cases: [(line: String, limit: Int)] = [
+            (#"{"method":"batch","params":{"commands":\#(lists)}}"#, 2),
+            (#"{"method":"broadcast","params":{"data":1,"channels":\#(rooms)}}"#, 20),
+        ]
+        for (line, limit) in cases {
+            let full = String(repeating: line + "\n", count: limit)
+            _ = try ServerAPI.decodeNamed(slice(full))
+            #expect(throws: BodyRefusal.self) { try ServerAPI.decodeNamed(slice(full + #"{"method":"info"}"#)) }
+        }
+    }
 }

@@ -91,4 +91,17 @@ import Testing
         #expect(text.contains(#""shard":1,"address":"","connected_at_ms":2,"last_heard_at_ms":3,"#))
         #expect(text.contains(#""n/1","last_ping":3,"lag_bytes":4,"ping_ms":5,"roles":["a","b"],"conn_info":6,"#))
     }
+
+    @Test("every part of a connection counts towards the size limit, which may be reached", arguments: [0, 1])
+    func exactSize(excess: Int) {
+        var (report, record) = (SessionReport(), ConnectionRecord())
+        (record.user, record.rooms, record.roles) = ([1], [[1]], ["a"])
+        let size: Int = (4 << 20) + excess
+        record.info = [UInt8](repeating: 1, count: size - 212)
+        report.list([record])
+        report.count(1, in: [UInt8](repeating: 1, count: size - 24))
+        #expect(report.connections.count == 1 - excess)
+        let isOver = report.hasTooManyRooms
+        #expect(isOver == (excess == 1))
+    }
 }

@@ -116,4 +116,15 @@ import Testing
         ]
         for (text, reason) in cases { #expect(refusal(text).contains(reason), "\(text.prefix(60))") }
     }
+
+    @Test("a search and long texts cost more, a filter may have 8,192 bytes, and a number 200")
+    func costs() throws {
+        let long = String(repeating: "a", count: 63)
+        let cases: [String: Int] = ["'ct','val':'a'": 16, "'eq','val':'\(long)'": 2, "'in','vals':['\(long)']": 3]
+        for (rest, cost) in cases { #expect(try read("{'key':'k','cmp':\(rest)}").get().cost == cost, "\(rest)") }
+        let longest = "{'cmp':'ex'}" + String(repeating: " ", count: 8180)
+        #expect(refusal(longest).isEmpty && refusal(longest + " ").contains("8192 bytes"))
+        #expect(refusal("{'op':'not','nodes':[{'cmp':'ex'},{'cmp':'ex'}]}").contains("exactly one"))
+        #expect(try passes(String(repeating: "1", count: 200), "gt", "0"))
+    }
 }

@@ -36,6 +36,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var nextOutcome: PublishOutcome?
     var priorities: [String: RoomPriority] = [:]
     var maxSessions = 10_000
+    var retention: (count: UInt64, milliseconds: UInt64) = (0, 0)
     var pauses = 0
     /// The names of the cursors that were asked for.
     var consumers: [[UInt8]] = []
@@ -49,6 +50,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var nextPage: Result<PresencePage, PresenceError>?
     /// How far another consumer with the same cursor has come.
     var storedCursor: UInt64 = 0
+    var storedFailures = 0
     private(set) var acknowledged: UInt64 = 0
     private(set) var subscriptions: [SubscribeOptions] = []
     private(set) var authors: [Author] = []
@@ -179,24 +181,18 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
         }
         let publications = rooms[index].log.filter { $0.offset > offset }
         rooms[index].live.append(token.session.slot)
-        directives.append(
-            .subscribed(
-                token,
-                room,
-                .success(
-                    SubscribeResult(
-                        room: HubRoomID(index),
-                        isStored: isStored,
-                        epoch: isStored ? rooms[index].epoch : 0,
-                        offset: offset,
-                        publications: publications,
-                        wasRecovering: options.recover != nil,
-                        recovered: recovered,
-                        gap: gap
-                    )
-                )
-            )
+        var result = SubscribeResult(
+            room: HubRoomID(index),
+            isStored: isStored,
+            epoch: isStored ? rooms[index].epoch : 0,
+            offset: offset,
+            publications: publications,
+            wasRecovering: options.recover != nil,
+            recovered: recovered,
+            gap: gap
         )
+        result.failedAttempts = storedFailures
+        directives.append(.subscribed(token, room, .success(result)))
     }
 
     /// The room has an owner again.
@@ -364,10 +360,12 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func policy(of room: HubRoomID) -> NamespacePolicy { policy(for: rooms[Int(room)].name) }
 
     func policy(for room: RoomName) -> NamespacePolicy {
-        NamespacePolicy(
+        var policy = NamespacePolicy(
             deliveryClass: room.description.hasPrefix("live:") ? .bestEffort : .guaranteed,
             priority: priorities[room.description] ?? .normal,
             edits: room.description.hasPrefix("edit:") ? EditRules() : nil
         )
+        (policy.retentionCount, policy.retentionMilliseconds) = (retention.count, retention.milliseconds)
+        return policy
     }
 }

@@ -136,4 +136,32 @@ import Tokens
         let result = try BackendAnswer.read(Array(text.utf8), at: .subRefresh)
         #expect(result.isExpired && result.end == nil && result.details.forcesJoinLeave == false)
     }
+
+    @Test("data is limited for the client and for all rooms together, and caps for all rows", arguments: [0, 1])
+    func sums(excess: Int) throws {
+        let data = String(repeating: "7", count: 65_535 + excess)
+        let rooms = String(repeating: #","a""#, count: 510 + excess)
+        for members in [
+            #""data":7\#(data)"#, #""subs":{"a":{"data":7},"b":{"data":\#(data)}}"#,
+            #""caps":[{"channels":["a"]},{"channels":["a"\#(rooms)]}]"#, #""meta":7\#(data)"#,
+        ] {
+            let claims = try read(#"{"result":{\#(members)}}"#)
+            let kept: [[UInt8]] = [claims.data, claims.meta] + claims.details.values.map { $0.data }
+            #expect(claims.ignored.count == excess, "\(members.prefix(6))")
+            if excess == 1 { #expect(kept.joined().isEmpty) }
+        }
+    }
+
+    @Test("a backend may close with 3000 to 4999, and its error is cut to 1,000 bytes")
+    func refusalBounds() {
+        let codes: [UInt16: UInt16] = [2999: 3507, 3000: 3000, 4999: 4999]
+        for (given, used) in codes {
+            let text = #"{"disconnect":{"code":\#(given),"reason":""}}"#
+            let refusal = #expect(throws: ConnectRefusal.self) { try read(text) }
+            #expect(refusal?.answer == .disconnect(Disconnect(code: used, reason: "")))
+        }
+        let message = String(repeating: "a", count: 1000)
+        let refusal = #expect(throws: ConnectRefusal.self) { try read(#"{"error":{"message":"\#(message)a"}}"#) }
+        #expect(refusal?.answer == .error(ClientError(code: 100, message: message)))
+    }
 }

@@ -386,4 +386,37 @@ import Testing
         }
         #expect(refusal(of: try token(#"{\#(head),"roles":"one"}"#), by: keys) == nil, "one role needs no list")
     }
+
+    @Test("a token may have 16 KiB, and one without a key id is tried against eight keys")
+    func limits() throws {
+        let longest = try token("{}" + String(repeating: " ", count: 12_225))
+        #expect(longest.utf8.count == 16_384)
+        #expect(refusal(of: longest, by: try keys()) == nil)
+        #expect(refusal(of: longest + "A", by: try keys()) == .malformed)
+        for others in [7, 8] {
+            let rows = String(repeating: #"{"kty":"oct","k":"AQ"},"#, count: others)
+            let set = try keys(secret: "", file: #"{"keys":[\#(rows){"kty":"oct","k":"b25l"}]}"#)
+            let isAccepted = try refusal(of: token("{}", secret: "one"), by: set) == nil
+            #expect(isAccepted == (others == 7))
+        }
+    }
+
+    @Test("the wait for a key lasts exactly a minute, is kept for 256 keys, and starts over with new rules")
+    func missingKeys() throws {
+        let rules = try TokenRules(secret: "", file: nil, audience: "", issuer: "", roles: "roles")
+        let keys = TokenKeys(rules, areFetched: true)
+        func waits(_ number: Int, at time: Timestamp) throws -> Bool {
+            let text = try token(#"{"exp":100,"n":\#(number)}"#)
+            let refusal = #expect(throws: TokenRefusal.self) { try keys.verify(ArraySlice(text.utf8), at: time) }
+            return refusal?.remedy == .retryLater
+        }
+        for number in 0..<256 { _ = try waits(number, at: Timestamp(number)) }
+        let steps: [(Int, Timestamp, Bool)] = [
+            (0, 59_999, true), (0, 60_000, false), (256, 60_000, true), (0, 60_000, true), (9, 70_000, false),
+            (0, 100_000, false),
+        ]
+        for (number, time, expected) in steps { #expect(try waits(number, at: time) == expected, "\(number) \(time)") }
+        keys.use(rules)
+        #expect(try waits(9, at: 70_000))
+    }
 }

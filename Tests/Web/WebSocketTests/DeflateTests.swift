@@ -26,6 +26,10 @@ struct DeflateTests {
             ("permessage-deflate; server_no_context_takeover=1", nil),
             ("permessage-deflate; client_no_context_takeover; client_no_context_takeover", nil),
             ("permessage-deflate; mystery", nil),
+            ("permessage-deflate; server_max_window_bits=9", plain + "; server_max_window_bits=9"),
+            ("permessage-deflate; server_max_window_bits=16", nil),
+            ("permessage-deflate; client_max_window_bits=8", plain),
+            ("permessage-deflate; client_max_window_bits=15", plain),
             ("permessage-deflate;", nil),
             ("x-webkit-deflate-frame", nil),
         ] as [(String, String?)]
@@ -182,8 +186,24 @@ struct DeflateTests {
         // One stored block, which zlib emits for incompressible data; the tail follows.
         let stored = [0x00, 0x00, 0x10, 0xFF, 0xEF] + ascii(message) + [0x00]
         #expect(try read(frame(0xC1, stored), limit: 4096) == [message])
+        let fragments: [UInt8] = frame(0x41, []) + frame(0x80, stored)
+        #expect(try read(fragments, limit: 4096) == [message])
+        #expect(throws: WebSocketError.messageTooBig(length: 4177, limit: 4096)) {
+            try read(frame(0xC1, [UInt8](repeating: 0, count: 4177)), limit: 4096)
+        }
         #expect(throws: WebSocketError.messageTooBig(length: 4096, limit: 4095)) {
             try read(frame(0xC1, stored), limit: 4095)
         }
+    }
+
+    @Test("messages are compressed from 128 bytes on, and only those are counted")
+    func figures() {
+        let deflater = MessageDeflater()
+        var packed = 0
+        for size in [127, 128, 200] {
+            let bytes: [UInt8]? = [UInt8](repeating: 97, count: size).withUnsafeBytes { deflater.deflate($0) }
+            packed += bytes?.count ?? 0
+        }
+        #expect(deflater.plainBytes == 328 && deflater.deflatedBytes == UInt64(packed))
     }
 }

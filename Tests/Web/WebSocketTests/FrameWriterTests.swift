@@ -68,6 +68,9 @@ struct FrameWriterTests {
         FrameWriter.appendClose(nil, to: &out)
         #expect(out == [0x88, 0])
         out = []
+        FrameWriter.appendClose(.normal, reason: String(repeating: "a", count: 124), to: &out)
+        #expect(out.count == 127)
+        out = []
         FrameWriter.appendClose(CloseCode(3008), reason: String(repeating: "é", count: 100), mask: testKey, to: &out)
         let event = parse(out).events.first
         #expect(event?.code == CloseCode(3008))

@@ -85,6 +85,8 @@ struct HTTPBodyTests {
         #expect(error("FFFFFFFFFFFFFFF\r\n") == .bodyTooLarge(limit: 100))
         #expect(HTTPError.bodyTooLarge(limit: 10).status == .contentTooLarge)
         let long = String(repeating: "x", count: HTTPBodyReader.overheadLimit + 1)
+        #expect(error("1;\(long.prefix(16_384))") == nil)
+        #expect(error(String(repeating: "1\r\na\r\n", count: 16)) == nil, "digits are counted for each chunk")
         #expect(error("1;\(long)") == .trailersTooLarge(limit: HTTPBodyReader.overheadLimit))
         #expect(error("0\r\n" + String(repeating: "a: b\r\n", count: 5000)) != nil)
     }

@@ -177,6 +177,12 @@ struct HTTPRequestTests {
         #expect(HTTPError.targetTooLong(limit: 1).status == .uriTooLong)
         #expect(HTTPError.headTooLarge(limit: 1).status == .headersTooLarge)
         #expect(HTTPError.transferEncoding.status == .notImplemented)
+        #expect(HTTPError.trailersTooLarge(limit: 1).status == .headersTooLarge)
+        #expect(error(get("Expect: 100-continue", "Expect: 100-continue"))?.status == .expectationFailed)
+        #expect(error(get("Content-Length: 999999999999999999")) == nil)
+        let longMethod = String(repeating: "A", count: 17) + text
+        #expect(error(longMethod) == nil && error("A" + longMethod) == .malformedStartLine)
+        #expect(error("GET /", byteLimit: 5) == .targetTooLong(limit: 5))
         // An unfinished head below the limit just waits.
         #expect(try parse(String(text.dropLast(2))) == nil)
     }

@@ -8,6 +8,7 @@ struct HTTPURLTests {
         arguments: [
             ("https://example.org", "example.org", "/"), ("http://a:8080/x/y?z=1#top", "a:8080", "/x/y?z=1"),
             ("HTTPS://[::1]:443?q", "[::1]", "/?q"), ("http://127.0.0.1:80/", "127.0.0.1", "/"),
+            ("http://a:65535", "a:65535", "/"),
         ]
     )
     func parts(_ text: String, _ authority: String, _ target: String) {

@@ -92,6 +92,8 @@ struct HandshakeTests {
         #expect(refusal(request(with: ["Sec-WebSocket-Protocol: a, a"])) == .invalidSubprotocols)
         #expect(refusal(request(with: ["Sec-WebSocket-Protocol: a b"])) == .invalidSubprotocols)
         let many = (0..<17).map { "p\($0)" }.joined(separator: ",")
+        #expect(refusal(request(with: ["Sec-WebSocket-Protocol: \(many.dropFirst(3))"])) == nil)
+        #expect(refusal(request(with: ["Transfer-Encoding: chunked"])) == .unexpectedBody)
         #expect(refusal(request(with: ["Sec-WebSocket-Protocol: \(many)"])) == .invalidSubprotocols)
         #expect(refusal(request(with: ["Origin: a", "Origin: b"])) == .invalidOrigin)
         #expect(refusal(request(with: ["Content-Length: 3"])) == .unexpectedBody)

@@ -49,6 +49,10 @@ struct ReconnectTests {
             attempts.append("\(plan.node) after \(pause.lowerBound)")
         }
         #expect(attempts == ["1 after 0", "1 after 100", "0 after 5100"])
+        #expect(plan.expectsRetry(before: 5001, now: 0))
+        #expect(!plan.expectsRetry(before: 5000, now: 0) && !plan.expectsRetry(before: 6000, now: 6000))
+        plan.failed(retryAfter: nil, now: 0)
+        #expect(!plan.expectsRetry(before: 5001, now: 0), "a node's latest answer counts")
     }
 
     @Test("the client waits for Retry-After, follows a redirect, and gives up on a redirect loop")

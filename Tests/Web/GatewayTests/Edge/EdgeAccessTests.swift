@@ -272,4 +272,27 @@ import Testing
             EdgePeer(node, "POST \(path)?\(query)&auth_signature=\(signature)", body: isSent ? body : "").gets(answer)
         }
     }
+
+    @Test("an outage of its refresh hook extends a subscription by a minute, and an answer without an expiry for ever")
+    func extendedSubscription() throws {
+        let node = Node.quiet {
+            $0.namespaces[0].hooks.subscribe = HookEndpoint(.subscribe, "u")
+            $0.namespaces[0].hooks.subRefresh = HookEndpoint(.subRefresh, "u")
+        }
+        let client = EdgePeer(node)
+        var brief = HookResult()
+        brief.end = node.loop.wall + 2000
+        client.say("{'id':2,'subscribe':{'channel':'a'}}")
+        try node.answerHook(.success(brief))
+        node.run(seconds: 3)
+        try node.answerHook(.failure(ConnectRefusal(.error(.internalError), because: "", isOutage: true)))
+        node.run(seconds: 59)
+        #expect(node.backend.calls.isEmpty)
+        node.run(seconds: 2)
+        try node.answerHook(.success(HookResult()))
+        node.run(seconds: 120)
+        #expect(node.backend.calls.isEmpty)
+        node.publish("a", "7")
+        client.gets("'data':7", without: "unsubscribe")
+    }
 }

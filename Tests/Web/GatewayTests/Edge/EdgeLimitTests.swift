@@ -154,6 +154,16 @@ import Testing
         }
     }
 
+    @Test("a subscription that resumes after failed attempts counts as one redelivery", arguments: [0, 1, 2])
+    func resumedAttempt(failed: Int) {
+        let rules = RedeliveryRules(timeout: .seconds(2), attempts: 9, deadLetterRoom: [100])
+        let node = Node.quiet { $0.namespaces[0].redelivery = rules }
+        node.publish("a", "1")
+        node.broker.storedFailures = failed
+        EdgePeer(node).ask("'subscribe':{'channel':'a','recover':true,'ack':{'cursor':'c'}}", "'data':1")
+        #expect(Int(node.edge.metrics.redeliveries) == min(failed, 1))
+    }
+
     @Test("a consumer of a table gets every change, and no change is skipped for its size")
     func tables() {
         let node = Node.quiet {
@@ -185,5 +195,23 @@ import Testing
         starts.append(start(5, isStrict: false))
         let expected: [UInt64?] = [nil, 0, nil, 3, 5, nil, nil]
         #expect(starts == expected)
+    }
+
+    @Test("each message of a request counts against the rate limit of its user, which guests do not share")
+    func messagesPerUser() {
+        let node = Node.quiet { $0.publishQuota = UserRates(perSecond: 3) }
+        func admitted(_ counts: [Int], of identity: Identity) -> [Bool] {
+            counts.map { count in
+                let batch = AccessRequest.Operation.publish(count: count, largest: 1, isKeyed: false)
+                let pass = try? node.edge.gate.admit(AccessRequest(identity, batch, in: RoomName("a")))
+                return pass != nil
+            }
+        }
+        var claims = TokenClaims()
+        claims.user = Array("ann".utf8)
+        #expect(admitted([2, 2, 1, 1], of: Identity(claims)) == [true, false, true, false])
+        #expect(admitted([4, 4], of: Identity()) == [true, true])
+        node.run(seconds: 2)
+        #expect(admitted([3, 1], of: Identity(claims)) == [true, false])
     }
 }

@@ -207,4 +207,28 @@ import Testing
         let events = messages.compactMap { format.event(for: EdgePeer.bytes("{'event':'\($0)','channel':'\($1)'}")) }
         #expect(events == [EdgePeer.bytes("{'name':'channel_vacated','channel':'b'}")])
     }
+
+    @Test("charges add up to a bounded debt, and asking for a token takes none")
+    func debts() {
+        var buckets = RateBuckets<Int>()
+        let rate = RateLimit(perSecond: 1, burst: 1)
+        for end: UInt64 in [3000, 5000, 6000] {
+            buckets.charge(2_000_000_000, to: 0, longest: .seconds(5), at: at(1000))
+            let times: [UInt64] = [end - 1, end, end]
+            let answers: [Bool] = times.map { buckets.hasToken(rate, for: 0, at: at($0)) }
+            #expect(answers == [false, true, true])
+        }
+    }
+
+    @Test("a PROXY line may have 107 bytes, and a page keeps a list of members for ten more seconds")
+    func maximums() {
+        for size in [107, 108] {
+            let line = Array("PROXY UNKNOWN\(String(repeating: " ", count: size - 15))\r\n".utf8)
+            let isValid: Bool = line.withUnsafeBytes { (try? ProxyHeader.parse($0)) != nil }
+            #expect(isValid == (size == 107))
+        }
+        let map = RosterMap(RoomName("users:a"), .users, serial: 1, epoch: 1, at: .zero)
+        _ = map.page(TableQuery(room: map.channel, limit: 1), at: at(5000))
+        #expect(!map.isUnused(at: at(14_999)) && map.isUnused(at: at(15_000)))
+    }
 }

@@ -101,4 +101,17 @@ import Testing
         try send(prefix + path, to: node, among: crowd).gets("{'occupied':true}")
         try send(path, under: "/other", to: node, among: crowd).gets(" 404 ")
     }
+
+    @Test("each channel of an event counts against the burst, and signatures are counted as API keys")
+    func refusals() throws {
+        let (node, crowd, path) = (makeNode(), Crowd([]), "/apps/1/events")
+        var limited = node.edge.configuration
+        (limited.namespaces[0].publishRate, limited.namespaces[0].publishBurst) = (1, 1)
+        node.edge.adoptLimits(of: limited)
+        try send(path, body: event(for: ["a", "b"]), to: node, among: crowd).gets(" 413 …at most 1 ")
+        node.broker.nextError = .busy
+        try send(path, body: event(for: ["a"]), to: node, among: crowd).gets(" 429 …Retry-After: 1\r")
+        EdgePeer(node, "POST \(path)?auth_key=k&auth_timestamp=1700000001&auth_signature=00").gets(" 401 ")
+        #expect([node.edge.metrics.apiKeys.accepted, node.edge.metrics.apiKeys.refused] == [2, 1])
+    }
 }

@@ -192,4 +192,17 @@ import Testing
             #expect(!skipped.contains(own))
         }
     }
+
+    @Test("a subscription is renewed once it has skipped more than half the retention", arguments: [true, false])
+    func aging(isByCount: Bool) {
+        let node = pinging()
+        if isByCount { node.broker.retention.count = 10 } else { node.broker.retention.milliseconds = 20_000 }
+        let client = subscriber(node, "x")
+        publish("yyyyy", node)
+        node.run(seconds: 10)
+        client.gets("", without: "unsubscribe")
+        publish("y", node)
+        node.run(seconds: 5)
+        client.gets("'unsubscribe':{'code':2500")
+    }
 }

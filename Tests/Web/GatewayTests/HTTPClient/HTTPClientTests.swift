@@ -110,4 +110,37 @@ import Testing
         }
         #expect(routes == [true, false, true, true, true] && fallback.route.isSettled)
     }
+
+    @Test("a request that starts or is withdrawn frees exactly its place")
+    func places() {
+        var queue = FairQueue<Int>(connections: 1, places: 3)
+        func fill() -> Int { (0..<9).filter { queue.add($0, of: []) }.count }
+        #expect(fill() == 3)
+        _ = queue.next()
+        #expect(fill() == 1)
+        _ = queue.withdraw(1, of: [])
+        #expect(fill() == 1)
+    }
+
+    @Test("a failed lookup is repeated after a second, and old addresses serve after 200 ms, for ten minutes")
+    func lookupTimes() {
+        func at(_ time: UInt64) -> Instant { Instant.zero + Interval.milliseconds(time) }
+        var cache = AddressCache()
+        cache.finishLookup(["a"], at: at(1000))
+        cache.finishLookup([], at: at(601_000))
+        let starts = [cache.startLookup(at: at(601_999)), cache.startLookup(at: at(602_000))]
+        #expect(starts == [false, true])
+        #expect(cache.addresses(at: at(602_199)) == nil)
+        #expect(cache.addresses(at: at(602_200)) == ["a"])
+        cache.finishLookup([], at: at(602_200))
+        #expect(cache.addresses(at: at(602_200)) == [])
+    }
+
+    @Test("the heads of a response may have 1 MiB together")
+    func headSize() {
+        var buffer = ResponseBuffer(bodyMax: 0)
+        let line = Array("HTTP/".utf8) + [UInt8](repeating: 32, count: 1019)
+        let taken = (0..<1100).count { _ in line.withUnsafeBytes { buffer.add(line: $0) } }
+        #expect(taken == 1024)
+    }
 }

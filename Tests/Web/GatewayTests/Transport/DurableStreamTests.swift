@@ -1,3 +1,4 @@
+import HTTP
 import Hubs
 import Primitives
 import Rooms
@@ -136,5 +137,38 @@ import Testing
         page.appendEvents(cursor: 1, to: &events)
         #expect(page.isPerishable && page.range.isFinal)
         #expect(events.starts(with: "event: data\ndata:MjM=\n".utf8))
+    }
+
+    @Test("an append may have 50,000 messages and a Stream-Seq of 255 bytes, but no more")
+    func appendLimits() throws {
+        func parse(messages: Int, sequenceBytes: Int) throws -> StreamWriteRequest {
+            let sequence = String(repeating: "s", count: sequenceBytes)
+            let text = "POST /streams/a HTTP/1.1\r\nHost: test\r\n\(Self.json)\r\nStream-Seq: \(sequence)\r\n\r\n"
+            var parser = HTTPRequestParser()
+            let parsed = try Array(text.utf8).withUnsafeBytes { try parser.parse($0) }
+            let head = try #require(parsed)
+            let zeros = String(repeating: "0,", count: messages - 1)
+            return try StreamWriteRequest(head, body: Array("[\(zeros)0]".utf8), isStrict: false)
+        }
+        let largest = try parse(messages: 50_000, sequenceBytes: 255)
+        #expect(largest.payloads.count == 50_000)
+        #expect(largest.command.writerSequence.count == 255)
+        let tooMany = #expect(throws: StreamFailure.self) { try parse(messages: 50_001, sequenceBytes: 1) }
+        #expect(tooMany?.status == HTTPStatus.contentTooLarge)
+        let tooLong = #expect(throws: StreamFailure.self) { try parse(messages: 1, sequenceBytes: 256) }
+        #expect(tooLong?.status == HTTPStatus.badRequest)
+    }
+
+    @Test("an append without messages, an incomplete producer and a fork are refused with the reason")
+    func incompleteWrites() {
+        let (post, json) = ("POST /streams/a", Self.json)
+        let exchanges: [Exchange] = [
+            (post, [json], "", "needs a body"), (post, [json], "[]", "appends nothing"),
+            (post, [json], "[4] 5", "invalid JSON"),
+            (post, [json, "Producer-Id: p", "Producer-Seq: 0"], "4", "must be sent together"),
+            ("PUT /streams/b", ["Stream-Forked-From: /streams/a"], "", "forks are not supported"),
+            (post, [json], "[[]]", "Stream-Next-Offset: \(after(4))"),
+        ]
+        expect(exchanges, at: node())
     }
 }

@@ -230,4 +230,57 @@ import Testing
         node.receiver.pending?(nil)
         #expect(node.offsets == [[1]] && node.edge.metrics.forwarders.isEmpty)
     }
+
+    @Test("a failing event is sent exactly as often as configured", arguments: [1, 2, 4])
+    func attemptLimit(attempts: Int) {
+        let node = Node(events: 1, attempts: attempts)
+        node.run(seconds: 30) { _ in response(500) }
+        #expect(node.offsets.count == attempts)
+        #expect(node.edge.metrics.forwarders.values.map(\.deadLetters) == [1])
+    }
+
+    @Test("stored failures count as attempts of the first event, but not of the next")
+    func storedAttempts() {
+        var plan = RetryPlan(attempts: 3, failures: 1)
+        let first: [Bool] = (0..<2).map { _ in plan.fail(.other, count: 1, at: .zero) }
+        plan.finishBatch()
+        let next: [Bool] = (0..<3).map { _ in plan.fail(.other, count: 1, at: .zero) }
+        #expect(first == [false, true])
+        #expect(next == [false, false, true])
+    }
+
+    @Test("a request ends at about 256 KiB and fails as one, and a dead letter has its attempts and a limit")
+    func figures() {
+        let node = Node(events: 0, attempts: 3)
+        let large = MessageBody(payload: [UInt8](repeating: 55, count: 1 << 16)[...]).encoded()
+        for _ in 0..<5 { node.broker.append(RoomName("orders"), large[...]) }
+        node.run(seconds: 9) { $0 == [5] || node.offsets.count == 1 ? response(503) : nil }
+        #expect(node.offsets.map(\.count) == [4, 4, 1, 1, 1])
+        #expect(node.edge.metrics.forwarders.values.flatMap { [$0.failures, $0.delivered] } == [4, 4])
+        #expect(node.broker.terms.map(\.keysMax) == [10_000])
+        let letter = node.broker.rooms.last?.log.first?.body ?? []
+        EdgePeer.expect(String(decoding: letter, as: UTF8.self), "'attempts':'3'")
+    }
+
+    @Test("the backlog is that of all rooms, a failed start is repeated after 250 ms, and a room idles for 10 seconds")
+    func waits() {
+        let node = Node(events: 1, prefix: { _ in (1, 1) })
+        for room in ["orders", "other"] { node.forwarder.wake(RoomName(room)) }
+        _ = node.forwarder.checkBacklog { _ in ConsumerBacklog(bytes: 7) }
+        #expect(node.edge.metrics.forwarders.values.map(\.backlogBytes) == [14])
+        for (seconds, readers) in [(10, 1), (1, 0)] {
+            node.run(seconds: seconds)
+            #expect(node.broker.rooms[0].live.count == readers)
+        }
+        let failing = Node(events: 0)
+        failing.broker.nextError = .noQuorum
+        failing.forwarder.tick(isOwner: true)
+        failing.forwarder.handle(failing.broker.directives)
+        for (sessions, wait) in [Interval.milliseconds(249), .milliseconds(1)].enumerated() {
+            failing.loop.now = failing.loop.now + wait
+            failing.edge.readClocks()
+            failing.forwarder.tick(isOwner: true)
+            #expect(failing.broker.openSessions == sessions)
+        }
+    }
 }
