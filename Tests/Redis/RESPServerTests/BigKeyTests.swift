@@ -53,5 +53,7 @@ import Testing
         }
         #expect(keys.entries.count == BigKeys.capacity && keys.entries.first?.key == [69])
         #expect(keys.entries.last?.count == 100 && keys.entries.last?.key.count == BigKeys.keyBytes)
+        #expect(BigKeys.Limits().areReached(bytes: 1_048_576, elements: 0))
+        #expect(!BigKeys.Limits().areReached(bytes: 1_048_575, elements: 9999))
     }
 }

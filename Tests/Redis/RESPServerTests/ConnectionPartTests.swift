@@ -109,4 +109,65 @@ import Testing
             }
         }
     }
+
+    @Test("Held messages may reach the hard limit and count as output; catching up restarts the soft limit's time")
+    func heldOutput() {
+        let limit = RESPSettings.OutputLimit(hard: 3, soft: 1, seconds: 1)
+        var output = ClientOutput()
+        output.beginHolding()
+        let fits = output.hold([1, 2, 3], limit)
+        var isOver: [Bool] = [0, 1].map { output.exceeds(limit, waiting: $0, isListener: true, at: .zero) }
+        output.setWritable(true)
+        isOver.append(output.exceeds(limit, waiting: 0, isListener: true, at: .distantFuture))
+        isOver.append(!output.hold([4], limit))
+        #expect(fits && isOver == [false, true, false, true])
+    }
+
+    @Test("A client may track 16,384 prefixes in all, and have a MiB of invalidations held at a time")
+    func trackingLimits() {
+        var tracking = Tracking()
+        tracking.turnOn(Tracking.Options(prefixes: [[2]]))
+        for (count, error) in [(16_383, "ERR Prefix"), (16_384, "ERR too many prefixes")] {
+            let options = Tracking.Options(prefixes: [[UInt8]](repeating: [1], count: count))
+            #expect(tracking.refusal(of: options, isBoth: false)?.hasPrefix(error) == true)
+        }
+        var held = HeldInvalidations()
+        for excess in [0, 0, 1, 0] {
+            held.add(.keys([[UInt8](repeating: 1, count: 1_048_480 + excess)]), behind: 1)  // 96 bytes of overhead
+            let isCollapsed = held.next(answered: 1) == .everything
+            #expect(isCollapsed == (excess > 0))
+        }
+    }
+
+    @Test("At most 128 kinds of errors are counted, and CONFIG RESETSTAT clears traffic and rejections")
+    func errorCounts() {
+        var metrics = RESPMetrics()
+        for number in 0..<258 { metrics.countError(bytes("-E\(number % 129) text")) }
+        #expect(metrics.errors.count == 128 && metrics.errors["E0"] == 2)
+        #expect(metrics.errorsTotal >= 256)
+        (metrics.rejectedConnections, metrics.bytesIn, metrics.bytesOut, metrics.bigReplies) = (1, 1, 1, 1)
+        metrics.reset()
+        #expect("\(metrics)" == "\(RESPMetrics())")
+    }
+
+    @Test("INFO sums the figures of key partitions, except the memory limit and the scripts that they share")
+    func totals() {
+        let numbers: String = (1...59).map { ":\($0)\r\n" }.joined()
+        var sum = KeyspaceTotals()
+        for _ in 0..<2 { sum.add(bytes("*59\r\n" + numbers)) }
+        let first: [Int64] = [sum.hits, sum.misses, sum.expired, sum.evicted, sum.maxMemory, sum.memory]
+        let last: [Int64] = [sum.databases[15].expires, sum.expiredFields, sum.scripts, sum.volatileHashes[15]]
+        #expect(first == [2, 4, 6, 8, 7, 18])
+        #expect(last == [82, 84, 43, 118])
+        #expect(CommandContext.human(1023) == "1023B" && CommandContext.human(1024) == "1.00K")
+    }
+
+    @Test("ACL LOG merges a refusal with one of the last ten entries only", arguments: zip([UInt8(10), 11], [2, 1]))
+    func accessLog(keys: UInt8, count: Int) {
+        var log = AccessLog()
+        for key in 0...keys {
+            log.add(.init(reason: .key, context: .lua, object: [key % keys], user: [], client: "", time: 0), limit: 11)
+        }
+        #expect(log.entries.first?.count == count && log.entries.count == Int(keys))
+    }
 }

@@ -25,6 +25,7 @@ struct DrainTests {
         #expect(try RESPClient(server).reply().hasPrefix("-LOADING this node is draining"))
         let metrics = try await server.onLoop { _, edge in edge.metrics }
         #expect(metrics.moved == 2 && metrics.cut == 0 && metrics.connections == 0)
+        #expect(metrics.rejectedConnections == 1 && metrics.connectionsTotal == 3)
         _ = try await server.onLoop { _, edge in edge.serve() }
         #expect(try RESPClient(server)("PING") == "PONG")
         await server.stop()
@@ -101,6 +102,7 @@ struct DrainTests {
         try await begin(server)
         let count = try await server.onLoop { _, edge in edge.cut() }
         #expect(count == 1)
+        #expect(try await server.onLoop { _, edge in edge.metrics.cut } == 1)
         #expect(client.reply() == "end")
         await server.stop()
     }

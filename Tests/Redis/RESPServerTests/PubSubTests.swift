@@ -28,6 +28,21 @@ struct PubSubTests {
         await server.stop()
     }
 
+    @Test("The count of bytes sent includes replies and each subscriber's copy of a message")
+    func bytesSent() async throws {
+        let server = try await LocalRESPServer.start()
+        let (first, second, publisher) = (try RESPClient(server), try RESPClient(server), try RESPClient(server))
+        for client in [first, second] { #expect(client("SUBSCRIBE news") == "[subscribe news :1]") }
+        let before = try await server.onLoop { _, edge in edge.metrics.bytesOut }
+        #expect(publisher("PUBLISH news hello") == ":2")
+        for client in [first, second] { #expect(client.reply() == "[message news hello]") }
+        let after = try await server.onLoop { _, edge in edge.metrics.bytesOut }
+        let message = RESPClient.encoded(commands: [["message", "news", "hello"]])
+        let expected: Int = 2 * message.count + ":2\r\n".utf8.count
+        #expect(after - before == UInt64(expected))
+        await server.stop()
+    }
+
     @Test("Each name is acknowledged with Redis's count, duplicates too; without names, a nil is sent")
     func acknowledgements() async throws {
         let server = try await LocalRESPServer.start()

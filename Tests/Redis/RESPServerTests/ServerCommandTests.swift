@@ -69,6 +69,21 @@ private final class Dialogue {
         await server.stop()
     }
 
+    @Test("CLIENT KILL refuses times below a second, unknown flags and databases out of range")
+    func filterRanges() async throws {
+        let server = try await LocalRESPServer.start()
+        let script = """
+            b> PING back → back
+            a> CLIENT KILL IDLE 0 → -ERR idle should be greater than 0 | CLIENT KILL IDLE 1 NAME nobody → :0
+            CLIENT KILL MAXAGE -1 → -ERR maxage should be… | CLIENT KILL IDLE x → -ERR idle is not an integer…
+            CLIENT KILL FLAGS PZ → -ERR Unknown flags… | CLIENT KILL FLAGS P → :0
+            CLIENT KILL DB -1 → -ERR DB number… | CLIENT KILL DB 15 → :0
+            b> PING back → back
+            """
+        try Dialogue(server.port).play(script)
+        await server.stop()
+    }
+
     @Test("CONFIG SET checks and applies values, and SLOWLOG and MONITOR show commands faithfully")
     func configuration() async throws {
         let server = try await LocalRESPServer.start()
@@ -135,6 +150,11 @@ private final class Dialogue {
         topology.nodes[1].isAlive = false
         server.node.setTopology(topology)
         try Dialogue(server.port(1)).play("SENTINEL CKQUORUM mymaster → -NOQUORUM 1 usable…")
+        topology.nodes.append(topology.nodes[0])
+        topology.nodes[3].sentinelPort = 0
+        server.node.setTopology(topology)
+        let half = "SENTINEL CKQUORUM mymaster → -NOQUORUM 2… | SENTINEL MASTERS → …-sentinels 2 quorum 3 …"
+        try Dialogue(server.port(1)).play(half)
         server.node.setTopology(ListenerRoleTests.topology(owners: [nil]))
         try Dialogue(server.port(1)).play("SENTINEL CKQUORUM mymaster → -NOQUORUM 3… | INFO sentinel → …=odown,…")
         await server.stop()
@@ -362,6 +382,7 @@ private final class Dialogue {
             d> PUNSUBSCRIBE → [p… | c> PSUBSCRIBE s → [psubscribe s :1]
             """
         try dialogue.play(script)
+        #expect(try await server.onLoop { _, edge in edge.metrics.patternsRefused } == 3)
         server.node.setMessageLimits(MessageLimits(other: 1))
         try await server.onLoop { broker, _ in broker.featureLevel = FeatureLevel.scriptLimits }
         try dialogue.play("PUBLISH c xy → …too large… | EVAL return(redis.call(unpack(ARGV))) 0 PUBLISH c xy → …large…")
@@ -412,6 +433,99 @@ private final class Dialogue {
             }
         }
         #expect(counts == [1, 0] && client.reply() == "end")
+        await server.stop()
+    }
+
+    @Test("arguments are accepted up to their limits, and refused beyond them")
+    func argumentLimits() async throws {
+        let server = try await LocalRESPServer.start(roles: [.cluster])
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0]))
+        let (client, long) = (try RESPClient(server), String(repeating: "x", count: 1024))
+        for (name, most) in [("acllog-max-len", 100_000), ("slowlog-max-len", 1_000_000), ("tcp-keepalive", 32767)] {
+            #expect(client("CONFIG SET \(name) \(most)") == "OK")
+            #expect(client("CONFIG SET \(name) -1").hasSuffix("between 0 and \(most) inclusive"))
+        }
+        #expect(client("ACL GENPASS 4096").count == 1024)
+        #expect(client("ACL GENPASS 1").count == 1)
+        let script = """
+            ACL SETUSER ann\(String(repeating: " on", count: 10_000)) → OK | ACL GENPASS 0 → -ERR… | ACL LOG -1 → []
+            ACL SETUSER ann #\(String(repeating: "a", count: 65)) → -ERR…64… | ACL CAT x → -ERR Unknown category…
+            CLIENT SETINFO lib-ver \(long.prefix(256)) → OK | CLIENT SETNAME !~ → OK | PING a b → -ERR wrong number…
+            CLIENT PAUSE 0 → OK | CLIENT PAUSE 0 ALL x → -ERR… | CLIENT UNBLOCK 9 x → -ERR… | HELLO 1 → -NOPROTO…
+            CLIENT UNBLOCK 9 ERROR x → -ERR… | REPLCONF ack → -ERR syntax… | REPLCONF rdb-format x → -ERR rdb-format…
+            CONFIG SET maxclients 1 → OK | CONFIG SET slowlog-log-slower-than -2 → -ERR… | SELECT 0 → OK
+            CONFIG SET client-output-buffer-limit "x 0 0 0" → -ERR… | BGSAVE SCHEDULE x → -ERR…
+            CONFIG SET client-output-buffer-limit "normal 0 0 -1" → -ERR… | BGSAVE SCHEDULE → Background…
+            CONFIG SET client-output-buffer-limit "normal 0 0 0" → OK | CLUSTER FAILOVER FORCE x → -ERR syntax…
+            CLUSTER COUNTKEYSINSLOT 0 → :0 | CLUSTER COUNTKEYSINSLOT 16383 → :0 | CLUSTER GETKEYSINSLOT 0 0 → []
+            CLUSTER COUNTKEYSINSLOT -1 → -ERR Invalid or… | CLUSTER GETKEYSINSLOT 0 -1 → -ERR Invalid number…
+            INVALIDATE c MATCH \(long) → -ERR no …has this name… | INVALIDATE c MATCH \(long)x → -ERR…longer than 1024…
+            INVALIDATE c MATCH a? → -ERR the only wildcard… | INVALIDATE c MATCH a MATCH b → -ERR syntax…
+            """
+        try Dialogue(server.port).play(script)
+        await server.stop()
+    }
+
+    @Test("INFO counts buffers, writes, disconnections, awaited keys, and each command of a refused batch")
+    func clientFigures() async throws {
+        let server = try await LocalRESPServer.start(roles: [.cluster])
+        let dialogue = Dialogue(server.port)
+        try await server.onLoop { _, edge in
+            (edge.metrics.slowNormal, edge.metrics.slowSubscribers, edge.metrics.unknownOutcomes) = (1, 2, 5)
+        }
+        let script = """
+            ECHO 0123456789 → 0123456789 | PING → PONG
+            INFO clients → … maxclients:10000 client_recent_max_input_buffer:18 client_recent_max_output_buffer:17 …
+            INFO stats → …writes_processed:3 …output_buffer_limit_disconnections:3 …outcome_disconnections:5 …
+            b> SSUBSCRIBE s → … | PSUBSCRIBE p → … | PSUBSCRIBE q → … | c> *x → -ERR Protocol error…
+            a> INFO → … pubsub_clients:1 … pubsub_channels:0 pubsub_patterns:2 pubsubshard_channels:1 …
+            PUBSUB NUMPAT → :2 | XGROUP CREATE s g 0 MKSTREAM → OK
+            """
+        try dialogue.play(script)
+        #expect(try await server.onLoop { _, edge in edge.metrics.protocolErrors } == 1)
+        try dialogue.client("d").send("BLPOP {q}1 {q}2 0")
+        try dialogue.client("e").send("XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+        let client = try dialogue.client("a")
+        _ = (0..<20_000).contains { _ in field(client("INFO clients"), "total_blocking_keys") == "3" }
+        try dialogue.play("INFO clients → … total_blocking_keys:3 …_on_nokey:1 | CLIENT LIST FLAGS b → …cmd=blpop…")
+        try await server.onLoop { broker, _ in broker.failure = .noQuorum }
+        client.raw("SET a 1\r\nSET a 2\r\n")
+        try dialogue.play("→ -CLUSTERDOWN… | → -CLUSTERDOWN… | INFO commandstats → …_set:calls=0,…rejected_calls=2,…")
+        #expect(field(client("INFO errorstats"), "errorstat_CLUSTERDOWN") == "count=2")
+        await server.stop()
+    }
+
+    @Test("SLOWLOG begins at its threshold, it and ACL LOG show ten entries, and ages and pauses follow the clock")
+    func logsAndTimes() async throws {
+        var settings = RESPSettings()
+        settings.slowerThan = 900_000_000
+        let server = try await LocalRESPServer.start(settings: settings)
+        let client = try RESPClient(server)
+        for number in 0...10 { _ = client("AUTH u\(number) x") }
+        #expect(client("CLIENT PAUSE 9000000 WRITE") == "OK")
+        let seen = try await server.onLoop { _, edge -> String in
+            guard let connection = edge.session(at: 0) else { return "" }
+            let start = connection.client.lastActivity
+            var text = ""
+            for time: UInt64 in [8_999_999, 9_000_000] {
+                edge.tick(now: start + Interval.milliseconds(time), wall: 7000)
+                text += edge.pause == nil ? "free " : "paused "
+            }
+            // The end of the pause has read the real clocks.
+            edge.tick(now: start, wall: 7000)
+            for _ in 0...10 { connection.noteSlow(900_000_000, [[97]]) }
+            connection.noteSlow(899_999_999, [[98]])
+            for name in ["AUTH", "HELLO"] { connection.noteSlow(900_000_000, [Array(name.utf8)]) }
+            connection.client.recordActivity(at: connection.client.created + Interval.seconds(30))
+            edge.tick(now: connection.client.created + Interval.seconds(90), wall: 7000)
+            return text + connection.description
+        }
+        #expect(seen.hasPrefix("paused free ") && seen.contains(" age=90 idle=60 "))
+        let (slow, refused) = (client("SLOWLOG GET"), client("ACL LOG"))
+        #expect(slow.hasPrefix("[[:10 :7 :900000000 [a] ") && slow.contains("[:1 :7 ") && !slow.contains("[:0 "))
+        #expect(refused.contains("username u1 ") && !refused.contains("username u0 "))
+        let longest = [[UInt8]](repeating: [UInt8](repeating: 97, count: 128), count: 32)
+        #expect(RESPConnection.shortened(longest) == longest)
         await server.stop()
     }
 }

@@ -61,6 +61,7 @@ private final class Deployment: TakeoverHost, TakeoverSource {
 
     func replace(_ expected: Takeover, by wanted: Takeover?) -> Bool {
         #expect(wanted != nil || expected.users.isEmpty, "a node is still using Redis")
+        if let pause = wanted?.pause { #expect(pause.limit >= Interval.seconds(10)) }
         return state.withLock { state in
             defer { state.losesRace = false }
             if !state.losesRace { state.record = wanted }
@@ -105,6 +106,13 @@ private final class Deployment: TakeoverHost, TakeoverSource {
         let revocation = RESPValue.array([.simple("1-0"), Deployment.words("user a since 1 until \(Int64.max)")])
         let joining = ["n1", "n2"].map { Deployment.words("chat_system~probe~" + $0) }
         let resharding = [7, 8].map { RESPValue.simple("x a:1 myself - 0 0 \($0) connected 0-16383") }
+        let revocations: [RESPValue] = (1...65).map { (number: Int) -> RESPValue in
+            .array([.simple("\(number)-0"), Deployment.words("user u\(number) since 1 until \(Int64.max)")])
+        }
+        func listing(keyOf count: Int) -> [RESPValue] {
+            let name = "chat_system:message:8:{room:r}:" + String(repeating: "k", count: count)
+            return [.array([.simple("0"), Deployment.words(name)])]
+        }
         let cases: [(String, (inout Deployment.State) -> Void)] = [
             ("1 rooms, 1 messages, keys [1]", { _ in }), ("is not healthy", { $0.isHealthy = false }),
             ("0 rooms", { $0.replies["XINFO STREAM"] = [.error("ERR no such key")] }),
@@ -124,6 +132,11 @@ private final class Deployment: TakeoverHost, TakeoverSource {
             ("0 rooms", { $0.replies["XINFO STREAM"] = [.error("WRONGTYPE")] }),
             ("keys []", { $0.replies["PTTL"] = [.integer(0)] }),
             ("yet: n2.", { $0.replies["PUBSUB"] = joining }), ("moved slots", { $0.replies["CLUSTER"] = resharding }),
+            ("65 revoked", { $0.replies["XRANGE chat_system:rev"] = [.array(revocations), .array([])] }),
+            ("keys [1]", { $0.replies["SCAN 0 MATCH chat_system:m"] = listing(keyOf: 255) }),
+            ("keys []", { $0.replies["SCAN 0 MATCH chat_system:m"] = listing(keyOf: 256) }),
+            ("keys [1]", { $0.replies["PTTL"] = [.integer(1)] }),
+            ("says: NOPERM", { $0.replies["CLUSTER"] = [.error("NOPERM")] }),
         ]
         for (wanted, change) in cases {
             let deployment = Deployment()

@@ -123,6 +123,7 @@ import Testing
             scene.step(5000)
             for (id, commands) in scene.pooled() where commands.count == 4 {
                 #expect(commands[3] == "MGET chat_system:node:n2 chat_system:node:n3")
+                #expect(commands[0].hasSuffix(":n1 0 NX PX 20000") && commands[1].hasSuffix(":n1 20000"))
                 scene.core.onPoolReply(id, [.simple("OK"), .array([text("1"), .null])])
             }
             scene.core.onPeerProbed("n3", answers: true)
@@ -400,6 +401,7 @@ import Testing
             for (id, commands) in scene.pooled() where commands.contains(where: { $0.hasPrefix("XREVRANGE") }) {
                 #expect(commands.first == "SET chat_system:claim:1:r:k - NX PX 1000")
                 #expect(commands.last == "PTTL chat_system:message:1:r:k")
+                #expect(commands.contains("XREVRANGE chat_system:stream:r + - COUNT 512"))
                 scene.core.onPoolReply(id, [isClaimed ? .null : .simple("OK"), .array(entries), .integer(left)])
             }
         }
@@ -485,7 +487,7 @@ import Testing
         #expect(scene.sent(.publisher).map { String($0.prefix(4)) } == ["XADD", "SET "])
     }
 
-    @Test("an idempotency key is checked again if its append is delayed by 500 ms", arguments: [400, 600])
+    @Test("an idempotency key is checked again if its append is delayed by 500 ms", arguments: [499, 500])
     func reservationEnds(_ milliseconds: UInt64) {
         let scene = Scene()
         scene.connect()

@@ -337,4 +337,34 @@ extension Scene {
             #expect(names.contains("EXEC") && names.contains("XGROUP") == isMoved, "\(stored) \(epoch)")
         }
     }
+
+    @Test("a fetch makes four attempts while the epoch changes, and follows redirects until its deadline")
+    func fetchAttempts() {
+        let fetch = RoomRequest.Fetch(partition: partition, room: RoomName("s"), epoch: 0, from: 2, limit: 9)
+        let scene = Scene.joined { $0.topology = .cluster }
+        var failures: [[RequestError]] = []
+        scene.core.receive(.fetch(hub: 1, fetch))
+        for epoch: UInt64 in 51...54 {
+            scene.open(epoch: epoch, next: 4)
+            failures.append(scene.failures())
+        }
+        for delay: UInt64 in [4999, 5000] {
+            scene.core.receive(.fetch(hub: 1, fetch))
+            scene.step(delay)
+            scene.answer("XGROUP", [.error("MOVED 1 a:1")])
+            failures.append(scene.failures())
+        }
+        let wanted: [[RequestError]] = [[], [], [], [.busy], [], [.redisUnavailable]]
+        #expect(failures == wanted)
+    }
+
+    @Test("every unanswered publish counts as retried, and a duplicate does not count as appended")
+    func retriedPublishes() {
+        let scene = Scene.joined()
+        scene.core.receive(publish("r", 1, key: "k"))
+        scene.core.onReply(.publisher, text("50-0"))
+        for _ in 0..<3 { scene.core.receive(.announce(partition, RoomName("best:a"), body: body("1"))) }
+        scene.core.onLinkLost("reset")
+        #expect(scene.core.counters.retried == 3 && scene.core.counters.appended == 0)
+    }
 }

@@ -276,5 +276,9 @@ import Testing
         _ = log.finish(pass, at: 0)
         let taken = ["u1", "new"].map { log.revoke(Array($0.utf8), for: .seconds(1), at: 0) != nil }
         #expect(taken == [true, false])
+        for (now, start) in [(Timestamp(599_999), "10000-0"), (600_000, "-")] {
+            let page = RESPCommand("XRANGE", "p:revocations", RESPArgument(start), "+", "COUNT", "1000")
+            #expect(log.startPass(at: now).nextPage == page, "the whole log is read every ten minutes")
+        }
     }
 }

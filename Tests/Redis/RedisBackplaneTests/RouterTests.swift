@@ -314,4 +314,44 @@ import Testing
         }
         #expect(hosts == "aabbba")
     }
+
+    @Test("urgent discovery pauses 100 ms after an answer, or 250 ms without a connection, and names a missing rule")
+    func urgentDiscovery() throws {
+        let cases: [([RedisAddress], UInt64)] = [([a], 100), ([], 250)]
+        for (connected, pause) in cases {
+            var discovery = ClusterDiscovery(seeds: [a])
+            var asked: [UInt64] = []
+            for time in [0, pause - 1, pause] {
+                let now = Instant.zero + Interval.milliseconds(time)
+                guard let query = discovery.queryIfDue(at: now, connected: connected, isUrgent: true) else { continue }
+                _ = try discovery.onReply(to: query, .success([slots, .error("NOPERM x")]))
+                asked.append(time)
+            }
+            #expect(asked == [0, pause])
+            #expect(discovery.problem?.hasSuffix("+cluster|info)") == true)
+        }
+    }
+
+    @Test("a request pauses after three rounds, a move is recent for 400 ms, and an unused server stays a second")
+    func settling() throws {
+        var settings = BackplaneSettings()
+        settings.topology = .cluster
+        let table = ServerTable([a], settings: settings, now: .zero, wall: 0)
+        table.apply(try SlotMap(clusterSlots: slots, from: a))
+        let request = RoutedRequest([RESPCommand("GET", "a")], deadline: .distantFuture) { _ in }
+        for pauses in [false, false, true] {
+            _ = request.nextRound(table)
+            #expect(request.needsPause == pauses)
+        }
+        let room = RoomName("r")
+        let (former, reply) = (table.home(of: room), RESPValue.error("MOVED \(table.slot(of: room)) c:1"))
+        table.follow(try #require(Redirect(reply, from: a)), from: former, room: nil)
+        _ = table.server(at: RedisAddress(host: "d", port: 1))
+        for (time, hosts) in [(UInt64(399), "?"), (400, ""), (999, ""), (1000, "d")] {
+            table.advance(now: Instant.zero + Interval.milliseconds(time), wall: 0)
+            let removed: String = table.removeUnused().map(\.address.host).joined()
+            let wanted: Handover.Placement = time < 400 ? .justMoved : .elsewhere
+            #expect(removed == hosts && table.placement(of: room, on: former) == wanted)
+        }
+    }
 }

@@ -56,4 +56,11 @@ import Testing
         let goesOn = short.proceed(after: Position(epoch: 50, offset: 2))
         #expect(goesOn && short.isComplete)
     }
+
+    @Test("a gap of at most 4096 messages is filled", arguments: zip([UInt64(4097), 4098], [4097, 1]))
+    func gapLimit(offset: UInt64, count: Int) throws {
+        var gapped = try copy(1, offset)
+        let messages = gapped.take(.array([entry(offset)]), at: 1500).flatMap(\.publications)
+        #expect(messages.count == count && gapped.consumers == 1)
+    }
 }

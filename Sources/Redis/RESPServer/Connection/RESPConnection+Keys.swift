@@ -175,8 +175,8 @@ extension RESPConnection {
         for row in batch.rows {
             writer.error(text)
             shard.metrics.commands[Int(row)].rejected += 1
+            shard.metrics.countError(writer.bytes)
         }
-        shard.metrics.countError(writer.bytes)
         answer(writer.bytes, commands: batch.rows.count)
         // A transaction that publishes holds back its client's messages.
         releaseMessages()
