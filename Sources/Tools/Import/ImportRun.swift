@@ -174,15 +174,11 @@ final class ImportRun {
             do throws(TargetFailure) { try commands.receive(bytes) } catch { throw ImportFailure(error) }
         }
         guard phase != .settling else { return }
-        do throws(ImportSocketError) {
-            try source.send(&reader.output)
-            guard reads, let bytes = try source.receive(buffer) else { return }
-            reader.feed(bytes)
-            report.bytes += bytes.count
-            needsInput = false
-        } catch {
-            throw .sourceLost(error.description)
-        }
+        try source.send(&reader.output)
+        guard reads, let bytes = try source.receive(buffer) else { return }
+        reader.feed(bytes)
+        report.bytes += bytes.count
+        needsInput = false
     }
 
     private func received(_ socket: ImportSocket) throws(ImportFailure) -> UnsafeRawBufferPointer? {

@@ -60,7 +60,7 @@ enum ImportSource {
         let input = try FileInput([path])
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 16)
         defer { buffer.deallocate() }
-        while let bytes = input.receive(buffer) {
+        while let bytes = try input.receive(buffer) {
             var rest = bytes[...]
             while !rest.isEmpty {
                 let count = write(copy, UnsafeRawBufferPointer(rebasing: rest).baseAddress, rest.count)
@@ -73,9 +73,10 @@ enum ImportSource {
 
     private static func text(of path: String) throws(ImportFailure) -> String {
         let file = try FileInput([path])
-        var bytes = [UInt8](repeating: 0, count: 64 << 10)
-        let count = bytes.withUnsafeMutableBytes { file.receive($0)?.count ?? 0 }
-        return String(decoding: bytes[..<count], as: UTF8.self)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 64 << 10, alignment: 16)
+        defer { buffer.deallocate() }
+        guard let bytes = try file.receive(buffer) else { return "" }
+        return String(decoding: bytes, as: UTF8.self)
     }
 
     /// The address or the path, without a password.
@@ -105,7 +106,7 @@ enum ImportSource {
             let file = try FileInput([path])
             var reader = SourceReader(limit: limit)
             var isInTransaction = false
-            while let bytes = file.receive(buffer) {
+            while let bytes = try file.receive(buffer) {
                 guard stop.count == 0 else { throw .source("the import was stopped before it began") }
                 reader.feed(bytes)
                 do throws(SourceError) {
@@ -155,9 +156,9 @@ enum ImportSource {
 protocol ImportInput {
     /// Nil for files.
     var socket: ImportSocket? { get }
-    func send(_ bytes: inout [UInt8]) throws(ImportSocketError)
+    func send(_ bytes: inout [UInt8]) throws(ImportFailure)
     /// Returns nil if nothing has arrived, and at the end of a file.
-    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportSocketError) -> UnsafeRawBufferPointer?
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportFailure) -> UnsafeRawBufferPointer?
     /// True if a file has been read to its end.
     var isAtEnd: Bool { get }
     /// True if no other file follows.
@@ -175,14 +176,17 @@ final class ServerInput: ImportInput {
     var isAtEnd: Bool { false }
     var isLast: Bool { true }
     func openNext() -> Bool { false }
-    func send(_ bytes: inout [UInt8]) throws(ImportSocketError) { try connection.send(&bytes) }
-    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportSocketError) -> UnsafeRawBufferPointer? {
-        try connection.receive(buffer)
+    func send(_ bytes: inout [UInt8]) throws(ImportFailure) {
+        do { try connection.send(&bytes) } catch { throw .sourceLost(error.description) }
+    }
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportFailure) -> UnsafeRawBufferPointer? {
+        do { return try connection.receive(buffer) } catch { throw .sourceLost(error.description) }
     }
 }
 
 final class FileInput: ImportInput {
     private var paths: ArraySlice<String>
+    private var path = ""
     private var descriptor: Int32 = -1
     private(set) var isAtEnd = false
 
@@ -197,19 +201,26 @@ final class FileInput: ImportInput {
     var isLast: Bool { paths.isEmpty }
 
     func openNext() throws(ImportFailure) -> Bool {
-        guard let path = paths.popFirst() else { return false }
+        guard let next = paths.popFirst() else { return false }
+        path = next
         if descriptor >= 0 { close(descriptor) }
         descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw .source("cannot read \(path): \(String(cString: strerror(errno)))") }
+        guard descriptor >= 0 else { throw unreadable(errno) }
         isAtEnd = false
         return true
     }
 
     func send(_ bytes: inout [UInt8]) {}
 
-    func receive(_ buffer: UnsafeMutableRawBufferPointer) -> UnsafeRawBufferPointer? {
-        let count = read(descriptor, buffer.baseAddress, buffer.count)
-        isAtEnd = count <= 0
-        return count > 0 ? UnsafeRawBufferPointer(rebasing: buffer[..<count]) : nil
+    func receive(_ buffer: UnsafeMutableRawBufferPointer) throws(ImportFailure) -> UnsafeRawBufferPointer? {
+        var count: Int
+        repeat { count = read(descriptor, buffer.baseAddress, buffer.count) } while count < 0 && errno == EINTR
+        guard count >= 0 else { throw unreadable(errno) }
+        isAtEnd = count == 0
+        return isAtEnd ? nil : UnsafeRawBufferPointer(rebasing: buffer[..<count])
+    }
+
+    private func unreadable(_ code: Int32) -> ImportFailure {
+        .source("cannot read \(path): \(String(cString: strerror(code)))")
     }
 }

@@ -6,6 +6,13 @@ import Testing
 @testable import Import
 
 @Suite struct ImportSourceTests {
+    @Test("a read error is not taken for the end of the file")
+    func readError() {
+        let source = ImportSource.files(["/"], name: "")
+        let failure = #expect(throws: ImportFailure.self) { try source.check(limit: 100, ImportStop()) }
+        #expect(failure?.reason == "cannot read /: Is a directory")
+    }
+
     @Test("a source that cannot be imported is explained, and none is named with its password")
     func sources() throws {
         let folder = try TemporaryDirectory()
@@ -28,6 +35,15 @@ import Testing
         let (report, commands) = (ImportReport(json: true), CommandWriter(mark: ImportProgress(source: "a")))
         report.finish(snapshot, commands, missing: 1)
         #expect(!report.isComplete)
+        var refusing = commands
+        refusing.refuse("PFADD", [])
+        report.finish(snapshot, refusing, missing: 0)
+        #expect(!report.isComplete)
+        for isTruncated in [true, false] {
+            report.isTruncated = isTruncated
+            report.finish(snapshot, commands, missing: 0)
+            #expect(report.isComplete != isTruncated)
+        }
         snapshot.write(.refused(.function, nil, isPartial: false))
         report.finish(snapshot, commands, missing: 0)
         #expect(!report.isComplete)
