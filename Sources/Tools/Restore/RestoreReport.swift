@@ -8,7 +8,7 @@ import Rooms
 /// Reports what a restore has done: line by line as it happens, or as one JSON object at the end.
 struct RestoreReport {
     private let isJSON: Bool
-    private var members: [String] = []
+    private(set) var members: [String] = []
 
     /// Starts the report with the backup's age and contents.
     init(_ restored: NodeRestore.Report, isJSON: Bool) {

@@ -129,4 +129,12 @@ import Testing
         #expect(areDue == [false, true])
         #expect(areKept == [true, false])
     }
+
+    @Test func `audit files are rotated at least daily, and those beyond their space are removed and counted`() throws {
+        let directory = try TemporaryDirectory()
+        for number in 1...4 { try directory.write("{}\n", to: "audit.\(number)") }
+        let archive = AuditArchive(path: directory.path + "/audit", sizeMax: 3, filesMax: 2, retention: 9_000_000)
+        withExtendedLifetime(directory) { #expect(archive.prune(at: 0) == 2) }
+        #expect(archive.period == 86_400)
+    }
 }

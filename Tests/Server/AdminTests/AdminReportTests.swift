@@ -119,4 +119,16 @@ import Testing
         }
         #expect(active == [["BackupFailed 7"], ["BackupFailed 7"], ["QuorumLost 7", "BackupFailed 7"]])
     }
+
+    @Test func `a condition's delay starts over after a break, and growth before the node is ready is ignored`() {
+        var tracker = ConditionTracker()
+        var raised: [String] = []
+        for uptime in stride(from: 0, through: 70, by: 10) {
+            let (degraded, failed): (Double, Double) = (uptime == 20 ? 0 : 1, uptime == 0 ? 0 : 1)
+            let metrics = snapshot(["partitions_degraded": degraded, "postgres_outbox_failed_rows_total": failed])
+            let changes = tracker.observe(metrics, isReady: uptime > 0, uptime: uptime, time: 0)
+            for condition in changes.raised { raised.append("\(condition.name) \(uptime)") }
+        }
+        #expect(raised == ["QuorumLost 60"])
+    }
 }

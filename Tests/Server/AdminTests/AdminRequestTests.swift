@@ -23,6 +23,7 @@ import Tracing
             undrain: { .done("") }
         )
         routes.backup = { operation, _ in .success(Array(operation.utf8)) }
+        routes.erasure = { operation, _ in operation == "purge" ? .unavailable("busy") : .done(operation) }
         routes.clients = { .done("\($0) \($1)") }
         routes.sessions = { method, _, withRoundTrips in Array("\(method) \(withRoundTrips)".utf8) }
         routes.diagnostics = { query in
@@ -43,6 +44,8 @@ import Tracing
             ("GET /health/ready?redis=required&quorum=optional", 503, "quorum false, redis true"),
             ("GET /health/socket", 503, "starting"), ("POST /takeover", 409, "Redis mode"),
             ("GET /backup/read", 200, "read"), ("POST /backup/read", 405, "GET"), ("GET /backup/cut", 405, "POST"),
+            ("POST /erasure/erase", 200, "erase"), ("GET /erasure/erase", 405, "POST"), ("GET /erasure/purge", 405, ""),
+            ("POST /erasure/purge", 503, "busy"), ("GET /erasure/status", 200, ""), ("POST /erasure/status", 405, ""),
             ("GET /clients?ROOM=a%20b+c", 200, #"false ["room": "a b+c"]"#), ("GET /disconnect", 405, ""),
             ("POST /disconnect?code=4000.0", 200, #"true ["code": "4000"]"#), ("GET /clients?user=1.0", 200, "1.0"),
             ("POST /sessions/info?round_trips", 200, "info true"), ("GET /sessions/info", 404, ""),
@@ -76,6 +79,8 @@ import Tracing
             .operate: ["GET /trace", "GET /settings", "POST /revoke", "POST /metrics"],
             .own: ["POST /sessions/subscribe", "POST /bootstrap", "POST /gossip/keys", "POST /backup/rooms"],
         ]
+        #expect(AdminAccess.requiredPermission(isPost: true, path: "/erasure/erase") == .own)
+        #expect(AdminAccess.requiredPermission(isPost: false, path: "/erasure/status") == .read)
         for (permission, lines) in cases {
             for words in lines.map({ $0.components(separatedBy: " ") }) {
                 #expect(AdminAccess.requiredPermission(isPost: words[0] == "POST", path: words[1]) == permission)

@@ -203,4 +203,24 @@ extension AuditLog {
         try files.log().write(commands: 3...3)
         #expect(try AuditLog.check([files.path()]).lines == 3)
     }
+
+    @Test func `exactly 65536 lines may wait, and further ones are reported as missing`() throws {
+        let files = try Files()
+        let held = Lock<AuditLog?>(nil)
+        let failures = Lock<[String]>([])
+        let log = try AuditLog(path: files.path(), node: "n1", sizeMax: 1 << 20, filesMax: 1) { failure in
+            failures.withLock { $0.append(failure) }
+            // This runs on the log's own queue, so nothing is written meanwhile.
+            guard let busy = held.withLock({ $0 }) else { return }
+            held.withLock { $0 = nil }
+            for _ in 0..<65_538 { busy.write(AuditLog.Entry(.command, what: "", client: "")) }
+        }
+        held.withLock { $0 = log }
+        try FileManager.default.removeItem(atPath: files.directory.path)
+        log.write(commands: 1...1)
+        log.flush()
+        let last: String? = failures.withLock { $0.last }
+        #expect(last == "\(files.path()): 2 lines arrived faster than they could be written")
+        #expect(log.lost >= 65_539)
+    }
 }

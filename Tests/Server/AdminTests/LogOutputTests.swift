@@ -37,4 +37,16 @@ import Testing
         output.flush(timeout: .seconds(60))
         #expect(output.droppedLines == 3)
     }
+
+    @Test("a line may fill the whole buffer, which is free again once it is written")
+    func capacity() {
+        let descriptor = open("/dev/null", O_WRONLY | O_CLOEXEC)
+        defer { close(descriptor) }
+        let output = LogOutput(descriptor: descriptor, capacity: 4)
+        for line in ["one\n", "four\n", "two\n"] {
+            output.write(line)
+            output.flush(timeout: .seconds(60))
+        }
+        #expect(output.droppedLines == 1)
+    }
 }

@@ -161,4 +161,22 @@ import Testing
         ]
         #expect(found == expected)
     }
+
+    @Test func `a room's name has 1 to 255 bytes, and only a publisher may send a mebibyte`() async throws {
+        let access = protected(publishers: ["read_password"])
+        for (length, status) in [(0, 400), (255, 200), (256, 400)] as [(Int, UInt16)] {
+            let room = String(repeating: "r", count: length)
+            let reply = try await ask("POST /room/publish?room=\(room)", access, login: "look")
+            #expect(reply.status == status, "\(length)")
+        }
+        let logger = Logger(label: "") { _ in SwiftLogNoOpLogHandler() }
+        let handler = AdminHandler(dispatcher: dispatcher, access: access, audit: nil, logger: logger)
+        for (login, limit) in [("look", 1_048_576), ("all", 4096)] {
+            let text = "POST /room/publish?room=r HTTP/1.0\r\nAuthorization: Bearer \(login)\r\n\r\n"
+            var parser = HTTPRequestParser(requiresHost: false)
+            let parsed = try Array(text.utf8).withUnsafeBytes { try parser.parse($0) }
+            let head = try #require(parsed)
+            #expect(handler.bodyLimit(head, nil) == limit)
+        }
+    }
 }

@@ -69,4 +69,52 @@ import Tracing
         let text = #"["url = \"https://a.test/T0/s3\"","redis://b/1 http://c http://d/"] HTTP://e:1/T0/s3"#
         #expect(BundleRedaction.apply(to: Array(text.utf8)) == Array(text.replacing("T0/s3", with: "...").utf8))
     }
+
+    @Test func `reconnects are reported from the tenth in a minute, over all shards, with five names`() {
+        var (node, shard) = (ClientIncidents(), ClientIncidents())
+        let summary =
+            "connections were lost or short-lived 10 times; reasons: x (10); "
+            + "addresses: 0 (2), 1 (1), 2 (1), 3 (1), 4 (1) and others"
+        let steps: [(UInt64, Int, String)] = [(0, 9, ""), (60, 0, ""), (61, 9, ""), (120, 0, ""), (120, 1, summary)]
+        for (second, count, expected) in steps {
+            for number in 0..<count { shard.count(.reconnects, "x", user: [], address: "\(number)") }
+            node.take(from: &shard)
+            let text = node.takeSummaries(at: .zero + .seconds(second)).map(\.text).joined()
+            #expect(text == expected)
+        }
+    }
+
+    @Test func `a single refusal is reported with its names cut short, also in a quiet period at shutdown`() {
+        var incidents = ClientIncidents()
+        let name = String(repeating: "x", count: 160)
+        for isLast in [false, true] {
+            incidents.count(.refusals, name + "y", user: [], address: "", room: RoomName("a"))
+            let text = incidents.takeSummaries(at: .zero, isLast: isLast).map(\.text).joined()
+            #expect(text == "clients were refused once; reasons: \(name) (1); rooms: a (1)")
+        }
+    }
+
+    @Test func `a trace of a user's problems has only those, cut short, and merged pages add up what they skipped`() {
+        let filter = TraceFilter(user: "a", onlyProblems: true)
+        _ = recorder.poll("t", filter, at: .zero)
+        for step in TraceStep.allCases {
+            for user: UInt8 in [97, 98] {
+                recorder.record(step, .room(RoomName("r")), user: [user], String(repeating: "x", count: 257))
+            }
+        }
+        var page = recorder.poll("t", filter, at: .zero) ?? TracePage()
+        #expect(page.records.map(\.step) == [.queued, .paused, .dropped, .refused])
+        #expect(page.records.first?.detail.count == 256)
+        page.skipped = 2
+        #expect(TracePage(merging: [page, page]).skipped == 4)
+    }
+
+    @Test func `a trace state may have 512 bytes, and a request id 128`() {
+        let parent = ArraySlice("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".utf8)
+        let text = [UInt8](repeating: 120, count: 513)
+        for (state, id, kept) in [(512, 128, 3), (513, 129, 1), (0, 0, 1)] {
+            let tags = TraceTags(parent: parent, state: text[..<state], id: text[..<id])
+            #expect(tags.members.count == kept)
+        }
+    }
 }

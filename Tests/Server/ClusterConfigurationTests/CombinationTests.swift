@@ -267,4 +267,54 @@ import Testing
         #expect { try FileText.decode([0x30, 0x82, 1]) } throws: { "\($0)".contains("in DER") }
         #expect { try ClusterConfiguration.readFile("/") } throws: { "\($0)" == "/: Is a directory" }
     }
+
+    @Test("texts, lists and arrays of tables are accepted up to their limits")
+    func limits() {
+        let (webhook, outbox) = ("name='?',url='http://b',room='r',secret=<16>", "[[postgres_outbox]]; url='host=db'")
+        let headers = "[[webhook]]; name='w'; url='http://b'; room='r'; secret=<16>; headers"
+        let key = String(repeating: "a", count: 63)
+        // The unit is repeated in place of %, with its number in place of ?.
+        let cases: [(template: String, unit: String, limit: Int)] = [
+            ("cluster.name='%'", "a", 64), ("auth.api_key='%'", "a", 4096), ("[heartbeat.%]", "a", 64),
+            ("auth.origins=['%']", "a", 255), ("auth.origins=[%]", "'?',", 64), ("role=[%]", "{name='?'},", 1024),
+            ("key_category=[%]", "{prefix='?'},", 256), ("mirror=[%]", "{key_prefix='k',room='?'},", 64),
+            ("webhook=[%]", "{\(webhook)},", 64), ("postgres_outbox=[%]", "{url='host=?',name='?'},", 64),
+            ("\(outbox); table='%'", "a", 63), ("limits.room_name_bytes=12; \(outbox); failed_room='%'", "a", 12),
+            ("\(headers)={a='1'%}", ",h?='1'", 31), ("\(headers)={%='1'}", "a", 255),
+            ("\(headers)={a='%'}", "a", 4096), ("gossip.keys='\(key)f%'", ",\(key)?", 7),
+            ("resp.announce=[%]", "{node='?'},", 1024),
+        ]
+        for (template, unit, limit) in cases {
+            let units: [String] = (0...limit).map { unit.replacing("?", with: String($0)) }
+            for count in [limit, limit + 1] {
+                let text: String = template.replacing("%", with: units.prefix(count).joined())
+                let isAccepted = (try? load(text[...])) != nil
+                #expect(isAccepted == (count == limit), "\(template): \(count)")
+            }
+        }
+    }
+
+    @Test("ports, statuses and numbers of nodes are refused only beyond their bounds")
+    func bounds() throws {
+        let two = "{ id = 'a', data_dir = 'd' }, { id = 'b', data_dir = 'd', host = 'b', bind = '::1' }"
+        let table = """
+            node = [\(two)]; gossip.max_members = 2; cluster.threads = 256 =>
+            node = [\(two), { id = 'c', data_dir = 'd', host = 'c', bind = '::1' }]; gossip.max_members = 2 => \
+            max_members
+            node = [\(two)]; gossip.discovery = 'all' => discovery
+            node = [{ id = 'a', data_dir = 'd', mesh_port = 65534 }]; gossip.seeds = ['b:65535'] =>
+            gossip.seeds = ['b:65536', 'localhost:9000', 'localhost:6379', '10.0.1'] => seeds seeds seeds seeds
+            resp = { replica_port_offset = 1, announce = [{ node='a', resp_port = 65534 }] } =>
+            [heartbeat.''] => heartbeat
+            """
+        try check(table)
+        let webhook = """
+            give_up_on = [300, 599] =>
+            give_up_on = [299] => give_up_on
+            give_up_on = [600] => give_up_on
+            headers = { A = '' } => A
+            headers = { A = "\\u007f" } => A
+            """
+        try check(after: "[[webhook]]; name = 'w'; url = 'http://b'; room = 'r'; secret = <16>", webhook)
+    }
 }

@@ -1,5 +1,6 @@
 import ClusterConfiguration
 import Foundation
+import Primitives
 import Testing
 
 @Suite struct EnvironmentTests {
@@ -93,5 +94,26 @@ import Testing
         do { _ = try load(EnvironmentTests.node, "ADMIN_PASSWORD_FILE=\(path)") } catch { message = error.description }
         #expect(message.contains("VENCEJO_ADMIN_PASSWORD_FILE = \"\(path)\"") && message.contains("line break"))
         #expect(!message.contains("s3cret"))
+    }
+
+    @Test("the OTEL_ variables have the defaults of OpenTelemetry, and bounds")
+    func spanExport() throws {
+        func export(_ name: String, _ value: String) -> ClusterConfiguration.SpanExport? {
+            let text = EnvironmentTests.node + "opentelemetry.enabled = true"
+            let loaded = try? ClusterConfiguration.load(text: text, path: "c", environment: ["OTEL_\(name)": value])
+            return loaded?.openTelemetry.export
+        }
+        let usual = try #require(export("TRACES_SAMPLER", "always_off"))
+        #expect(usual.timeout == .seconds(10) && usual.delay == .seconds(5))
+        #expect(usual.queueSize == 2048 && usual.batchSize == 512)
+        #expect(usual.ratio == 0)
+        #expect(export("BSP_MAX_QUEUE_SIZE", "7")?.batchSize == 7)
+        let cases: [(name: String, good: String, bad: String)] = [
+            ("BSP_MAX_QUEUE_SIZE", "1", "0"), ("BSP_MAX_QUEUE_SIZE", "1000000", "1000001"),
+            ("BSP_MAX_EXPORT_BATCH_SIZE", "1", "0"), ("BSP_SCHEDULE_DELAY", "0", "600001"),
+            ("EXPORTER_OTLP_TIMEOUT", "600000", "0"), ("EXPORTER_OTLP_HEADERS", "a=", "=a"),
+            ("EXPORTER_OTLP_ENDPOINT", "http://b", "b"), ("TRACES_EXPORTER", "otlp", "none"),
+        ]
+        for (name, good, bad) in cases { #expect(export(name, good) != nil && export(name, bad) == nil, "\(name)") }
     }
 }

@@ -67,6 +67,7 @@ import Testing
         #expect(translated(&translator, "PEXPIREAT k 1800000000000") == "PEXPIREAT k \(held)")
         #expect(HeldExpiry.keys.release(held) == 1_800_000_000_000)
         #expect(HeldExpiry.keys.release(1_800_000_000_000) == nil && HeldExpiry.keys.release(-1) == nil)
+        #expect(HeldExpiry.keys.hold(0) == 0)
         #expect(held > 100 * 1_800_000_000_000)
     }
 
@@ -109,6 +110,11 @@ import Testing
         #expect(translated(&translator, "SET \(text) v").hasPrefix("refused SET with an argument"))
         #expect(translated(&translator, "MSET a \(text) b 1").hasSuffix("APPEND a 0123456789; SET b 1"))
         let largest = text.prefix(40)
+        #expect(translated(&translator, "MSET a \(largest) b 1") == "SET a \(largest); SET b 1")
+        #expect(translated(&translator, "SET \(largest) \(text)").hasPrefix("SET"))
+        #expect(translated(&translator, "RPUSH k \(largest)x").hasPrefix("refused"))
+        #expect(translated(&translator, "HSETEX k FIELDS 1 f \(largest)") == "HSET k f \(largest)")
+        #expect(translated(&translator, "HSETEX k FIELDS 1 f \(largest)x").hasPrefix("refused"))
         #expect(translated(&translator, "RPUSH k \(largest)") == "RPUSH k \(largest)")
     }
 
@@ -307,5 +313,34 @@ import Testing
         mark.holdsExpiries = true
         #expect(ImportProgress(mark.text) == mark)
         #expect(ImportProgress("something else") == nil)
+    }
+
+    /// A writer with commands that count as these numbers of bytes, at the offsets from 1 on.
+    private func filled(_ sizes: [Int], isOpen: Bool = false) -> CommandWriter {
+        var writer = writer()
+        for (offset, size) in zip(Int64(1)..., sizes) {
+            let command: [[UInt8]] = [[83], [UInt8](repeating: 0, count: size - 49)]
+            writer.append([command], database: 0)
+            writer.advance(to: CommandTests.position(offset), database: 0, isInTransaction: isOpen)
+        }
+        return writer
+    }
+
+    @Test("batches end at 5,000 commands or 1 MiB, open transactions at 5 MiB, and the queue at 8 MiB")
+    func limits() {
+        let mebibyte = 1 << 20
+        let rows: [([Int], Int64)] = [
+            ([Int](repeating: 50, count: 5001), 5000), ([mebibyte - 50, 50, 50], 2), ([mebibyte - 50, 51], 1),
+        ]
+        for (sizes, last) in rows {
+            var batched = filled(sizes)
+            batched.flush()
+            #expect(batched.mark.position?.offset == last)
+        }
+        for (excess, fits) in [(0, true), (1, false)] {
+            let (open, queued): (Int, Int) = (5 * mebibyte + excess, 8 * mebibyte + excess)
+            #expect(filled([open], isOpen: true).isIdle == fits)
+            #expect(filled([queued - 1]).hasCapacity == fits)
+        }
     }
 }

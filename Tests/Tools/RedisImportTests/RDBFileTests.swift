@@ -261,4 +261,21 @@ import Testing
         file.key("k", 99, [])
         #expect(throws: RDBFileError.unknownType(99)) { try events(file.finished) }
     }
+
+    @Test("a value or library of exactly the limit stays whole, an expiry may be in seconds, and a checksum zero")
+    func edges() throws {
+        var file = RDBFile()
+        let content: [UInt8] = RDBFile.string("123")
+        file.raw(RDBFile.join([0xf5], RDBFile.string("1234"), [0xfd], RDBFile.little(7, 4)))
+        file.key("k", 0, content)
+        let bytes = RDBFile.join(file.bytes, [0xff], RDBFile.little(0))
+        let key = RDBKey(database: 0, name: [107], expiresAt: 7000)
+        let expected: [RDBFileReader.Event] = [
+            .library(Array("1234".utf8)), .value(key, payload: RedisDump.payload(0, content[...])), .end,
+        ]
+        #expect(try events(bytes, limit: 4) == expected)
+        let beyond = try events(bytes, limit: 3)
+        #expect(beyond.contains(.refused(.function, nil, isPartial: false)))
+        #expect(beyond.contains(.completed(key)))
+    }
 }

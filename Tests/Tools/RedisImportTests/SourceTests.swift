@@ -191,4 +191,26 @@ import Testing
         }
         #expect(AOFManifest.files(of: "something else") == nil)
     }
+
+    @Test("an endless line and a snapshot with the wrong end mark are refused")
+    func malformed() throws {
+        var reader = SourceReader(limit: 1000, user: "", password: "", from: nil)
+        _ = try events(&reader, [UInt8](repeating: 43, count: 65_535))
+        #expect(throws: SourceError.malformed("this is not a Redis server")) { try events(&reader, "+") }
+        reader = SourceReader(limit: 1000, user: "", password: "", from: nil)
+        _ = try events(&reader, Array("+PONG\r\n+OK\r\n+OK\r\n+FULLRESYNC a 1\r\n$EOF:mark\r\n".utf8) + snapshot)
+        #expect(throws: SourceError.malformed("the snapshot's end is missing")) { try events(&reader, "mask") }
+        var exported = ExportReader()
+        _ = try exported.take([UInt8](repeating: 36, count: 4096))
+        #expect(throws: SourceError.malformed("expected a snapshot")) { try exported.take([36]) }
+    }
+
+    @Test("an export also counts keys that are read in pieces or skipped")
+    func exportedKeys() throws {
+        var (file, reader) = (RDBFile(magic: "VALKEY080"), ExportReader())
+        file.key("hash", 22, RDBFile.join([1], RDBFile.string("f"), RDBFile.string("v"), RDBFile.little(5000)))
+        file.key("module", 7, [5, 2, 9, 0])
+        _ = try reader.take(Array("$EOF:mark\r\n".utf8) + file.finished)
+        #expect(reader.keys == 2)
+    }
 }

@@ -132,6 +132,8 @@ import Testing
         // The sample has only the end of a load. From level 5 on, a restore would replay it to look for erasures.
         replaced.header.cut.featureLevel = FeatureLevel.standby
         let rows: [(second: BackupSample, until: Timestamp?, expected: String)] = [
+            (written, 1499, "nothing in this backup is from before"),
+            (replaced, 4999, ", or up to 1970-01-01T00:00:01Z"),
             (written, 4999, "0 rooms at 4999"), (written, 5000, "1 rooms at 5000"),
             (standby, nil, "0 rooms at 3000"), (standby, 3001, "the cluster was not the primary"),
             (replaced, 1500, "0 rooms at 1500"), (replaced, 1501, "only be restored from 1970-01-01T00:00:05Z"),
@@ -232,5 +234,14 @@ import Testing
         let (early, late) = (restarted.review(at: now + 24 * hour), restarted.review(at: now + 26 * hour))
         #expect(drop?.below == 1, "the hold survives a restart")
         #expect(early.isEmpty && !late.isEmpty, "until backup_hold_time is over")
+    }
+
+    @Test("a check names only whole seconds that a chain can restore")
+    func checkedMoments() throws {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        let chain = try [full, next].map { try BackupKeys().read($0.write(in: folder), "") }
+        #expect(BackupCheck.moments(of: chain) == "every moment from 1970-01-01T00:00:02Z to 1970-01-01T00:00:05Z")
+        #expect(BackupCheck.moments(of: [chain[0]]) == "the moment of the backup at 1970-01-01T00:00:01Z")
     }
 }

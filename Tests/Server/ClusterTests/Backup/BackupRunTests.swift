@@ -93,6 +93,8 @@ extension RealProcesses {
                     let path = "\(folder.path)/\(headers.count)"
                     let outcome = try await run.run(version: "9") { _, _ in try BackupTarget(path: path) }
                     headers.append(outcome.header)
+                    let written = try BackupKeys().read(path, "")
+                    #expect(outcome.files == written.files && outcome.bytes == written.bytes)
                 }
             }
             withExtendedLifetime(folder) {}
@@ -117,6 +119,25 @@ extension RealProcesses {
             }
             let mixed = [BackupSample(1), BackupSample(1).changed { $0.header.clusterID = "other" }]
             await #expect(throws: BackupFailure.self) { try await withNodes(mixed) { _ in } }
+        }
+
+        @Test("a file is asked for three times, and a backup gives up after five cuts")
+        func givingUp() async throws {
+            let folder = try TemporaryDirectory()
+            defer { withExtendedLifetime(folder) {} }
+            let path = folder.path + "/a.backup"
+            var reason = ""
+            do {
+                try await withNodes([BackupSample(1).changed { $0.groups[1].segment.append(0) }]) { nodes in
+                    var run = BackupRun(nodes, BackupInterruption(), .single, last: nil, isStream: true)
+                    _ = try await run.run(version: "9") { _, _ in try BackupTarget(path: path) }
+                }
+            } catch { reason = "\(error)" }
+            #expect(reason.hasPrefix("no node can supply p0: n1: ") && reason.hasSuffix("has the wrong size"))
+            for (part, expected) in [("&group=1&", 3), ("/backup/cut", 5), ("/backup/close", 5)] {
+                let count: Int = requests.value.filter { $0.contains(part) }.count
+                #expect(count == expected, "\(part)")
+            }
         }
     }
 }

@@ -106,6 +106,7 @@ import Testing
             ("plain", 0, .duplicate(tail), "a 8.0, c 8.1 2h, d 8.2, schedule", [3, 0, 1]),
             ("many0", 0, .limitReached, "k 8.0", [0, 1, 0]), ("many0", 0, .unknownProducer, "k 8.0", [0, 1, 0]),
             ("plain*", 0, nil, "c 8.0 2h, d 8.1, schedule", [3, 0, 1]),
+            ("many0", 0, .scheduleFull, "k 8.0", [0, 1, 0]),
             ("closed*", 0, nil, "create, f 8.0", [1, 0, 0]),
         ]
         for row in rows {
@@ -135,6 +136,11 @@ import Testing
             for counts in [outcome.scheduled, outcome.tableKeys] { total.add(counts) }
             #expect(writes.value.joined(separator: ", ") == row.writes)
             #expect([total.copied, total.failures, outcome.expired] == row.counts, "\(row)")
+            let kept: Int = row.room == "plain*" || row.refusal == PublishOutcome.duplicate(tail) ? 1 : 0
+            let keyedRooms: Int = row.room.hasPrefix("board") ? 1 : 0
+            let plainRooms: Int = row.room == "many*" ? 20 : 1 - keyedRooms
+            let found: [Int] = [total.kept, outcome.keyedRooms, outcome.rooms]
+            #expect(found == [kept, keyedRooms, plainRooms], "\(row)")
         }
         (configuration.lifecycle.room, configuration.namespaces[0].clientKey) = ("$lifecycle", .clientID)
         for room in ["$lifecycle", "board"] { #expect(!configuration.restoresTable(of: room), "its writers are gone") }
@@ -211,5 +217,53 @@ import Testing
         for name in names { chmod("\(folder.path)/\(name.prefix { $0 != "/" })", name == names[2] ? 0o755 : 0o700) }
         _ = try WorkDirectory(in: folder.path)
         #expect((files + [used.data]).map { access($0, F_OK) == 0 } == [false, true, true, true, true])
+    }
+
+    @Test("the report has each count under its own name")
+    func figures() throws {
+        let folder = try TemporaryDirectory()
+        defer { withExtendedLifetime(folder) {} }
+        var (part, total) = (RoomRestore.Outcome(), RoomRestore.Outcome())
+        (part.rooms, part.expired, part.erased, part.withheld) = (1, 2, 3, 4)
+        (part.messages.copied, part.messages.kept, part.scheduled.copied, part.scheduled.kept) = (5, 6, 7, 8)
+        part.messages.noteFailure("a", count: 9)
+        part.scheduled.noteFailure("b", count: 10)
+        for _ in 0..<2 { total.add(part) }
+        #expect(total.messages.done == 22)
+        var report = RestoreReport(try BackupSample.restore([BackupSample(1)], in: folder).report, isJSON: true)
+        report.add(total, took: .milliseconds(30))
+        let expected: [String: Int] = [
+            "backups": 1, "groups": 2, "rooms_back": 2, "messages_expired": 4, "messages_erased": 6,
+            "messages_withheld": 8, "messages_back": 10, "messages_back_already": 12, "scheduled_back": 14,
+            "scheduled_left": 16, "messages_refused": 18, "scheduled_refused": 20, "rooms_ms": 30,
+        ]
+        for (name, count) in expected { #expect(report.members.contains("\"\(name)\":\(count)")) }
+    }
+
+    @Test("through the HTTP API, a row is sent again only after a temporary error, and never if it is too large")
+    func tableRows() async throws {
+        var batch = RoomEntryWriter(timestamp: 1000)
+        batch.configure(NamespaceTable([], limits: RoomLimits()), epochSeed: 1)
+        for number in UInt64(1)...5 {
+            let payload = ArraySlice<UInt8>(repeating: 49, count: number == 5 ? 1000 : 1)
+            let body = MessageBody(payload: payload, key: Array("\(number)".utf8))
+            let bytes: [UInt8] = Rooms.PublishCommand(RoomName("a"), body).encoded()
+            batch.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: 1, command: bytes[...])
+        }
+        var (state, effects) = (PartitionState(partition: PartitionID(0)), [PartitionState.Effect]())
+        try state.apply(index: 1, data: batch.bytes, into: &effects)
+        let errors = #"{"error":{"message":"no"}},{"error":{"message":"busy","temporary":true}}"#
+        let replies = Shared<[String]>([#"{},{"map_publish":{"suppressed":true}},"# + errors, "{}"])
+        let server = try Self.serve { _, _ in
+            let next: String = replies.change { $0.isEmpty ? "" : $0.removeFirst() }
+            return (200, Array(#"{"replies":[\#(next)]}"#.utf8))
+        }
+        defer { server.shutDown() }
+        var (target, node) = (ClusterConfiguration(), ClusterConfiguration.Node())
+        (node.host, node.gatewayPort, target.limits.httpBody) = ("127.0.0.1", server.localPort, 1000)
+        target.nodes = [node]
+        let table = state.table(of: RoomName("a"))
+        let counts = try await TableRestore(target: target, replaces: false).run(table, of: RoomName("a"))
+        #expect("\(counts.copied) \(counts.kept) \(counts.failures) \(counts.reason)" == "2 1 2 no")
     }
 }

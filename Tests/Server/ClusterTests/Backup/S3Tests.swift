@@ -3,6 +3,7 @@ import HTTP
 import TestKit
 import Testing
 
+@testable import HTTPClient
 @testable import S3
 @testable import vencejo
 
@@ -80,4 +81,37 @@ extension RealProcesses {
 
     @Test("a backup of any size fits into 10,000 parts", arguments: [0, 75 << 30, 80 << 30, 5 << 40] as [Int])
     func parts(size: Int) { #expect(S3Upload.partSize(for: size) >= max(5 << 20, (size + size / 10) / 10_000)) }
+
+    @Test("only an answer that may change counts as an outage, also if it comes with status 200")
+    func outages() {
+        func isOutage(_ status: UInt16, _ body: String = "") -> Bool? {
+            HTTPClient.Response(status: status, body: Array(body.utf8), headers: [:]).failure(expecting: "R")?.isOutage
+        }
+        for status: UInt16 in [200, 408, 429, 500, 502, 503, 504] { #expect(isOutage(status) == true) }
+        for status: UInt16 in [300, 400, 403, 404, 501] { #expect(isOutage(status, "</R>") == false) }
+        for code in ["InternalError", "SlowDown", "RequestTimeout", "IncompleteBody", "IDPCommunicationError"] {
+            #expect(isOutage(400, "<Code>\(code)</Code>") == true)
+        }
+        #expect(isOutage(200, "<Code>AccessDenied</Code>") == false)
+        #expect(isOutage(200, "<R></R>") == nil)
+    }
+
+    @Test("the store's time is read in months of one digit and of two")
+    func dates() {
+        let days: [String: UInt64] = ["Wed, 30 Sep": 272, "Thu, 01 Oct": 273]
+        for (date, day) in days {
+            let response = HTTPClient.Response(status: 200, body: [], headers: ["date": "\(date) 1970 00:00:00 GMT"])
+            let expected: UInt64 = day * 86_400_000
+            #expect(response.time("date") == expected)
+        }
+    }
+
+    @Test("incomplete credentials, an unknown profile and a malformed region are refused")
+    func badSettings() {
+        for name in ["AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN"] {
+            #expect(throws: S3Failure.self) { try AWSSettings([name: "a", "AWS_SECRET_ACCESS_KEY": " "]).identity() }
+        }
+        #expect(throws: S3Failure.self) { try AWSSettings(["AWS_PROFILE": "a"]) }
+        #expect(throws: S3Failure.self) { try AWSSettings([:]).url(of: "s3", in: "a.b") }
+    }
 }

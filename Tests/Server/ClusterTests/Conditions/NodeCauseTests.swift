@@ -45,6 +45,13 @@ import Testing
         #expect(causes.failures(Outcomes(), isFailing: true).map(\.isCritical) == [true])
         let keys = Outcomes([.refused(.apiKey): 5, .refused(.token): 50, .accepted(.token): 50])
         #expect(heads(causes.credentials(keys)) == ["warning n3 refuses 100 % of API calls: wrong API key"])
+
+        let rare = Outcomes([.failed(.diskFull): 5, .served: 496])
+        #expect(causes.failures(Outcomes([.failed(.diskFull): 5, .served: 495]), isFailing: false).count == 1)
+        #expect(causes.failures(rare, isFailing: false).isEmpty)
+        #expect(heads(causes.failures(rare, isFailing: true)).joined().contains("fails 1 %"))
+        let tokens = Outcomes([.refused(.apiKey): 4, .refused(.token): 6, .accepted(.token): 2])
+        #expect(heads(causes.credentials(tokens)) == ["warning n3 refuses 75 % of tokens: wrong signature"])
     }
 
     @Test func `both ends of links that keep breaking blame the node that has no good one`() {
@@ -87,6 +94,12 @@ import Testing
         #expect(found.count == 2 && found[0].hasPrefix("warning n3 has 3 inodes left in d,"))
         #expect(found.last?.hasPrefix("warning n3 cannot flush") == true)
         #expect(DiskSpace.measure("/")?.totalBytes != nil)
+        for (inodes, warnings) in [(255, 1), (256, 0)] {
+            let fewest = DiskSpace.measure("d") { (path: String) -> DiskSpace? in
+                DiskSpace(path: path, freeBytes: 1, totalBytes: 1, freeInodes: (path == "d" ? 999 : inodes, path))
+            }
+            #expect(causes.disk(fewest, flushError: nil).count == warnings)
+        }
     }
 
     @Test func `a node is out of descriptors when the next one would be in the reserve`() {
@@ -106,6 +119,12 @@ import Testing
         }
         withExtendedLifetime(scene) { #expect(counts == [0, 1, 2, 3]) }
         #expect(counts.map { causes.restarts($0).count } == [0, 0, 0, 1])
+        let earlier = EventLog(setup)
+        earlier.append(kind: "node", "started, after an unclean exit", at: 0)
+        earlier.flush()
+        let later = withExtendedLifetime(scene) { EventLog(setup) }
+        #expect(later.uncleanRestarts(at: 599_999) == 1)
+        #expect(later.uncleanRestarts(at: 600_000) == 0)
     }
 
     @Test func `a file that failed to reload is tried again without a change, and reported until it works`() throws {
@@ -173,6 +192,12 @@ import Testing
         let found: [[Int]] = [down, restarted, left, alone].map { counts(before, $0) }
         #expect(found == [[40, 0], [40, 0], [0, 0], [0, 0]])
         #expect(counts(down, down) == [0, 0])
+        #expect(LostClients.count(from: before, to: down, members: 4, at: "n2") == 40)
+        before[2].metadata.connections = 2
+        restarted[2].state = .down
+        #expect(counts(before, restarted) == [42, 0])
+        before[0].metadata.isDraining = true
+        #expect(counts(before, down) == [0, 0])
     }
 
     @Test func `a costly ranking of rooms is reused for a while, unless the partitions have moved`() {
@@ -193,5 +218,16 @@ import Testing
         #expect(reused == [true, false, false, false, false])
         surveys.keep(list, of: survey(.size, limit: 20), visited: 20_000, at: .zero)
         #expect(surveys.answer(to: survey(.size, limit: 20), partitions: [1, 2], at: .zero) == nil)
+        for (rooms, seconds) in [(5000, 5), (900_000, 300)] as [(Int, UInt64)] {
+            surveys.keep(list, of: survey(.size), visited: rooms, at: .zero)
+            let (last, end) = (Instant.zero + Interval.seconds(seconds - 1), Instant.zero + Interval.seconds(seconds))
+            #expect(surveys.answer(to: survey(.size), partitions: [1, 2], at: last) != nil)
+            #expect(surveys.answer(to: survey(.size), partitions: [1, 2], at: end) == nil)
+        }
+        var nine: [RoomSurvey] = (1...5).map { survey(.size, limit: $0) }
+        for limit in 1...4 { nine.append(survey(.subscribers, limit: limit)) }
+        for one in nine { surveys.keep(list, of: one, visited: 5000, at: .zero) }
+        let forgotten: [RoomSurvey] = nine.filter { surveys.answer(to: $0, partitions: [1, 2], at: .zero) == nil }
+        #expect(forgotten == [nine[0]])
     }
 }

@@ -84,6 +84,11 @@ import Testing
             for _ in 0..<3 where !scene.judge.isOut { scene.round(bad) }
         }
         #expect(absences == [1, 4, 8, 16, 30, 30])
+
+        // After a good minute, the absences start over.
+        _ = scene.play([Round](repeating: quiet, count: 90))
+        let states = scene.play([bad, bad, bad, quiet, bad, bad, quiet, quiet, quiet, quiet])
+        #expect(states == "well well out well failing out out out out well")
     }
 
     @Test func `a fault that spreads to all nodes never takes the last one out, and brings the others back`() {
@@ -107,5 +112,25 @@ import Testing
         }
         #expect(counts == [10, 5, 0] && scene.judge.total[.served] == 10)
         #expect(scene.judge.total.since(Outcomes([.served: 10])) == Outcomes([.failed(.timeout): 10]))
+    }
+
+    @Test func `a strike lasts exactly a minute, unless a request is served`() {
+        for (pause, expected) in [(59, "out"), (60, "well")] as [(UInt64, String)] {
+            var scene = Scene()
+            _ = scene.play([bad, bad])
+            scene.now = scene.now + .seconds(pause)
+            let state = scene.play([bad])
+            #expect(state == expected)
+        }
+        var scene = Scene()
+        let states = scene.play([bad, bad, quiet, [.served: 1], bad, bad, bad])
+        #expect(states == "well well well well well well out")
+    }
+
+    @Test func `a failing node looks for a witness every three seconds`() {
+        var scene = Scene()
+        _ = scene.play([bad, bad, bad], hasWitness: false)
+        let states = scene.play([bad, bad, bad])
+        #expect(states == "failing failing out")
     }
 }

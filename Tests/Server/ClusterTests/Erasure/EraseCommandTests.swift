@@ -138,6 +138,19 @@ extension RealProcesses {
                 #expect(left.contains("first"))
                 let again = try await Self.run(cluster, "erase", "--status", "--timeout", "0")
                 #expect(again.exit == .code(0), "\(again)")
+
+                let longest = "0&all&room=" + String(repeating: "r", count: 1024)
+                for query in [
+                    longest, longest + "r", "2&user=a", "0&user=", "0&all", "0&room=a", "0&room=a&all&offsets=1",
+                    "0&room=a&offsets=1,x",
+                ] {
+                    let reply = try await cluster.admin(0).get(
+                        "/erasure/search?partition=" + query,
+                        timeout: .seconds(60)
+                    )
+                    let isRefused: Bool = reply.status == 400
+                    #expect(isRefused == (query != longest), "\(query)")
+                }
             }
         }
 

@@ -90,4 +90,42 @@ import Testing
         let obstacles = rooms.obstacles(in: [ErasureClient.Report(node: "n1", status: status)], partitions: 2)
         #expect(obstacles.count == 2 * erasures)
     }
+
+    @Test("the files of a key partition that has moved away count, also for its former log")
+    func leftovers() {
+        var (keys, own) = (watch(), report("n1", published: 1, copied: 200))
+        own.status?.formerLogs = [FormerLogProgress(partition: 2, resetAt: 9, purged: 9)]
+        var other = ErasureClient.Report(node: "n2", status: ErasureStatus())
+        other.status?.leftovers = [2, 3]
+        let result = keys.review([own, other])
+        let texts: [String] = result.obstacles.map(\.text)
+        let expected = [
+            "n1 has yet to purge the files of 1 key partitions", "n2 has yet to purge the files of 1 key partitions",
+            "n2 has yet to purge the former logs of 1 partitions",
+        ]
+        #expect(texts == expected)
+        #expect(result.requests == [KeyPurgeWatch.Request(node: "n1", partition: 2, messages: 1, erasures: 3)])
+    }
+
+    @Test("an erasure waits for every owner, replica, leftover and backup, but not for later erasures")
+    func roomObstacles() {
+        func row(_ partition: Int, _ applied: UInt64, owns: Bool = true, copied: Timestamp? = nil) -> ErasureProgress {
+            ErasureProgress(partition: partition, isOwner: owns, applied: applied, purged: 1, completeUntil: copied)
+        }
+        var (rooms, status) = (ErasureWatch(since: 100), ErasureStatus())
+        status.replicas = [row(0, 1), row(0, 2, owns: false), row(1, 1, copied: 99), row(2, 1, owns: false), row(3, 1)]
+        (status.leftovers, status.hasCheckpoints) = ([2, 3], true)
+        let early = rooms.obstacles(in: [ErasureClient.Report(node: "n1", status: status)], partitions: 4).map(\.text)
+        let expected = [
+            "1 partitions have no owner that answers", "1 partitions have yet to copy the primary",
+            "n1 has yet to purge the files of 3 partitions", "n1 keeps files for a backup in progress",
+        ]
+        #expect(early == expected)
+        #expect(rooms.erasures(partitions: 4) == nil)
+        status = ErasureStatus()
+        status.replicas = [row(1, 1, copied: 100), row(2, 1), row(3, 9)]
+        let late = rooms.obstacles(in: [ErasureClient.Report(node: "n1", status: status)], partitions: 4)
+        #expect(late.isEmpty)
+        #expect(rooms.erasures(partitions: 4) == 5)
+    }
 }

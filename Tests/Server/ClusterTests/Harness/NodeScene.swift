@@ -4,6 +4,7 @@ import EventLoops
 import Logging
 import Primitives
 import TestKit
+import Testing
 
 @testable import Node
 @testable import SWIM
@@ -95,6 +96,21 @@ struct NodeScene {
         return snapshot.samples.reduce(into: [:]) { figures, sample in
             let labels = sample.labels.sorted { $0.key < $1.key }.map(\.value)
             figures[([sample.name] + labels).joined(separator: " ")] = sample.value
+        }
+    }
+
+    /// Sets one field at a time, and expects the figure of its name to add it up over two shards.
+    static func expectSums<Part, Number: FixedWidthInteger>(
+        _ metrics: [Metric<[Part]>],
+        of blank: Part,
+        _ fields: [String: WritableKeyPath<Part, Number>]
+    ) {
+        for (name, field) in fields {
+            var parts: [Part] = [blank, blank]
+            parts[0][keyPath: field] = 3
+            parts[1][keyPath: field] = 4
+            let figure: Double? = figures(metrics, of: parts)[name]
+            #expect(figure == 7, "\(name)")
         }
     }
 }

@@ -192,6 +192,14 @@ import Testing
         let bursts = [ann, guest].map { quotas.bursts(of: $0, inNamespace: prefix) }
         let sizes: [Int?] = [bursts[0].user, bursts[0].namespace, bursts[1].user]
         #expect(sizes == [4, 6, nil])
+        let report = withExtendedLifetime(places) { quotas.report(peers: [ClusterNode(id: NodeID(2), name: "n2")]) }
+        let figures = NodeScene.figures(QuotaReport.metrics, of: report)
+        let expected: [String: Double] = [
+            "quota_refused_total user_publishes": 2, "quota_refused_total namespace_publishes": 1,
+            "quota_refused_total namespace_connections": 1, "quota_used namespace_connections a:": 2,
+            "quota_used namespace_publishes a:": 0, "quota_limit namespace_publishes a:": 6, "quota_uncounted_nodes": 1,
+        ]
+        for (name, value) in expected { #expect(figures[name] == value, "\(name)") }
     }
 
     @Test("a new token keeps its connection's place in a full quota, and the report shows uses and refusals")
@@ -265,5 +273,35 @@ import Testing
         let counts = try #require(ConnectionCounts(try load("[limits]\nconnections_per_address = 1")))
         let places = ["127.0.0.1", "127.0.0.1", "192.0.2.1", "192.0.2.1"].map { counts.permit(at: $0, forwarded: []) }
         #expect(places.map { $0 != nil } == [true, true, true, false])
+    }
+
+    @Test("a peer gets up to 48 KiB at once, and a heartbeat every 250 ms; it counts for 2 s, and its debts for 4 s")
+    func peerTiming() {
+        var ledger = QuotaLedger()
+        let (key, rate) = (QuotaKey(.userPublishes, []), RateLimit(perSecond: 1, burst: 1))
+        for number in 100..<300 { _ = ledger.connect([(user("\(number)" + String(repeating: "x", count: 241)), 1)]) }
+        ledger.link(to: NodeID(2), isUp: true)
+        ledger.receive(QuotaUsage(rows: [QuotaUsage.Row(key, amount: 1 << 40)]), from: NodeID(2), at: .zero)
+        let steps: [(UInt64, Int?)] = [
+            (0, 192), (0, 8), (249, nil), (250, 0), (1999, 0), (2000, nil), (3999, 0), (4000, nil),
+        ]
+        for (time, expected) in steps {
+            let now: Instant = Instant.zero + Interval.milliseconds(time)
+            let rows: Int? = ledger.reports(at: now).first?.usage.rows.count
+            let isRefused: Bool = ledger.publish([(key, rate)], at: now) != nil
+            let isCounted: Bool = ledger.counts(NodeID(2))
+            #expect(rows == expected, "\(time)")
+            #expect(isCounted == (time < 2000))
+            #expect(isRefused == (time < 4000))
+        }
+    }
+
+    @Test("the twenty users with the most connections are listed")
+    func busiestUsers() throws {
+        let quotas = try #require(ClusterQuotas(try load("[limits]\ncluster_connections_per_user = 2")))
+        let places = (0...21).map { (number: Int) in quotas.permit(of: identity("u\(number % 21)"), insteadOf: nil) }
+        let rows: [QuotaReport.Row] = withExtendedLifetime(places) { quotas.users(named: nil) }
+        #expect(rows.count == 20)
+        #expect(rows.first?.name == "u0")
     }
 }

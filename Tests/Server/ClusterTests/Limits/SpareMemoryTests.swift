@@ -40,4 +40,15 @@ import Testing
             }
         }
     }
+
+    @Test("the log is sealed after exactly 2 MiB, once less than 64 KiB are written between two looks")
+    func sealLimits() {
+        let cases: [(UInt64, UInt64, Bool)] = [(2047, 2047, false), (1985, 2048, true), (1984, 2048, false)]
+        for (first, second, expected) in cases {
+            var lull = Lull()
+            _ = lull.look(worked: 0, logBytes: first << 10)
+            let steps = lull.look(worked: 0, logBytes: second << 10)
+            #expect(steps.sealsLog == expected, "\(first)")
+        }
+    }
 }

@@ -60,6 +60,7 @@ import Testing
         let lost = PodStop.Scale.unknown("down")
         let runs: [[(UInt64, PodStop.Scale, PodStop.Standing, PodStop.Step)]] = [
             [(0, three, .needed, .hold), (1, three, .member, .stop)],
+            [(59, lost, .member, .wait), (60, lost, .member, .fail("down"))],
             [(599, three, .needed, .hold), (600, three, .needed, .stop)],
             [(0, three, .needed, .hold), (1, .replicas(0), .needed, .stop)],
             [(0, three, .needed, .hold), (1, .denied("no"), .needed, .fail("no"))],
@@ -123,6 +124,7 @@ import Testing
         #expect(standing(["down", "up", "self"], missing: 9, hasGoodDisk: false) == .needed)
         #expect(standing(["down", "suspected", "self"], missing: 27) == .member)
         #expect(standing(["down", "up", "leaving"], missing: 9) == .leaving)
+        #expect(standing(["down", "down", "self", "up"], missing: 9) == .member)
         #expect(standing(["up", "up"], missing: 0) == .outside)
     }
 

@@ -34,6 +34,11 @@ import Testing
         ("restore a --drill --rooms b", "cannot be combined"), ("restore a --keys b --data c", "for a new cluster"),
         ("restore rediss://a", "is not a backup"), ("import redis.rdb --users", "files have no users"),
         ("explain publish a --token b --user c", "only one of"),
+        ("erase", "give one of"), ("erase --user a --status", "give one of"), ("erase --room  --all", "give one of"),
+        ("erase --user  --json", "give one of"), ("erase --room a", "either --offset or --all"),
+        ("erase --room a --all --offset 1", "either --offset or --all"), ("erase --user a --all", "need --room"),
+        ("erase --room a --all --epoch 1", "--epoch needs"), ("erase --status --dry-run", "--dry-run needs"),
+        ("erase --status --standby a --this-region", "not both"), ("trace --for 86401s", "at most 24h"),
     ]
 
     /// Only parses the command, and does not run it.
@@ -61,6 +66,7 @@ import Testing
             "subscribe a --from 0 --epoch 1f --count 1", "history a --limit 1", "hot --top 1", "events --last 1",
             "trace --room a --for 24h", "token --ttl 0", "clients --all --sort id --limit 10000", "weight n1 1",
             "weight n1 100", "import a.rdb --until-idle 0", "backup take --to a --every 10s --keep 1 --keep-daily 1",
+            "token --ttl 315360000", "rooms --limit 10000", "clients --limit 1", "restore a --rooms b --replace",
         ] {
             let message = refusal(of: line)
             #expect(message.isEmpty, "\(line)")

@@ -1,5 +1,7 @@
 import Admin
+import AdminClient
 import ArgumentParser
+import ClusterConfiguration
 import CommandKit
 import Testing
 
@@ -67,5 +69,39 @@ import Testing
         var report = RegionReport(role: .standby)
         report.problems = [RegionLeader.conflict]
         #expect(RegionSurvey.hasStoppedCopying(report))
+    }
+
+    @Test("a line has the events of five seconds")
+    func eventSpan() {
+        let times: [UInt64] = [0, 5000, 5001]
+        let rows = times.map { time -> EventGroup.Row in
+            (node: "n\(time)", event: StatusReport.Event(time: time, kind: "disk", text: "full"))
+        }
+        let nodes: [String] = EventGroup.groups(of: rows).map(\.nodes)
+        #expect(nodes == ["n0,n5000", "n5001"])
+    }
+
+    @Test("the live table shows rates since the last look, and none for a counter that was reset")
+    func rates() {
+        func answers(_ publishes: UInt64, _ messages: UInt64) -> [ClusterSurvey.Answer] {
+            var report = StatusReport.former("n1")
+            (report.publishesAccepted, report.messagesSent) = (publishes, messages)
+            return [ClusterSurvey.Answer(node: ClusterConfiguration.Node(), report: report)]
+        }
+        for (now, expected) in [(answers(15, 60), "3 20"), (answers(10, 19), "0 -")] {
+            let row: [String] = ClusterSurvey.rows(now, earlier: answers(10, 20), seconds: 2)[1]
+            #expect("\(row[5]) \(row[6])" == expected)
+        }
+    }
+
+    @Test("a client's age changes its unit at two minutes, two hours and two days")
+    func ages() throws {
+        let one = #"{"user":"","node":"n","address":"a","connected_at_ms":0,"lag_bytes":0,"state":{"channels":{}}}"#
+        let list = try ClientList(json: Array(#"{"result":{"connections":{"x":\#(one)}}}"#.utf8))
+        let ages: [UInt64: String] = [119: "119s", 120: "2m", 7199: "119m", 7200: "2h", 172_799: "47h", 172_800: "2d"]
+        for (seconds, age) in ages {
+            let line: String = ClientsCommand.table(list, by: .age, at: seconds * 1000)[1]
+            #expect(line.contains(" \(age) "))
+        }
     }
 }

@@ -189,6 +189,63 @@ import Tokens
             #expect(node.agreement.warnings == [])
         }
     }
+
+    @Test func `the sizes, attempts and timeouts of clients reach their edges`() throws {
+        var file = try load("")
+        (file.limits.maxQueue, file.limits.httpHead, file.limits.httpBody, file.limits.writeMessages) = (1, 2, 3, 4)
+        (file.limits.ackWindow, file.limits.roomsPerUser, file.limits.cursorsPerUser) = (5, 6, 7)
+        (file.limits.handshakeTimeout, file.limits.idleTimeout) = (.seconds(1), .seconds(2))
+        (file.limits.slowTimeout, file.limits.closeTimeout) = (.seconds(3), .seconds(4))
+        (file.resp.queryBuffer, file.resp.maxBulk, file.resp.outputBuffer, file.resp.subscriberBuffer) = (1, 2, 3, 4)
+        let (edge, resp) = (try gateway(file), NodeRESPServer.settings(file, own: file.nodes[0], NodeID(1)))
+        expectEqual([edge.maxQueue, edge.httpHead, edge.httpBody, edge.writeMessages], [1, 2, 3, 4])
+        expectEqual([Int(edge.ackWindow), Int(edge.userLimits.rooms), Int(edge.userLimits.cursors)], [5, 6, 7])
+        let times: [Interval] = [edge.handshakeTimeout, edge.idleTimeout, edge.slowTimeout, edge.closeTimeout]
+        #expect(times.map(\.seconds) == [1, 2, 3, 4])
+        expectEqual([resp.queryBuffer, resp.request.bulk], [1, 2])
+        expectEqual([Int(resp.normalOutput.hard), Int(resp.pubsubOutput.hard)], [3, 4])
+
+        var rooms = file.namespaces[0]
+        (rooms.ackTimeout, rooms.maxAttempts, rooms.countsDisconnects) = (.seconds(1), 2, false)
+        (rooms.isKeyed, rooms.keyTTL, rooms.maxKeys) = (true, .seconds(3), 4)
+        var redelivery = RedeliveryRules(timeout: .seconds(1), attempts: 2, deadLetterRoom: [])
+        redelivery.countsDisconnects = false
+        let rules = GatewayNamespace(rooms, of: file)
+        #expect(rules.redelivery == redelivery)
+        #expect(rules.table == TableRules(timeToLive: 3000, keysMax: 4, clientKey: .any, coalesces: false))
+    }
+
+    @Test func `the limits and delays of replication reach the broker`() throws {
+        var file = try load("")
+        (file.raft.maxMessageBytes, file.raft.maxUncommittedBytes, file.raft.maxInflightBytes) = (1, 2, 3)
+        (file.cluster.parallelSyncs, file.cluster.parallelSyncsPerNode, file.cluster.syncRate) = (4, 1, 5)
+        (file.limits.pendingPublishes, file.limits.pendingBytes, file.log.cacheSize) = (6, 7, 1024)
+        (file.cluster.replaceAfter, file.cluster.syncInterval) = (.seconds(1), .seconds(2))
+        (file.keys.waiterLease, file.lifecycle.vacatedDelay) = (.seconds(3), .seconds(4))
+        (file.log.scrubInterval, file.limits.overloadDelay) = (.seconds(5), .seconds(6))
+        let core = try broker(file)
+        let raft = core.dataRaft
+        expectEqual([raft.maxEntriesBytesPerMessage, raft.maxUncommittedBytes, raft.maxInflightBytes], [1, 2, 3])
+        expectEqual([core.parallelSyncs, core.parallelSyncsPerNode, core.transferRate], [4, 1, 5])
+        expectEqual([core.pendingPublishes, core.pendingBytes], [6, 7])
+        expectEqual([core.tailBytesPerPartition], [512 / file.cluster.partitions])
+        var times: [Interval] = [core.replaceAfter, core.syncInterval, core.waiterLease, core.vacatedDelay]
+        times += [core.scrubInterval, core.hub.overloadDelay]
+        #expect(times.map(\.seconds) == [1, 2, 3, 4, 5, 6])
+    }
+
+    @Test(arguments: [20, 21])
+    func `twenty differing settings are shown, and the rest are counted`(count: Int) async throws {
+        let tables: [String] = (1...count).map { "[[key_category]]; prefix = 'p\($0):'" }
+        let settings = SharedSettings(try load(tables.joined(separator: "; ")))
+        try await scene.run { node in
+            node.agreement.adopt(AgreedSettings(revision: 1, settings: settings))
+            let shown: [String] = node.agreement.warnings.filter { $0.contains("It takes effect") }
+            let rest: String = node.agreement.warnings.filter { $0.hasSuffix("more settings") }.joined()
+            #expect(shown.count == 20)
+            #expect(rest == (count == 20 ? "" : "n1: c.toml differs in 1 more settings"))
+        }
+    }
 }
 
 /// Two array literals could also be an `IndexSet` or an `IndexPath`.

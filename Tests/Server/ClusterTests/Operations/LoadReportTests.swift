@@ -7,6 +7,7 @@ import Rooms
 import Testing
 
 @testable import Broker
+@testable import Keys
 @testable import Node
 
 /// How the figures of a node's shards are shown to operators.
@@ -112,6 +113,66 @@ import Testing
             let figures = NodeScene.figures(ClusterMetrics.replication, of: cluster)
                 .merging(NodeScene.figures(NodeMetrics.partitions, of: shards)) { $1 }
             #expect(figures.filter { expected[$0.key] != nil } == expected && figures["partition_term p1"] == nil)
+        }
+    }
+
+    @Test func `each figure of rooms and keys adds up its own counter over the shards`() {
+        let counters: [String: WritableKeyPath<BrokerStatus, UInt64>] = [
+            "publishes_accepted_total": \.counters.publishesAccepted, "fanout_total": \.counters.fannedOut,
+            "publishes_refused_total": \.counters.publishesRefused, "mesh_messages_shed_total": \.counters.messagesShed,
+            "publishes_duplicate_total": \.counters.duplicates, "lifecycle_dropped_total": \.counters.visitsDropped,
+            "publishes_best_effort_total": \.counters.bestEffortPublishes, "gaps_announced_total": \.gapsAnnounced,
+            "publishes_scheduled_total": \.counters.scheduledPublishes, "gaps_repaired_total": \.counters.gapsRepaired,
+            "ownerships_won_total": \.counters.ownershipsWon,
+            "snapshots_installed_total": \.counters.snapshotsInstalled,
+            "keys_unconfirmed_entries_total": \.counters.keyEntriesUnconfirmed,
+            "keys_slow_commands_total": \.counters.slowCommands,
+        ]
+        let gauges: [String: WritableKeyPath<BrokerStatus, Int>] = [
+            "rooms": \.partitions[0].rooms, "rooms_bytes": \.partitions[0].roomBytes,
+            "presence_members": \.presenceMembers, "scheduled_messages": \.scheduledMessages,
+            "scheduled_messages_blocked": \.blockedMessages, "keys": \.keys.count, "keys_memory_bytes": \.keys.memory,
+            "key_invalidations_pending": \.keys.pendingInvalidations, "key_messages_pending": \.keys.pendingMessages,
+        ]
+        let metrics: [Metric<[BrokerStatus]>] = NodeMetrics.partitions + NodeMetrics.keys
+        NodeScene.expectSums(metrics, of: shard(0), counters)
+        NodeScene.expectSums(metrics, of: shard(0), gauges)
+
+        var busy = shard(0)
+        let events: [KeyUseCounts.Event] = [.hit, .miss, .expiry, .eviction, .invalidation]
+        for (index, event) in events.enumerated() { for _ in 0...index { busy.keys.uses.add(event) } }
+        busy.keys.categories = ["a": busy.keys.uses]
+        (busy.keys.maxMemory, busy.backlog.bytes, busy.logTimeLead, busy.hot) = (6, 7, .seconds(8), [PartitionID(0)])
+        busy.partitions[0].owner = NodeID(1)
+        busy.partitions[0].load?.bytes = 9
+        busy.counters.scheduledLateness.add(Interval.seconds(10))
+        var idle = shard(1)
+        (idle.partitions[0].owner, idle.partitions[0].isDegraded) = (NodeID(2), true)
+        // The shards share one backlog, which therefore counts once.
+        let expected: [String: Double] = [
+            "keys_hits_total": 2, "keys_misses_total": 4, "keys_expired_total": 6, "keys_evicted_total": 8,
+            "key_category_hits_total a": 2, "key_category_misses_total a": 4, "key_category_expired_total a": 6,
+            "key_category_evicted_total a": 8, "key_category_invalidated_total a": 10, "keys_memory_limit_bytes": 12,
+            "pending_bytes": 7, "log_time_lead_seconds": 8, "partitions_hot": 2, "partitions_owned": 2,
+            "partitions_degraded": 1, "load_bytes": 18, "scheduled_late_seconds_total": 20,
+        ]
+        let figures = NodeScene.figures(metrics, of: [busy, busy, idle])
+        for (name, value) in expected { #expect(figures[name] == value, "\(name)") }
+    }
+
+    @Test func `only the highest 256 partitions get a series, but all failovers count`() async throws {
+        var shards: [BrokerStatus] = []
+        for number in 0...256 {
+            shards.append(shard(UInt32(number)))
+            shards[number].partitions[0].roomBytes = number
+            shards[number].counters.failovers.add(Interval.seconds(1), count: 2)
+        }
+        try await NodeScene().run { node in
+            let cluster = ClusterMetrics(shards: shards, members: node.members)
+            let figures = NodeScene.figures(ClusterMetrics.replication, of: cluster)
+            #expect(figures["partition_rooms_bytes p0"] == nil)
+            #expect(figures["partition_rooms_bytes p1"] == 1)
+            #expect(figures["failovers_total"] == 514)
         }
     }
 }

@@ -1,4 +1,5 @@
 import Admin
+import EventLoops
 import Glibc
 import Primitives
 import TestKit
@@ -36,9 +37,11 @@ import Tokens
             """
         )
         let token = try TokenKeys.sign(Array(#"{"sub":"ann","channel":"staff:1","roles":["a"]}"#.utf8), secret: secret)
+        let longest = String(repeating: "x", count: 255)
         let cases = [
             ("subscribe room=a who=ann", "invalid(the parameters"), ("fly room=a", "invalid(action"),
             ("subscribe", "invalid(a room"), ("subscribe room=\u{7f}", "invalid(a room"),
+            ("subscribe room=\(longest)", "done("), ("subscribe room=\(longest)x", "invalid(a room"),
             ("subscribe room=a roles=a", "invalid(roles"), ("subscribe room=a backend=yes", "invalid(backend"),
             ("subscribe room=a backend=true user=ann", "invalid(give only one"),
             ("subscribe room=a", "false,rule:auth.stage"), ("publish room=a backend=true", "true,rule:auth.api_key"),
@@ -87,12 +90,17 @@ import Tokens
             let cases = [
                 ("weight node=n1 weight=0", "invalid(weight"), ("weight node=n1 weight=101", "invalid(weight"),
                 ("move node=n1", "invalid(which partition"), ("leave", "invalid(which node"),
+                ("promote force=yes", "invalid(force"),
                 ("forget node=n9", "invalid(n9 is not"), ("revoke user=cleo for=1h", "done("),
             ]
             await expect(cases) { await control.run($0, $1) }
             #expect(revoked() == ["ann", "cleo"])
             await expect([("revoke user=ann undo=", "done(")]) { await control.run($0, $1) }
             #expect(revoked() == ["cleo"])
+            for weight in ["1", "100"] {
+                let outcome = await control.run("weight", ["node": "n1", "weight": weight])
+                #expect(outcome != .invalid("weight must be 1 to 100"))
+            }
         }
     }
 
@@ -159,5 +167,31 @@ import Tokens
                 guard bytes.prefix(max(0, count)).elementsEqual(expected.utf8) else { exit(1) }
             }
         }
+    }
+
+    @Test func `a probe is given up after two seconds, and a change of the records after five`() async throws {
+        let (scene, ended) = (try NodeScene(), Shared<[String]>([]))
+        try await scene.serve(scene.setup("cluster = { mode = 'standalone', partitions = 1 }")) { report in
+            let node = report.node
+            // No answer can arrive within this one call.
+            let call = ShardRuntime.Message.call { (runtime: ShardRuntime) in
+                let before = MonotonicClock.now()
+                runtime.probe.start(owners: [PartitionID(0): node.identity.node]) { problem in
+                    ended.change { $0.append(problem?.isLost == true ? "lost" : "back") }
+                }
+                node.records.change(takeover: nil, by: runtime) { outcome in
+                    if case .failed = outcome { ended.change { $0.append("failed") } }
+                }
+                let after = MonotonicClock.now()
+                runtime.probe.tick(before + Interval.milliseconds(1999))
+                node.records.tick(before + Interval.milliseconds(4999), runtime)
+                ended.change { $0.append("waiting") }
+                runtime.probe.tick(after + Interval.seconds(2))
+                node.records.tick(after + Interval.seconds(5), runtime)
+            }
+            node.inboxes.post(call, to: 0)
+            _ = await report.ready()
+        }
+        withExtendedLifetime(scene) { #expect(ended.value == ["waiting", "lost", "failed"]) }
     }
 }

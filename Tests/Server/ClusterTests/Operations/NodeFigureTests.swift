@@ -1,5 +1,8 @@
 import Admin
 import Cluster
+import ClusterConfiguration
+import Hubs
+import LogStorage
 import PeerProtocol
 import Primitives
 import RESPServer
@@ -8,6 +11,7 @@ import Testing
 @testable import BackupEngine
 @testable import Broker
 @testable import Node
+@testable import Sessions
 
 /// The metrics, events and warnings of a node show the figures that their names promise.
 @Suite(.ownThread) struct NodeFigureTests {
@@ -23,6 +27,45 @@ import Testing
             "mesh_lane_bytes_out_total bulk n2": 3, "mesh_lane_messages_out_total live n2": 4,
         ]
         expect(NodeMetrics.links, of: NodeMetrics.Mesh(links: [link], failedHandshakes: 0), lanes)
+        (link.messagesIn, link.queuedBytes, link.bulkQueuedBytes, link.bulkQueuedMessages) = (11, 12, 13, 14)
+        (link.bulkDropped, link.connects, link.overflows) = (15, 16, 17)
+        let rest: [String: Double] = [
+            "mesh_link_messages_in_total n2": 11, "mesh_link_queue_bytes n2": 12, "mesh_lane_queue_bytes live n2": 12,
+            "mesh_lane_queue_bytes bulk n2": 13, "mesh_bulk_queue_messages n2": 14, "mesh_bulk_dropped_total n2": 15,
+            "mesh_link_connects_total n2": 16, "mesh_link_overflows_total n2": 17, "mesh_handshakes_failed_total": 18,
+            "mesh_link_bytes_out_total n2": 10, "mesh_link_messages_out_total n2": 6,
+        ]
+        expect(NodeMetrics.links, of: NodeMetrics.Mesh(links: [link], failedHandshakes: 18), rest)
+    }
+
+    @Test("reconnects add up over the shards, and the clients of failed nodes count under the cause broker only")
+    func reconnectCauses() {
+        var shard = GatewayMetrics()
+        let causes: [ReconnectCause?] = [.broker, .network, .network, nil]
+        for cause in causes { shard.turnover.recordClose(cause, at: .zero) }
+        var sessions = SessionMetrics([shard, shard], [], ClusterConfiguration())
+        var expected: [String: Double] = [
+            "reconnects_total broker": 2, "reconnects_total network": 4, "reconnects_total other": 0,
+        ]
+        expect(SessionMetrics.all, of: sessions, expected)
+        sessions.lostByOthers = 5
+        expected["reconnects_total broker"] = 7
+        expect(SessionMetrics.all, of: sessions, expected)
+    }
+
+    @Test("heartbeat profiles with the same timing are counted once, under the name standard if it is one of them")
+    func equalHeartbeats() {
+        var configuration = ClusterConfiguration()
+        configuration.heartbeats = [.standard, .standard, .standard]
+        configuration.heartbeats[0].name = "alias"
+        configuration.heartbeats[1].name = "patient"
+        configuration.heartbeats[1].pingTimeout = .seconds(11)
+        var (shard, pings) = (GatewayMetrics(), PingStatistics())
+        pings.timeouts = 3
+        shard.pings[.init(pingInterval: .seconds(15), pingTimeout: .seconds(10))] = pings
+        let figures = NodeScene.figures(SessionMetrics.all, of: SessionMetrics([shard, shard], [], configuration))
+        let errors: [String: Double] = figures.filter { $0.key.hasPrefix("heartbeat_errors_total") }
+        #expect(errors == ["heartbeat_errors_total standard": 6, "heartbeat_errors_total patient": 0])
     }
 
     @Test func `a region has a lag only while it has a standby`() {
@@ -106,6 +149,8 @@ import Testing
             return "\(now.saves) \(now.changes) \(now.isLastSaveGood) \(now.isLogWritten) \(now.savingFor == nil)"
         }
         #expect(reports == ["1 6 true false true", "1 6 false true true"])
+        saves.observe(shard: 1, changes: [(GroupID(rawValue: 2), 5)], isBlocked: false)
+        #expect(saves.report.changes == 11)
     }
 
     @Test func `a new cluster is pointed out for an hour`() async throws {
@@ -135,5 +180,93 @@ import Testing
         for number in 1...2048 { log.append(kind: "peer", "\(number)") }
         log.flush()
         withExtendedLifetime(scene) { #expect(log.history.map(\.text) == (512...2048).map { "\($0)" }) }
+    }
+
+    @Test func `each figure of web clients adds up its own counter over the shards`() {
+        let counters: [String: WritableKeyPath<GatewayMetrics, UInt64>] = [
+            "connections_total": \.connectionsTotal, "redirects_total": \.redirects, "clients_moved_total": \.moved,
+            "clients_cut_total": \.cut, "messages_sent_total": \.messagesSent,
+            "messages_received_total": \.messagesReceived, "acknowledged_total": \.acknowledged,
+            "redeliveries_total": \.redeliveries, "dead_letters_total": \.deadLetters,
+            "send_errors_total": \.sendErrors, "connection_resets_total": \.resets, "client_bytes_in_total": \.bytesIn,
+            "client_bytes_out_total": \.bytesOut, "deflate_plain_bytes_total": \.plainBytes,
+            "deflate_bytes_total": \.deflatedBytes, "subscription_pauses_total": \.pauses,
+            "read_pauses_total": \.readPauses, "tokens_total accepted": \.tokensAccepted,
+            "handshake_attempts_total": \.handshakeAttempts, "client_flushes_total": \.flushes,
+            "messages_replayed_total": \.replayed,
+        ]
+        NodeScene.expectSums(NodeMetrics.gateway, of: GatewayMetrics(), counters)
+        var (shard, hook) = (GatewayMetrics(), ForwarderMetrics())
+        (hook.delivered, hook.failures, hook.deadLetters, hook.missed, hook.backlogBytes) = (1, 2, 3, 4, 5)
+        shard.forwarders = ["a": hook, "b": hook]
+        (shard.lastPong, shard.recoveries.complete, shard.recoveries.incomplete) = (9000, 1, 2)
+        (shard.closedByCode, shard.refusedByStatus, shard.deflateTime) = ([1000: 3], [503: 4], .seconds(5))
+        shard.handshakes.add(Interval.seconds(1), count: 3)
+        shard.cleanups.add(Interval.seconds(1), count: 4)
+        let expected: [String: Double] = [
+            "webhook_events_total": 4, "webhook_failures_total": 8, "webhook_dead_letters_total": 12,
+            "webhook_missed_total": 16, "webhook_backlog_bytes": 20, "webhook_receiver_failures_total b": 4,
+            "heartbeat_last_timestamp": 9, "recoveries_total complete": 2, "recoveries_total incomplete": 4,
+            "connections_closed_total 1000": 6, "handshakes_refused_total 503": 8, "deflate_seconds_total": 10,
+            "handshake_successes_total": 6, "resource_cleanup_time_count": 8, "auth_latency_seconds_count": 0,
+        ]
+        expect(NodeMetrics.gateway, of: [GatewayMetrics(), shard, shard], expected)
+    }
+
+    @Test func `each figure of Redis clients adds up its own counter over the shards`() {
+        let counters: [String: WritableKeyPath<RESPMetrics, UInt64>] = [
+            "resp_connections_total": \.connectionsTotal, "resp_connections_rejected_total": \.rejectedConnections,
+            "resp_patterns_refused_total": \.patternsRefused, "resp_commands_per_second": \.commandsPerSecond,
+            "resp_publishes_total": \.publishes, "resp_deliveries_total": \.deliveries,
+            "resp_clients_moved_total": \.moved, "resp_clients_cut_total slow_subscriber": \.slowSubscribers,
+            "resp_bytes_in_total": \.bytesIn, "resp_clients_cut_total slow_reader": \.slowNormal,
+            "resp_clients_cut_total protocol_error": \.protocolErrors,
+            "resp_clients_cut_total query_buffer": \.queryBufferOverflows, "resp_bytes_out_total": \.bytesOut,
+            "resp_clients_cut_total unknown_outcome": \.unknownOutcomes, "resp_clients_cut_total drain": \.cut,
+        ]
+        let gauges: [String: WritableKeyPath<RESPMetrics, Int>] = [
+            "resp_clients": \.connections, "resp_subscribers": \.subscribers, "resp_blocked_clients": \.blocked,
+        ]
+        NodeScene.expectSums(NodeMetrics.redisClients, of: RESPMetrics(), counters)
+        NodeScene.expectSums(NodeMetrics.redisClients, of: RESPMetrics(), gauges)
+    }
+
+    @Test func `health, outcomes and objectives are reported under their own labels`() {
+        let health = HealthMetrics(isFailing: true, isOutOfDescriptors: false, uncleanRestarts: 2, failedReloads: 3)
+        expect(HealthMetrics.all, of: health, ["node_failing unanswered_requests": 1, "node_failing descriptors": 0])
+        expect(HealthMetrics.all, of: health, ["unclean_restarts": 2, "reloads_failing": 3])
+        expect(HealthMetrics.secrets, of: ["api_key"], ["secret_differs api_key": 1])
+        let outcomes = Outcomes([.served: 1, .failed(.timeout): 2, .accepted(.token): 3, .refused(.token): 4])
+        expect(Outcomes.metrics, of: outcomes, ["requests_served_total": 1, "credentials_accepted_total token": 3])
+        expect(Outcomes.metrics, of: outcomes, ["requests_failed_total timeout": 2])
+        expect(Outcomes.metrics, of: outcomes, ["credentials_refused_total token": 4])
+        let objectives: [String: Double] = [
+            "slo_seconds handshake_p95": 0.25, "slo_seconds message_p95": 0.5, "slo_seconds ping_p95": 0.03,
+            "slo_seconds client_recovery": 10, "slo_seconds cluster_recovery": 60, "slo_seconds backup_age": 93_600,
+            "slo_ratio errors": 0.001, "slo_ratio send_errors": 0.01, "slo_ratio churn": 0.05,
+            "max_connections": 50_000,
+        ]
+        expect(NodeMetrics.node, of: ClusterConfiguration(), objectives)
+    }
+
+    @Test func `the log reports each of its statistics`() async throws {
+        var all = LogStatistics()
+        (all.syncs, all.records, all.entries, all.plainBytes, all.storedBytes) = (1, 2, 3, 4, 5)
+        (all.segmentBytes, all.segmentFiles, all.unflushedBytes) = (6, 7, 8)
+        let expected: [String: Double] = [
+            "log_syncs_total": 1, "log_records_total": 2, "log_entries_total": 3, "log_plain_bytes_total": 4,
+            "log_stored_bytes_total": 5, "log_segment_bytes": 6, "log_segment_files": 7, "log_unflushed_bytes": 8,
+            "log_pending_appends": 9, "log_flush_failing": 1, "disk_has_room": 1,
+        ]
+        try await NodeScene().run { node in
+            let log = NodeMetrics.Log(
+                statistics: all,
+                syncTimes: .latency,
+                pendingAppends: 9,
+                disk: node.disk,
+                isFlushFailing: true
+            )
+            expect(NodeMetrics.log, of: log, expected)
+        }
     }
 }

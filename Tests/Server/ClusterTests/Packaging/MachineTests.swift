@@ -36,6 +36,8 @@ import Testing
         #expect(throws: ProvisioningError.self) { try ClusterFiles.create(plan, in: directory) }
 
         #expect(CertificateChecks.mesh(configuration.mesh).status == .ok)
+        let daysLeft = String(CertificateChecks.mesh(configuration.mesh).detail.suffix(4))
+        #expect(daysLeft == " 729" || daysLeft == " 730")
         configuration.mesh.tlsAuthorities = directory + "/b/server-ca.crt"
         #expect(CertificateChecks.mesh(configuration.mesh).status == .failed)
         configuration.admin.needsTLS = false
@@ -96,6 +98,8 @@ import Testing
         #expect(clocks == [.ok, .warning, .warning, .failed, .unchecked])
         let systems = ["overlay", "nfs4", "ramfs"].map { DiskChecks.fileSystem($0, "/").status }
         #expect(systems == [.warning, .warning, .failed])
+        let detail: String = DiskChecks.syncs([.milliseconds(9), .milliseconds(1), .microseconds(1250)]).detail
+        #expect(detail == "median 1.25 ms, slowest 9.0 ms of 3 syncs")
         let capped = KernelChecks(configuration: ClusterConfiguration()) { _ in [100] }
         let files = capped.openFiles(of: "self", ServiceAccount(node: "n1", configurationPath: "/none"))
         #expect(files.detail == "100 for the running node", "fs.nr_open is the lower limit")

@@ -131,6 +131,56 @@ import Testing
         }
     }
 
+    @Test("an unreadable directory is given up at the fifth failed check in a row, with one check a second")
+    func failedChecksInARow() async throws {
+        let scene = try NodeScene()
+        defer { withExtendedLifetime(scene) {} }
+        // The node stops first, so that its log does not see the faults.
+        var watch: DiskWatch?
+        try await scene.run { node in watch = node.disk }
+        let disk: DiskWatch = try #require(watch)
+        let path: String = scene.directory.path
+        let aside: String = path + ".aside"
+        let failures: [Bool] = [true, true, true, true, false, true, true, true, true, true]
+        var lastCheck: Int?
+        for (second, fails) in failures.enumerated() {
+            if fails {
+                // Nothing below a link to itself can be examined, even by root.
+                try #require(rename(path, aside) == 0)
+                try #require(symlink(path, path) == 0)
+            }
+            let now: Instant = Instant.zero + Interval.seconds(UInt64(second))
+            _ = disk.note(.well, of: 0, at: now)
+            _ = disk.note(.well, of: 1, at: now + Interval.milliseconds(999))
+            if fails {
+                try #require(unlink(path) == 0)
+                try #require(rename(aside, path) == 0)
+            }
+            guard disk.isGone else { continue }
+            // Going on beyond the handover time would end this process.
+            lastCheck = second
+            break
+        }
+        #expect(lastCheck == 9)
+    }
+
+    @Test("a disk that keeps turning slow is reported at most once a minute")
+    func slowDiskWarnings() async throws {
+        let scene = try NodeScene()
+        defer { withExtendedLifetime(scene) {} }
+        try await scene.run { node in
+            var counts: [Int] = []
+            for second in [0, 59, 60, 119, 120] as [UInt64] {
+                let now: Instant = Instant.zero + Interval.seconds(second)
+                _ = node.disk.note(.slow, of: 0, at: now)
+                _ = node.disk.note(.well, of: 0, at: now)
+                let warnings: [String] = NodeScene.events(of: node).filter { $0.hasPrefix("disk: the disk is slow") }
+                counts.append(warnings.count)
+            }
+            #expect(counts == [1, 1, 2, 2, 3])
+        }
+    }
+
     @Test func `what a former primary alone has is saved readably, and in full`() async throws {
         let scene = try NodeScene()
         let body = MessageBody(payload: [0xff], isJSON: false, key: Array("k".utf8)).encoded()

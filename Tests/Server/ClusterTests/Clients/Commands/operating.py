@@ -179,6 +179,13 @@ def test_drain_fails_unless_everything_has_moved():
     ]:
         node = Node("n1", {"/drain": {}, "/status": [report("n1"), *reports]})
         Cluster(node).run("drain n1 --budget 9s", status, printed, "n1 POST /drain?budget=9s")
+    ends = [Node(name, health=HEALTHY | dict(hasDetour=True)) for name in ("n2", "n3")]
+    node = Node("n1", {"/drain": {}, "/status": drain() | dict(health=HEALTHY | dict(hasDetour=True))})
+    Cluster(node, ends[0]).run("drain n1", 0, "n1 is empty…")
+    node.answers |= {f"/nodes/{end.name}/status": end.answers["/status"] for end in ends}
+    # The command waits only a second for the other nodes.
+    cluster, warning = Cluster(node, *ends), "vencejo: warning: stopping n1 may cut a link: n2, n3 route"
+    assert any(cluster.run("drain n1", 0).startswith(warning) for _ in range(20))
 
 
 def test_health_asks_the_named_node_without_a_password():
@@ -366,6 +373,60 @@ def test_promote_says_what_is_lost_and_waits_for_every_partition():
     behind.run("promote --dry-run --force --json", 0, '{"generation":1,' + loss + ',…"promoted":false}', "")
 
 
+def erasing(answers=(), replica=(), **fields):
+    replicas = [dict(partition=n, isOwner=True, applied=0, purged=0) | dict(replica) for n in (0, 1)]
+    empty = dict.fromkeys(["keyReplicas", "formerLogs", "leftovers", "diverged", "unreadable"], [])
+    status = dict(empty, time=1, partitions=2, replicas=replicas, keyPartitions=0, hasCheckpoints=False, **fields)
+    return Cluster(Node("n1", {f"/erasure/{name}": body for name, body in dict(answers, status=status).items()}))
+
+
+def test_erase_counts_each_message_once_and_retries_only_an_unavailable_owner():
+    def page(*offsets, messages=0, **fields):
+        findings = [dict(room="61", offsets=offsets, letters=[])]
+        return dict(messages=messages, epochs="", findings=findings, hasLetterRoom=False, ledger="", **fields)
+
+    def cluster():
+        search = [page(*range(1, 66), next="x"), page(65, 66), page()]
+        return erasing(dict(preview=page(messages=3), erase=page(messages=2), search=search, letters=page()))
+
+    sent = "…,63,64,1\n…&offsets=65,65\n…&after=x\n…&offsets=66,66\n…"
+    cluster().run("erase --user u --timeout 0", 0, "…Erased 70 messages and 0 dead letters.\nComplete…hook…", sent)
+    (dry := cluster()).run("erase --user u --dry-run", 0, "…Would erase 72 messages…")
+    assert not any("POST" in request for request in dry.nodes[0].requests)
+    refusing = erasing(dict(preview=[(503, "busy"), (409, "no"), (409, "asked again")]))
+    refusing.run("erase --room a --offset 2 --epoch f", 1, "vencejo: no", "…&room=a&offsets=2&epoch=f")
+
+
+def test_an_erasure_is_complete_only_if_everything_was_checked():
+    line, paired = "erase --status --timeout 0", erasing(cluster="c", peer="p")
+    paired.run(line, 1, "Not complete:…the other region was not checked…")
+    paired.run(f"{line} --this-region", 0, "Complete:…every node of this region…")
+    paired.run(f"{line} --standby cluster.toml", 1, "…leads to another cluster than p…")
+    paired.run(line, 1, "…not available in Redis mode", **REDIS_MODE)
+    erasing(replica=dict(applied=1, purged=1)).run(line, 1, "Not complete:…dead letters were not searched…")
+    erasing(replica=dict(completeUntil=1)).run(line, 0, "Complete:…searches them on the primary")
+    Cluster(Node("n1")).run(line, 1, "vencejo: no node answers: n1: its version has no erasure…")
+
+
+def test_a_backup_asks_the_next_node_unless_it_was_refused_and_records_its_failure():
+    first = Node("n1", {"/backup/cut": [(503, "busy"), (409, "no")], "/backup/report": (400, "old")}, clusterID="c")
+    cluster = Cluster(first, Node("n2", {"/backup/cut": (503, "x" * 500), "/backup/report": {}}, clusterID="c"))
+    sent = "…n2 POST /backup/report?outcome=failure&…%20" + "x" * (400 - len("n1: busy; n2: "))
+    cluster.run("backup --to a.backup", 1, "…no backup: n1: busy; n2: x…", sent)
+    cluster.run("backup --to a.backup", 1, "…no backup: n1: no")
+    Cluster(Node("n1")).run("backup --to a.backup", 1, "…no node knows its cluster's id…", "")
+
+
+def test_s3_is_asked_again_only_while_that_may_help():
+    cluster = Cluster(store := Node("s3", {"/b": "<IsTruncated>true</IsTruncated></ListBucketResult>"}))
+    aws = dict(AWS_ENDPOINT_URL_S3=f"http://127.0.0.1:{store.port}", AWS_MAX_ATTEMPTS="2", no_proxy="127.0.0.1")
+    aws |= dict(AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b", AWS_PROFILE="default", HOME=str(cluster.directory))
+    for status, code, attempts in (503, "SlowDown", 2), (403, "AccessDenied", 1), (400, "ExpiredToken", 4):
+        store.answers["/b/a.backup"] = (status, f"<Code>{code}</Code>")
+        cluster.run("backup check s3://b/a.backup", 1, f"…{code}…", "s3 GET /b/a.backup\n" * attempts, **aws)
+    cluster.run("backup check s3://b/a", 1, "…the list of objects does not end…", **aws)
+
+
 def test_tokens_have_all_claims_and_explain_judges_them():
     cluster = Cluster(Down("n1"), settings="""
         auth = {token_audience = "app", token_issuer = "us", token_roles = "groups"}
@@ -400,6 +461,8 @@ def test_commands_refuse_what_they_cannot_use():
         ("backup --to b --every 1h", 64, "…--every needs…"), ("backup check audit", 1, "vencejo: …"),
         ("restore redis://127.0.0.1:0", 64, "…is not a backup…"), ("export x", 64, "…no node with a resp_port…"),
         ("history a --url nonsense", 64, "…is not a URL…"),
+        ("doctor --node n9 --wait 86401s", 64, "…up to a day…"), ("doctor --node n9 --wait 24h", 64, "…no node n9…"),
+        ("drain n1 --budget x", 64, "…must be a duration…"), ("revoke a --for x", 64, "…must be a duration…"),
         ("backup --to b --keep-daily 1", 64, "…need --to DIR…"), ("bootstrap --nodes 0", 64, "…at least 1…"),
         ("cluster --nodes 33 --fresh --data d", 64, "…between 2 (as in …) and 32…"),
         ("config check", 0, "cluster.toml: good. Mode cluster, nodes n1, n2, 2 partitions, replicas of each: 2.…"),
