@@ -386,6 +386,10 @@ final class ImportRun {
     private func recover(from failure: ImportFailure) throws(ImportFailure) {
         do throws(ImportFailure) {
             switch failure {
+            case .source(let reason) where phase == .following && !settings.source.isServer && stop.count == 0:
+                try drain()
+                report.note("the import is incomplete: the cluster keeps the commands that came before the error")
+                throw .source(reason)
             case .source, .target: throw failure
             case .sourceLost(let reason): try findSource(reason)
             case .targetLost(let reason) where phase == .following: try findTarget(reason)

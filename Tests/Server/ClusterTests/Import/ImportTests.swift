@@ -281,6 +281,17 @@ extension RealProcesses {
                     #expect(result.exit == .code(1) && result.lines.last?.contains(reason) == true, "\(result.lines)")
                     #expect(try await target.call("GET", "precious").text == "1", "\(name)")
                 }
+                // What precedes a part that cannot be read stays, with its real expiry.
+                let expiring = "*4\r\n$5\r\nSETEX\r\n$1\r\na\r\n$3\r\n600\r\n$1\r\n1\r\n"
+                let list = "\(source.directory)/unreadable.manifest"
+                try Data(expiring.utf8).write(to: URL(filePath: "\(source.directory)/first.aof"))
+                try Data("file first.aof seq 1 type i\nfile appendonlydir seq 2 type i\n".utf8)
+                    .write(to: URL(filePath: list))
+                try await target.call("DEL", "precious")
+                let partial = try await Executable.run(["import", list, "--config", cluster.configurationPath])
+                #expect(partial.exit == .code(1) && partial.lines.last?.contains("cannot read") == true)
+                #expect(try await target.call("EXPIRE", "a", "700", "GT") == .integer(1), "\(partial.lines)")
+                try await target.call("SET", "precious", "1")
                 // An AOF's manifest can be named instead of its parts.
                 let parts = try FileManager.default.contentsOfDirectory(atPath: "\(source.directory)/appendonlydir")
                 let manifest = try #require(parts.first { $0.hasSuffix(".manifest") })
