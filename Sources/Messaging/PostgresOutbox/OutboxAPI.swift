@@ -8,6 +8,7 @@ package struct OutboxRefusal: Error, Sendable {
     /// A later attempt may succeed.
     package let isTemporary: Bool
     let isFenced: Bool
+    let isTimeout: Bool
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
@@ -18,6 +19,7 @@ package struct OutboxRefusal: Error, Sendable {
         default: self.isTemporary = isTemporary
         }
         isFenced = cause == .refused(.deferred(.fenced))
+        isTimeout = cause == .timeout
     }
 }
 

@@ -27,7 +27,7 @@ final class OutboxBatch {
     private static let excerptBytes = 16 << 10
 
     let rows: [Row]
-    /// Nil unless a step was held back. Empty if it only waits for a claim.
+    /// Nil unless a step was held back. Empty if it only waits for a claim, or exceeds its partition's step limit.
     private(set) var problem: String?
     private(set) var heldRooms: Set<RoomName> = []
 

@@ -14,6 +14,9 @@ final class OutboxPartitions {
         var problem = ""
         /// The number of the current batch's steps.
         var steps: UInt64 = 0
+        /// A timeout lowers it to one, and each other answer raises it by one. Steps that have timed out are still
+        /// queued, so repeating all of them would keep a slow partition overloaded forever.
+        var stepLimit = UInt64(UInt32.max)
         /// No receipt has a higher ID. Nil if there are none.
         var highestID: Int64? = Lane.unknownID
         /// A step was decided since `awaitStandby`.
@@ -152,10 +155,13 @@ final class OutboxPartitions {
         }
         let lane = Int(map.partition(of: room).rawValue)
         guard isOpen(lane) else { return done(OutboxRefusal(lanes[lane].problem, isTemporary: true)) }
+        guard lanes[lane].steps < lanes[lane].stepLimit else { return done(OutboxRefusal("", isTemporary: true)) }
         let claim = lanes[lane].claim
         let token = expect { [self] answer in
             lanes[lane].hasNews = true
+            lanes[lane].stepLimit += 1
             guard case .failure(let refusal) = answer else { return done(nil) }
+            if refusal.isTimeout { lanes[lane].stepLimit = 1 }
             if refusal.isTemporary { note(refusal, in: lane, claim: claim) }
             done(refusal)
         }

@@ -218,6 +218,27 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         expectSame(scene.cluster.texts(in: "failed").map { $0.hasSuffix("true}") }, [false, true, true])
     }
 
+    @Test("after a timeout, a partition gets one step, and twice as many after each batch that it answers")
+    func slowStart() {
+        let scene = HubScene()
+        let lanes = OutboxPartitions(name: "shop", hub: scene.hub, session: scene.session, seed: 1)
+        lanes.claim(at: .zero)
+        lanes.receive(.success(nil), to: 1)
+        let timeout = OutboxAnswer.failure(OutboxRefusal("timeout", isTemporary: true, cause: .timeout))
+        for (batch, expected) in [6, 1, 1, 2, 4, 6].enumerated() {
+            var sent: [UInt64] = []
+            let step = OutboxStep(room: scene.room) { token in
+                scene.hub.publish(token, room: scene.room, body: MessageBody(payload: [49]).encoded()[...])
+                sent.append(token.command)
+                return nil
+            }
+            lanes.beginBatch()
+            for number in 1...6 { lanes.perform(step, as: OutboxReceipt(id: 1, digest: [], step: number)) { _ in } }
+            #expect(sent.count == expected)
+            for command in sent { lanes.receive(batch < 2 ? timeout : .success(nil), to: command) }
+        }
+    }
+
     @Test("a refused claim is repeated after 250 ms, and a refused request to forget receipts after a second")
     func claims() {
         let scene = HubScene()
