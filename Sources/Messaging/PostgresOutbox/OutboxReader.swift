@@ -51,6 +51,7 @@ package final class OutboxReader {
     private final class Tenure {
         let source: any OutboxSource
         let partitions: OutboxPartitions
+        var pageSize: OutboxPageSize
         /// An exchange or a batch is under way.
         var isBusy = false
         var isNotified = false
@@ -74,9 +75,10 @@ package final class OutboxReader {
         var age: Interval?
         var firstRow: OutboxRowKey?
 
-        init(_ source: any OutboxSource, _ partitions: OutboxPartitions, at now: Instant) {
+        init(_ source: any OutboxSource, _ partitions: OutboxPartitions, batchSize: Int, at now: Instant) {
             self.source = source
             self.partitions = partitions
+            pageSize = OutboxPageSize(maximum: batchSize)
             lastRead = now
         }
     }
@@ -162,7 +164,7 @@ package final class OutboxReader {
             self?.tenure?.isNotified = true
             self?.tenure?.hasNewClaim = true
         }
-        tenure = Tenure(connect(), partitions, at: api.now)
+        tenure = Tenure(connect(), partitions, batchSize: settings.batchSize, at: api.now)
         report(.started)
         return tenure
     }
@@ -183,7 +185,7 @@ package final class OutboxReader {
         let request = OutboxRequest(
             deleting: Array(tenure.deleting.prefix(settings.batchSize)),
             skipping: remaining.map(\.id) + (tenure.lookAhead?.skipped ?? []),
-            limit: settings.batchSize,
+            limit: tenure.pageSize.rows,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
         )
@@ -202,9 +204,9 @@ package final class OutboxReader {
         tenure.partitions.noteFloor(page.lowestID, at: api.now)
         tenure.unfinished = tenure.unfinished.filter { $0.key.id >= page.lowestID ?? .max }
         let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.unfinished[$0.key] ?? OutboxBatch.Progress()) }
-        let (earlier, room) = (tenure.lookAhead?.last, settings.failedRoom)
+        let (earlier, room, start) = (tenure.lookAhead?.last, settings.failedRoom, api.now)
         let batch = OutboxBatch(rows, after: earlier, tenure.partitions, api, failedRoom: room) { [weak self] batch in
-            self?.finish(batch)
+            self?.finish(batch, startedAt: start, limit: request.limit)
         }
         batch.advance()
     }
@@ -216,7 +218,7 @@ package final class OutboxReader {
         (tenure.firstRow, tenure.lastRead) = (page.rows.first?.key, api.now)
     }
 
-    private func finish(_ batch: OutboxBatch) {
+    private func finish(_ batch: OutboxBatch, startedAt start: Instant, limit: Int) {
         guard let tenure else { return }
         for (row, progress) in batch.rows {
             guard progress.isDone else {
@@ -233,8 +235,12 @@ package final class OutboxReader {
                 counts.rows += 1
             }
         }
+        // A page that only waits for a claim or a step limit is read again, and says nothing about the cluster's speed.
+        if batch.problem != "" || tenure.lookAhead != nil {
+            tenure.pageSize.notePage(of: batch.rows.count, took: api.now - start)
+        }
         if let problem = batch.problem {
-            guard looksAhead(of: batch, tenure) else { return pause(tenure, because: problem) }
+            guard looksAhead(of: batch, limit: limit, tenure) else { return pause(tenure, because: problem) }
         } else {
             tenure.nextLookAhead = nil
         }
@@ -246,11 +252,11 @@ package final class OutboxReader {
     }
 
     /// Decides whether the next read skips the rows that a batch has held back.
-    private func looksAhead(of batch: OutboxBatch, _ tenure: Tenure) -> Bool {
+    private func looksAhead(of batch: OutboxBatch, limit: Int, _ tenure: Tenure) -> Bool {
         let due = tenure.nextLookAhead ?? api.now + OutboxReader.lookAheadPause
         tenure.nextLookAhead = due
         let bytes: Int = batch.rows.reduce(settings.payloadLimit) { $0 + $1.row.payload.count }
-        let isFull = batch.rows.count >= settings.batchSize || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
+        let isFull = batch.rows.count >= limit || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
         guard isFull, api.now >= due, batch.holdsOnlyRooms, !tenure.hasNewClaim else { return false }
         var ahead = tenure.lookAhead ?? LookAhead(last: batch)
         ahead.last = batch

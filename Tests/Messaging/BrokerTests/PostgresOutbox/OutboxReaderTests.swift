@@ -239,6 +239,32 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
     }
 
+    @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")
+    func firstPages() throws {
+        let scene = try OutboxScene(Array(repeating: "a", count: 400))
+        for seed in 1...2 as ClosedRange<UInt64> {
+            let reader = scene.makeReader(seed: seed, batchSize: 40)
+            var deleted: [Int] = []
+            for _ in 0..<100 where deleted.count < 4 {
+                let before = scene.table.count
+                scene.run(reader, milliseconds: 10)
+                if scene.table.count < before { deleted.append(before - scene.table.count) }
+            }
+            expectSame(deleted, [16, 32, 40, 40])
+            reader.stop()
+        }
+    }
+
+    @Test("a page doubles only if it was full and quick")
+    func pageSize() {
+        var size = OutboxPageSize(maximum: 1000)
+        let pages: [(Int, UInt64, Int)] = [(15, 1, 16), (16, 250, 32), (32, 251, 36), (36, 1, 72)]
+        for (count, time, next) in pages {
+            size.notePage(of: count, took: .milliseconds(time))
+            expectSame(size.rows, next)
+        }
+    }
+
     @Test("a refused claim is repeated after 250 ms, and a refused request to forget receipts after a second")
     func claims() {
         let scene = HubScene()

@@ -138,12 +138,12 @@ def pgbouncer(shop: Shop) -> None:
 
 
 def killed_reader(shop: Shop, outage: bool = False) -> None:
-    """The reader dies after it has published rows, and before it has deleted them."""
+    """The reader dies after it has published rows, and before it has deleted them. They fit into its first page."""
     shop.open(size=3)
     allow_deletes = shop.refuse_deletes()
-    shop.insert(*[("broadcast", {"channels": ["orders", "news"], "data": n}) for n in range(20)], ("frobnicate", {}))
+    shop.insert(*[("broadcast", {"channels": ["orders", "news"], "data": n}) for n in range(12)], ("frobnicate", {}))
     for room in "orders", "news":
-        shop.await_messages(room, list(range(20)))
+        shop.await_messages(room, list(range(12)))
     until(lambda: messages(shop, FAILED), "the failed row")
     reader = shop.reader()
     shop.kill_node(reader)
@@ -153,14 +153,14 @@ def killed_reader(shop: Shop, outage: bool = False) -> None:
         shop.start()
         until(lambda: shop.publish("clock", "tick")["offset"] == 2, "an idempotency key to be forgotten")
         shop.database.start()
-    same(shop.waiting(), 21)
+    same(shop.waiting(), 13)
     allow_deletes()
-    shop.commit("orders", 20)
+    shop.commit("orders", 12)
     shop.await_empty()
     if not outage:
         shop.restart_node(reader)
-    same(messages(shop, "orders"), list(range(21)))
-    same(messages(shop, "news"), list(range(20)))
+    same(messages(shop, "orders"), list(range(13)))
+    same(messages(shop, "news"), list(range(12)))
     same(len(messages(shop, FAILED)), 1)
     assert FAILED in shop.run("vencejo", "erase", "--room", "orders", "--offset", "1", "--dry-run")
 
