@@ -134,7 +134,7 @@ final class NodeOutbox: @unchecked Sendable {
             metric("rows_total", .counter, "Rows that this node has published.") { $0.rows },
             metric("failed_rows_total", .counter, "Rows that can never be published.") { $0.failedRows },
             metric("errors_total", .counter, "Attempts to read or publish that must be repeated.") { $0.errors },
-            metric("lag_seconds", .gauge, "Age of the oldest waiting row. Grows while the table cannot be read.") {
+            metric("lag_seconds", .gauge, "Age of the oldest waiting row, on the reading node. Grows if reads fail.") {
                 $0.lag.seconds
             },
         ]
