@@ -41,8 +41,8 @@ package struct LogSettings: Sendable {
     package var cutLimit = 1 << 20
     /// Dropped entries are removed from the write-ahead log after this time.
     package var cleanAfter = Interval.seconds(60)
-    /// Bytes of entries that recovery loads from segments, for all groups together. Entries that are only in
-    /// write-ahead files are always loaded.
+    /// Bytes of entries that recovery loads from segments, for all groups together. Entries that are uncommitted or
+    /// only in write-ahead files are always loaded.
     package var restoreBudget = 64 << 20
     /// Snapshots kept per group.
     package var snapshotsKept = 2

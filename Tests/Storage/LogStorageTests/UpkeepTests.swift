@@ -247,13 +247,32 @@ struct UpkeepTests {
         for index in LogIndex(1)...3 {
             let (store, recovery) = try openStore(disk, settings: settings, seed: index)
             loaded.append(recovery.replica(1)?.entries.count ?? 0)
-            try store.append([item(index...index)])
-            try store.beginFile()
-            try store.settle()
+            try flush(index...index, commit: index, to: store)
             try store.close()
         }
         let expected: [Int] = bytes == 26 ? [0, 1, 0] : [0, 1, 2]
         #expect(loaded == expected && segments.count == 1)
+    }
+
+    @Test("a start loads the uncommitted entries even beyond its budget", arguments: [0, 26])
+    func uncommitted(bytes: Int) throws {
+        var settings = smallSettings()
+        settings.restoreBudget = bytes
+        let (store, _) = try openStore(disk, settings: settings)
+        try flush(1...3, commit: 0, to: store)
+        try flush(4...5, commit: 2, to: store)
+        try store.close()
+        let (_, recovery) = try openStore(disk, settings: settings, seed: 2)
+        #expect(recovery.replica(1)?.entries == item(3...5).entries)
+    }
+
+    /// Appends entries and moves them to a segment.
+    private func flush(_ indices: ClosedRange<LogIndex>, commit: LogIndex, to store: Store) throws {
+        var item = item(indices)
+        item.hardState = HardState(term: 1, commit: commit)
+        try store.append([item])
+        try store.beginFile()
+        try store.settle()
     }
 
     @Test("an entry may have 16 MiB, and an installed log must be contiguous and touch its snapshot")

@@ -462,19 +462,20 @@ struct Recoverer<D: Disk> {
     }
 
     /// Builds the initial state for Raft and the state machine. Entries above the snapshot will be applied again, so
-    /// they are loaded from segments, too, until the node's budget is used up. Beyond that, `entries` begins with the
-    /// first entry that is only in the write-ahead log, and the others are read through `LogStore.read`.
+    /// they are loaded from segments, too, until the node's budget is used up. Beyond that, committed entries stay in
+    /// their segments, and are read through `LogStore.read`.
     private mutating func restore(_ slot: Int, budget: inout Int) throws(StorageError) -> RestoredReplica {
-        var entries: [Entry] = []
         let snapshot = snapshots[slot]
         snapshots[slot] = nil
         let from = max((snapshot?.descriptor.index ?? 0) + 1, state.groups[slot].first)
-        for segment in state.groups[slot].segments where segment.end >= from && budget > 0 {
-            guard let loaded = try load(segment, slot, from: from, budget: &budget) else { break }
-            entries.append(contentsOf: loaded)
+        var entries = try loadSegments(slot, from: from, budget: &budget)
+        if entries.isEmpty, !state.groups[slot].isFaulty {
+            // Raft needs the uncommitted entries to decide on a vote. They were in memory before the restart, too.
+            var unlimited = Int.max
+            let uncommitted = min(state.groups[slot].hardState.commit, state.groups[slot].last) + 1
+            entries = try loadSegments(slot, from: max(from, uncommitted), budget: &unlimited)
         }
         let log = state.groups[slot]
-        if entries.last.map({ $0.index != log.flushedUpTo }) ?? false { entries = [] }
         entries.append(contentsOf: log.memory)
         return RestoredReplica(
             hardState: log.hardState,
@@ -490,12 +491,21 @@ struct Recoverer<D: Disk> {
         )
     }
 
+    /// All entries of the group's segments from `from` on, or none if they exceed the budget.
+    private mutating func loadSegments(_ slot: Int, from: LogIndex, budget: inout Int) throws(StorageError) -> [Entry] {
+        var entries: [Entry] = []
+        for segment in state.groups[slot].segments where segment.end >= from && budget > 0 {
+            entries += try load(segment, slot, from: from, budget: &budget)
+        }
+        return entries.last?.index == state.groups[slot].flushedUpTo ? entries : []
+    }
+
     private mutating func load(
         _ segment: Segment,
         _ slot: Int,
         from: LogIndex,
         budget: inout Int
-    ) throws(StorageError) -> [Entry]? {
+    ) throws(StorageError) -> [Entry] {
         let group = state.groups[slot].group
         let folder = "groups/\(DataDirectory.groupName(group, segment.header.incarnation))"
         var entries: [Entry] = []
