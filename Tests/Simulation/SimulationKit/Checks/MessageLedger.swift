@@ -28,6 +28,16 @@ final class MessageLedger {
 
     func messages(of room: RoomName) -> [UInt64] { sequences[room] ?? [] }
 
+    /// Where a message was last committed, even if retention has removed it since.
+    func position(of message: UInt64, in room: RoomName) -> Position? {
+        simulation.examineLogs()
+        for epoch in (epochs[room] ?? []).reversed() {
+            let matches = positions[Life(room: room, epoch: epoch)]?.filter { $0.value == message }
+            if let offset = matches?.keys.max() { return Position(epoch: epoch, offset: offset) }
+        }
+        return nil
+    }
+
     // MARK: Logs
 
     func take(_ effect: PartitionState.Effect) {

@@ -185,6 +185,12 @@ final class Publisher: Client {
         switch result {
         case .success(.appended(let position)): acknowledge(row, position, isDuplicate: false)
         case .success(.duplicate(let position)): acknowledge(row, position, isDuplicate: true)
+        case .success(.duplicateUnknownOffset) where !simulation.mayHaveLostWrites:
+            // Without a position, the history checker cannot tell a trimmed message from a lost one.
+            guard let position = simulation.messages.position(of: open[row].number, in: room) else {
+                return simulation.fail("message \(open[row].number) is reported as a duplicate but is in no log")
+            }
+            acknowledge(row, position, isDuplicate: true)
         case .success: end(row, .ok, isDecided: true)
         case .failure(.refused(let outcome)):
             switch outcome {
