@@ -28,6 +28,11 @@ final class SnapshotInstaller {
 
     /// Requests a snapshot for a new or damaged replica, if the limits of the shard and the node allow it.
     func fillIfNeeded(_ replica: Replica) {
+        // The control group does not wait for partitions: its state is small, and the node is not ready without it.
+        guard replica.group != .control else {
+            _ = replica.receiver.ask()
+            return
+        }
         guard replica.isFaulty, nextFill <= context.now, fills.ofShard < context.settings.parallelSyncs,
             fills.increment(upTo: context.settings.parallelSyncsPerNode)
         else { return }

@@ -63,11 +63,17 @@ final class SnapshotSender {
         begin(to: node)
     }
 
+    /// Whether another transfer to the node may start. The control group does not wait for partitions.
+    private func hasSlot(for node: NodeID) -> Bool {
+        replica.group == .control
+            || context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
+    }
+
     /// Starts sending the current state, if the limits allow it.
     func begin(to node: NodeID) {
         guard transfers[node] == nil else { return }
         guard mayRepair(node) || !replica.raft.isDamaged(node), !isEncoding, context.isReachable(node),
-            context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
+            hasSlot(for: node)
         else {
             // Raft tries again when the node answers heartbeats, and a damaged node repeats its request.
             return replica.raft.onSnapshotSent(to: node, through: nil)

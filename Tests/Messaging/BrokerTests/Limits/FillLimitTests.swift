@@ -1,5 +1,6 @@
 import Broker
 import Hubs
+import PeerProtocol
 import Primitives
 import Raft
 import TestKit
@@ -34,5 +35,34 @@ import Testing
         syncs.add(-1)
         cluster.run(milliseconds: 5000)
         #expect(filled() == 2 && syncs.value == 0)
+    }
+
+    @Test("a damaged control replica is filled while partitions use up the limits of both nodes")
+    func controlDoesNotWait() throws {
+        let cluster = try MiniCluster()
+        cluster.run(milliseconds: 1000)
+        let leader = try #require(cluster.controlLeader)
+        let node = leader % 3 + 1
+        var disk = cluster.disk(node)
+        for row in disk.indices where disk[row].0 == .control { disk[row].1.isFaulty = true }
+        let syncs = Count()
+        syncs.add(1)
+        cluster.kill(node)
+        cluster.isLost = { _, _, message in if case .snapshotRequest = message { true } else { false } }
+        try cluster.revive(node, disk) {
+            $0.parallelSyncsPerNode = 1
+            $0.nodeSyncs = syncs
+        }
+        cluster.run(milliseconds: 1000)
+        // The node has no partitions yet and ignores the chunk, so one transfer holds the leader's slot for 10 s.
+        for number in UInt32(0)..<4 {
+            let request = PeerMessage.snapshotRequest(GroupID(partition: PartitionID(number)))
+            cluster.broker(leader).onPeerMessage(from: NodeID(UInt64(node)), request)
+        }
+        cluster.settle()
+        try #require(cluster.broker(leader).counters.snapshotsSent == 1 && cluster.broker(node).placement == nil)
+        cluster.heal()
+        cluster.run(milliseconds: 2000)
+        #expect(cluster.broker(node).placement != nil)
     }
 }
