@@ -46,10 +46,9 @@ struct FinalChecks {
     }
 
     private func awaitQuiet() -> Bool {
-        // A sweep or a snapshot that takes a round trip for each entry can last minutes, and the next may follow.
-        let settings = cluster.swarm.broker
-        let limit = Interval.seconds(settings.moveBytes == 1 || settings.snapshotChunkBytes <= 1000 ? 600 : 120)
-        return simulation.wait(limit, "the cluster is quiet") { cluster.isQuiet && clients.allSatisfy(\.isIdle) }
+        simulation.wait(cluster.quietTimeout, "the cluster is quiet") {
+            cluster.isQuiet && clients.allSatisfy(\.isIdle)
+        }
     }
 
     /// Every room has to accept a publish, from any node that is left.

@@ -7,7 +7,7 @@ extension SimulatedCluster {
     /// Alters a log on one node's disk, and waits until it matches the other replicas again. The node may be the owner.
     func changeLog() -> Bool {
         guard latestControl?.featureLevel ?? 1 >= FeatureLevel.replicaComparison else { return true }
-        guard simulation.wait(.seconds(60), "the replicas catch up", { [unowned self] in isQuiet }) else {
+        guard simulation.wait(quietTimeout, "the replicas catch up", { [unowned self] in isQuiet }) else {
             return false
         }
         func length(_ partition: PartitionID) -> UInt64 {
@@ -27,13 +27,13 @@ extension SimulatedCluster {
         let upTo = members.map { $0.raft(of: partition)?.lastIndex ?? 0 }.min() ?? 0
         changedLog = (victim.id, GroupID(partition: partition), upTo)
         log { "changed \(victim.id)'s log of partition \(partition)" }
-        let isOver = simulation.wait(.seconds(120), "the changed log is replaced") { [unowned self] in
+        let isOver = simulation.wait(quietTimeout, "the changed log is replaced") { [unowned self] in
             guard changedLog != nil else { return true }
             // The altered entries may have expired instead.
             return members.contains { $0.raft(of: partition)?.firstIndex ?? 0 > upTo }
         }
         changedLog = nil
-        return isOver && simulation.wait(.seconds(60), "the cluster is quiet after that") { [unowned self] in isQuiet }
+        return isOver && simulation.wait(quietTimeout, "the cluster is quiet after that") { [unowned self] in isQuiet }
     }
 
     func asChanged(_ entries: [Entry], of group: GroupID, at node: SimulatedNode) -> [Entry] {

@@ -155,6 +155,12 @@ final class SimulatedCluster {
         }
     }
 
+    /// How long the cluster may take to become quiet. A sweep or a snapshot that takes a round trip for each entry can
+    /// last minutes, and the next may follow.
+    var quietTimeout: Interval {
+        .seconds(swarm.broker.moveBytes == 1 || swarm.broker.snapshotChunkBytes <= 1000 ? 600 : 120)
+    }
+
     /// For error messages.
     func describe() -> String {
         var lines: [String] = []
