@@ -28,7 +28,7 @@ final class SnapshotInstaller {
 
     /// Requests a snapshot for a new or damaged replica, if the limits of the shard and the node allow it.
     func fillIfNeeded(_ replica: Replica) {
-        // The control group does not wait for partitions: its state is small, and the node is not ready without it.
+        // The control group needs no free slot: its state is small, and the node is not ready without it.
         guard replica.group != .control else {
             _ = replica.receiver.ask()
             return

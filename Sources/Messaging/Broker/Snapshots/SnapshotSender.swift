@@ -63,7 +63,7 @@ final class SnapshotSender {
         begin(to: node)
     }
 
-    /// Whether another transfer to the node may start. The control group does not wait for partitions.
+    /// Whether another transfer to the node may start. The control group needs no free slot.
     private func hasSlot(for node: NodeID) -> Bool {
         replica.group == .control
             || context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
