@@ -234,9 +234,13 @@ targets["Tests/Redis"] = [
 targets["Tests/Server"] = [
     suite("AdminTests", ["Admin", "TestKit"]),
     suite("ClusterConfigurationTests", ["ClusterConfiguration", "TestKit"]),
-    suite("ClusterTests", ["DiskSimulation", "TestKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
+    suite("ClusterTests", ["DiskSimulation", "ServerKit", "bench", "vencejo"], files: ["Clients", "Releases"]),
+    suite("NodeTests", ["Node", "ServerKit"]),
 ]
-targets["Tests/Tools"] = [suite("RedisImportTests", ["RedisImport"])]
+targets["Tests/Tools"] = [
+    suite("RedisImportTests", ["RedisImport"]),
+    suite("ToolsTests", ["ServerKit", "vencejo"]),
+]
 targets["Tests/Fuzzing"] = [
     shell("Harnesses", ["BackupLogs", "DiskSimulation", "RedisImport", "SWIM", "TOML", "Tokens", "WebSocket"]),
     suite("FuzzingTests", ["Harnesses"]),
@@ -249,6 +253,8 @@ if fuzzes {
 targets["Tests/Support"] = [
     .target(name: "CTestLimits"),
     shell("TestKit", ["CTestLimits", "Locks"]),
+    // It has no tests. As a library, its `@testable` imports would break `swift build -c release`.
+    suite("ServerKit", ["Backup", "Node", "TestKit"]),
 ]
 targets["Tests/Simulation"] = [
     shell("DiskSimulation", ["LogStorage"]),

@@ -3,6 +3,7 @@ import EventLoops
 import Foundation
 import Glibc
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 import VencejoClient

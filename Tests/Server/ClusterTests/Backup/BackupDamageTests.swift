@@ -2,6 +2,7 @@ import AdminClient
 import Foundation
 import Primitives
 import RESP
+import ServerKit
 import TestKit
 import Testing
 import VencejoClient

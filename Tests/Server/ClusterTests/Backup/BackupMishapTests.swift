@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import Primitives
 import Restore
+import ServerKit
 import TestKit
 import Testing
 

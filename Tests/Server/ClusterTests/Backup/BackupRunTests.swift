@@ -2,6 +2,7 @@ import Admin
 import BackupFormat
 import ClusterConfiguration
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 
@@ -48,7 +49,7 @@ extension RealProcesses {
                     files: part.content.files
                 )
             }
-            return try RestoreTargetTests.serve { target, _ in
+            return try RawSocket.serveHTTP { target, _ in
                 requests.change { $0.append("\(name) \(target)") }
                 if target == "/status" { return (200, status) }
                 if target == "/backup/cut" { return (200, sample.header.cut.encoded()) }

@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import Node
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 import VencejoClient

@@ -6,6 +6,7 @@ import Foundation
 import Primitives
 import RESP
 import Rooms
+import ServerKit
 import Testing
 import VencejoClient
 

@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import RESP
 import RedisImport
+import ServerKit
 import TestKit
 import Testing
 

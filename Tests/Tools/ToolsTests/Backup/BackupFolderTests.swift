@@ -7,6 +7,7 @@ import LogStorage
 import Logging
 import Primitives
 import Rooms
+import ServerKit
 import TestKit
 import Testing
 

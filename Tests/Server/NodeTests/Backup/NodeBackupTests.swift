@@ -6,6 +6,7 @@ import LogStorage
 import Logging
 import PeerProtocol
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 

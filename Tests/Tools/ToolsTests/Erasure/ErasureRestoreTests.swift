@@ -5,6 +5,7 @@ import BackupLogs
 import ClusterConfiguration
 import LogStorage
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 

@@ -3,6 +3,7 @@ import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
+import ServerKit
 import Testing
 
 @testable import Broker

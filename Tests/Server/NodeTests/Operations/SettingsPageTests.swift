@@ -1,4 +1,5 @@
 import ClusterConfiguration
+import ServerKit
 import Testing
 
 @Suite struct SettingsPageTests {

@@ -3,6 +3,7 @@ import Foundation
 import LogFormat
 import LogStorage
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 

@@ -1,6 +1,7 @@
 import Foundation
 import RESP
 import RedisImport
+import ServerKit
 import TestKit
 import Testing
 

@@ -1,5 +1,6 @@
 import Admin
 import Node
+import ServerKit
 import Testing
 
 /// docs/reference/metrics.md: an introduction, and tables generated from the metric definitions.

@@ -16,14 +16,20 @@ import TestKit
 @testable import LogStorage
 
 /// A backup of a cluster with one partition, made without a node. Its logs end with the entry numbered `id`.
-struct BackupSample {
-    var header: BackupHeader
-    var groups: [(content: GroupContent, segment: [UInt8])] = []
+package struct BackupSample: Sendable {
+    package var header: BackupHeader
+    package var groups: [(content: GroupContent, segment: [UInt8])] = []
     /// Bytes that count towards each file's digest, but are not written.
-    var unwritten: [UInt8] = []
+    package var unwritten: [UInt8] = []
 
     /// - Parameter raw: the partition's entry, instead of one with `commands`.
-    init(_ id: UInt64, since: UInt64? = nil, at time: Timestamp = 1500, commands: [[UInt8]] = [], raw: [UInt8]? = nil) {
+    package init(
+        _ id: UInt64,
+        since: UInt64? = nil,
+        at time: Timestamp = 1500,
+        commands: [[UInt8]] = [],
+        raw: [UInt8]? = nil
+    ) {
         let founding = ControlCommand.initialize(
             nodes: [ClusterNode(id: NodeID(1), name: "old")],
             partitions: 1,
@@ -59,14 +65,14 @@ struct BackupSample {
         header.clusterID = "own"
     }
 
-    func changed(_ change: (inout BackupSample) -> Void) -> BackupSample {
+    package func changed(_ change: (inout BackupSample) -> Void) -> BackupSample {
         var copy = self
         change(&copy)
         return copy
     }
 
     /// Writes the file, and returns its path.
-    func write(in directory: TemporaryDirectory) throws -> String {
+    package func write(in directory: TemporaryDirectory) throws -> String {
         var writer = BackupWriter()
         var stream = writer.header(header)
         for (content, segment) in groups {
@@ -83,7 +89,8 @@ struct BackupSample {
     }
 
     /// Restores a chain into a new data directory below `directory`.
-    static func restore(_ chain: [BackupSample], in directory: TemporaryDirectory, until: Timestamp? = nil) throws
+    package static func restore(_ chain: [BackupSample], in directory: TemporaryDirectory, until: Timestamp? = nil)
+        throws
         -> (restore: NodeRestore, report: NodeRestore.Report)
     {
         var (configuration, node) = (ClusterConfiguration(), ClusterConfiguration.Node())
@@ -98,7 +105,7 @@ struct BackupSample {
     }
 
     /// The description of the error that `body` throws, or "none".
-    static func failure(_ body: () throws -> Any) -> String {
+    package static func failure(_ body: () throws -> Any) -> String {
         do { _ = try body() } catch { return "\(error)" }
         return "none"
     }

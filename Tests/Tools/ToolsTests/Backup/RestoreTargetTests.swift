@@ -4,6 +4,7 @@ import ClusterConfiguration
 import EventLoops
 import Foundation
 import Primitives
+import ServerKit
 import TestKit
 import Testing
 
@@ -14,22 +15,6 @@ import Testing
 /// What a restore beside a running cluster sends to it, and what it makes of the answers.
 @Suite(.ownThread, .timeLimit(.minutes(5))) struct RestoreTargetTests {
     private static let hour: UInt64 = 3_600_000
-
-    /// Answers HTTP requests by their targets and bodies, until the listener is shut down.
-    static func serve(_ answer: @escaping @Sendable (String, [UInt8]) -> (Int, [UInt8])) throws -> RawSocket {
-        let listener = try RawSocket(listeningOn: 0)
-        Thread.detachNewThread {
-            while let client = listener.accept() {
-                var head: [UInt8] = []
-                while head.suffix(4) != [13, 10, 13, 10], let byte = client.receive(1)?.first { head.append(byte) }
-                let words = String(decoding: head, as: UTF8.self).split(whereSeparator: \.isWhitespace)
-                let length = words.firstIndex(of: "Content-Length:").flatMap { Int(words[$0 + 1]) } ?? 0
-                let (status, body) = answer(words.count > 1 ? String(words[1]) : "", client.receiveExactly(length))
-                client.send(Array("HTTP/1.1 \(status) OK\r\nContent-Length: \(body.count)\r\n\r\n".utf8) + body)
-            }
-        }
-        return listener
-    }
 
     /// A backup from an hour ago. Each message is one letter.
     private func backup() -> BackupSample {
@@ -112,7 +97,7 @@ import Testing
         for row in rows {
             let writes = Shared<[String]>([])
             let live: [UInt8] = present[row.room] ?? []
-            let node = try Self.serve { _, body in
+            let node = try RawSocket.serveHTTP { _, body in
                 let parts = Self.describe(try? RestoreCall(decoding: body))
                 writes.change { $0 += parts }
                 var answer = RestoreAnswer()
@@ -153,7 +138,7 @@ import Testing
         let sample = BackupSample(1, commands: [Rooms.PublishCommand(room: RoomName("a"), body: [1, 49]).encoded()])
         var contents = try BackupSample.restore([sample], in: folder).report.contents
         contents.incomplete = [GroupID(rawValue: 1)]
-        let admin = try Self.serve { _, body in
+        let admin = try RawSocket.serveHTTP { _, body in
             (200, body.isEmpty ? StateInventory(horizon: 0).encoded() : RestoreAnswer().encoded())
         }
         let redis = try RawSocket(listeningOn: 0)
@@ -178,7 +163,7 @@ import Testing
     @Test("a busy node is asked again, a conflict concerns one room, and other errors end the restore")
     func statuses() async throws {
         let statuses = Shared([503, 200, 409, 404])
-        let node = try Self.serve { _, _ in
+        let node = try RawSocket.serveHTTP { _, _ in
             (statuses.change { $0.isEmpty ? 500 : $0.removeFirst() }, RestoreAnswer().encoded())
         }
         defer { node.shutDown() }
@@ -254,7 +239,7 @@ import Testing
         try state.apply(index: 1, data: batch.bytes, into: &effects)
         let errors = #"{"error":{"message":"no"}},{"error":{"message":"busy","temporary":true}}"#
         let replies = Shared<[String]>([#"{},{"map_publish":{"suppressed":true}},"# + errors, "{}"])
-        let server = try Self.serve { _, _ in
+        let server = try RawSocket.serveHTTP { _, _ in
             let next: String = replies.change { $0.isEmpty ? "" : $0.removeFirst() }
             return (200, Array(#"{"replies":[\#(next)]}"#.utf8))
         }

@@ -3,27 +3,27 @@ import TestKit
 import Testing
 
 /// A page in docs/reference that is generated from its first `##` heading on. The introduction is edited in place.
-struct GeneratedPage {
+package struct GeneratedPage {
     private let file: URL
 
-    init(_ name: String) { self.init(path: "docs/reference/" + name) }
+    package init(_ name: String) { self.init(path: "docs/reference/" + name) }
 
     /// Any other generated file, by its path from the root.
-    init(path: String) { file = URL(filePath: "\(Checkout.root)/\(path)") }
+    package init(path: String) { file = URL(filePath: "\(Checkout.root)/\(path)") }
 
     /// Turns paths such as `docs/web/presence.md`, which suit a terminal, into links.
-    static func linkingPages(in text: String) -> String {
+    package static func linkingPages(in text: String) -> String {
         text.replacing(#/docs/([a-z-]+/[a-z-]+\.md(?:#[a-z-]+)?)/#) { "[\($0.output.1)](../\($0.output.1))" }
     }
 
     /// Fails the test if the page is stale. With `VENCEJO_UPDATE_DOCS` set, rewrites the page instead.
-    func check(against sections: String) throws {
+    package func check(against sections: String) throws {
         let text = try String(contentsOf: file, encoding: .utf8)
         let start = text.range(of: "\n## ")?.lowerBound ?? text.endIndex
         try check(whole: String(text[..<start]) + sections)
     }
 
-    func check(whole wanted: String) throws {
+    package func check(whole wanted: String) throws {
         let text = try String(contentsOf: file, encoding: .utf8)
         if text != wanted, ProcessInfo.processInfo.environment["VENCEJO_UPDATE_DOCS"] != nil {
             return try wanted.write(to: file, atomically: true, encoding: .utf8)

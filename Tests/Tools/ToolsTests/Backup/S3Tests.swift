@@ -1,30 +1,9 @@
 import Foundation
 import HTTP
-import TestKit
 import Testing
 
 @testable import HTTPClient
 @testable import S3
-@testable import vencejo
-
-/// Where `scripts/test` installs SeaweedFS.
-private let weed = Checkout.root + "/.build/seaweedfs/bin/weed"
-
-extension RealProcesses {
-    @Suite(.enabled(if: Python.has("tomllib") && succeeds(weed, ["version"]), "needs Python and SeaweedFS"))
-    struct BucketTests {
-        private func drill(_ arguments: [String]) async throws {
-            let run = try await Python.run("Buckets/drills.py", [Executable.vencejo(), weed] + arguments, within: 3600)
-            #expect(run.exit == .code(0), "\(run.lines.suffix(40).joined(separator: "\n"))")
-        }
-
-        @Test("backups go to S3 and back despite faults, and an interrupted upload leaves nothing")
-        func faults() async throws { try await drill(Effort.of(["chains"], thorough: [])) }
-
-        @Test("2 GB go to S3 and back in 128 MiB while connections are cut", .thorough)
-        func memory() async throws { try await drill(["2048"]) }
-    }
-}
 
 @Suite struct S3Tests {
     @Test("signatures are those of the examples in Amazon's documentation")
