@@ -316,14 +316,25 @@ let omitted: Set<String> =
 let suites = Context.environment["VENCEJO_SUITES"]?.split(separator: ",").map(String.init)
 let wanted = closure(suites ?? Array(uses.keys))
 
+/// No target may have the name of one in an app that uses `VencejoClient`, even if the library does not need it. These
+/// get a prefix, and an alias lets our sources import them without it. Add each new target that is not a suite.
+let prefixed: Set = [
+    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "HTTP", "Harnesses", "JSON", "Postgres",
+    "PostgresOutbox", "RESPGateway", "S3", "TestKit",
+]
+@MainActor func fullName(_ name: String) -> String { prefixed.contains(name) ? "Vencejo" + name : name }
+
 for (folder, list) in targets.sorted(by: { $0.key < $1.key }) {
     for target in list where wanted.contains(target.name) {
         target.path = target.path ?? "\(folder)/\(target.name)"
         // SwiftPM recompiles a target only when a listed dependency changes, but any of these may alter its types.
         target.dependencies = closure(uses[target.name] ?? []).sorted().map { name in
-            packageOfProduct[name].map { .product(name: name, package: $0) } ?? .target(name: name)
+            packageOfProduct[name].map { .product(name: name, package: $0) } ?? .target(name: fullName(name))
         }
+        let aliases = closure([target.name]).intersection(prefixed).sorted()
+        target.swiftSettings?.append(.unsafeFlags(aliases.flatMap { ["-module-alias", "\($0)=\(fullName($0))"] }))
         if target.name == "Node" { target.exclude = [withoutRedis ? "RedisMode" : "WithoutRedis"] }
+        target.name = fullName(target.name)
         package.targets.append(target)
     }
 }

@@ -4,13 +4,24 @@ import TestKit
 /// `Package.swift`, as SwiftPM reads it.
 struct Manifest: Decodable {
     struct Target: Decodable {
-        let name: String
+        private enum CodingKeys: String, CodingKey {
+            case fullName = "name"
+            case path, exclude, dependencies
+        }
+
+        let fullName: String
         let path: String
         let exclude: [String]
         private let dependencies: [[String: [String?]]]
 
+        /// The name by which sources import it.
+        var name: String { Target.imported(fullName) }
         /// All targets and products that it may import.
-        var uses: Set<String> { Set(dependencies.compactMap { $0.values.first?.first ?? nil }) }
+        var uses: Set<String> { Set(dependencies.compactMap { $0.values.first?.first ?? nil }.map(Target.imported)) }
+
+        private static func imported(_ name: String) -> String {
+            name.hasPrefix("Vencejo") && name != "VencejoClient" ? String(name.dropFirst("Vencejo".count)) : name
+        }
     }
 
     let targets: [Target]

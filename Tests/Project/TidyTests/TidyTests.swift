@@ -11,6 +11,12 @@ import Testing
         }
     }
 
+    @Test("an app that depends on this package may give its own modules these common names")
+    func freeNames() throws {
+        let taken = Set(try Manifest.whole.get().targets.map(\.fullName))
+        #expect(taken.isDisjoint(with: ["Assets", "Channels", "HTTP", "JSON", "Postgres", "S3", "TestKit"]))
+    }
+
     @Test("OpenSSL, LZ4 and zlib are the only system libraries that are linked, and libcurl is only loaded")
     func systemPackages() throws {
         var linked: [Substring] = []

@@ -7,6 +7,9 @@ import Testing
 extension RealProcesses {
     /// `VencejoClient` as a dependency of another package.
     @Suite struct ClientPackageTests {
+        /// The app's own modules. This package has targets that its sources import by these names.
+        private static let modules = ["Assets", "Channels", "HTTP", "JSON"]
+
         private static let manifest = """
             // swift-tools-version: 6.1
             import PackageDescription
@@ -15,20 +18,28 @@ extension RealProcesses {
                 name: "greeter",
                 dependencies: [.package(url: "file://DIRECTORY/vencejo", from: "1.0.0")],
                 targets: [
+                    .target(name: "Assets"), .target(name: "Channels"), .target(name: "HTTP"), .target(name: "JSON"),
                     .executableTarget(
                         name: "greeter",
-                        dependencies: [.product(name: "VencejoClient", package: "vencejo")]
-                    )
+                        dependencies: [
+                            "Assets", "Channels", "HTTP", "JSON", .product(name: "VencejoClient", package: "vencejo"),
+                        ]
+                    ),
                 ]
             )
             """
 
         /// Publishes, and prints what it gets.
         private static let program = """
+            import Assets
+            import Channels
+            import HTTP
+            import JSON
             import VencejoClient
 
             @main struct Greeter {
                 static func main() async throws {
+                    print(Assets.name, Channels.name, HTTP.name, JSON.name)
                     let client = try await VencejoClient.connect([CommandLine.arguments[1]])
                     try await client.publish("greetings", Array(#"{"hello":"world"}"#.utf8), idempotencyKey: "once")
                     try await client.publish("greetings", Array(#"{"hello":"world"}"#.utf8), idempotencyKey: "once")
@@ -60,7 +71,7 @@ extension RealProcesses {
             """#
 
         @Test(
-            "another package depends on VencejoClient by a git URL and a version, and talks to a cluster",
+            "a package with its own modules JSON and HTTP depends on VencejoClient by git URL, and talks to a cluster",
             .enabled(if: installed("git") != nil && swift != nil, "needs git and swift"),
             .timeLimit(.minutes(20))
         )
@@ -75,6 +86,12 @@ extension RealProcesses {
                 let manifest = Self.manifest.replacingOccurrences(of: "DIRECTORY", with: directory)
                 try manifest.write(toFile: directory + "/greeter/Package.swift", atomically: true, encoding: .utf8)
                 try Self.program.write(toFile: sources + "/Greeter.swift", atomically: true, encoding: .utf8)
+                for module in Self.modules {
+                    let folder = directory + "/greeter/Sources/" + module
+                    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+                    let code = #"public let name = "\#(module)""#
+                    try code.write(toFile: folder + "/Name.swift", atomically: true, encoding: .utf8)
+                }
                 let released = try await Executable.run(
                     "/bin/bash",
                     ["-c", Self.release, "release", Checkout.root, directory],
@@ -93,6 +110,7 @@ extension RealProcesses {
                     within: 900
                 )
                 #expect(greeted.exit == .code(0) && greeted.lines.contains(#"1 {"hello":"world"}"#), "\(greeted.lines)")
+                #expect(greeted.lines.contains(Self.modules.joined(separator: " ")))
             }
         }
     }
