@@ -1,3 +1,5 @@
+import JSON
+
 /// What subscribers receive if the `b64data` of a publish is valid JSON. Some libraries send all JSON that way, and
 /// some backends send all text that way, including `123` and `null`.
 package enum Base64JSON: Sendable {
@@ -6,15 +8,13 @@ package enum Base64JSON: Sendable {
     case value
     case text
 
-    /// A scalar that arrived in base64 is marked by whitespace at the start of its tags. Nodes of every version, and
-    /// Redis mode, carry that along unchanged.
-    private static let mark = Array("{\t \t".utf8)
+    /// The start of the tags of a scalar that arrived in base64.
+    private static let mark = Array(ScalarMark.emptyTags.dropLast())
 
     /// - Parameter request: has the decoded bytes, which are JSON, and its final tags.
     func apply(to request: inout PublishRequest) {
         request.isBinary = self == .text
-        let first = request.data.first { $0 > UInt8(ascii: " ") }
-        guard self == .auto, first != UInt8(ascii: "{"), first != UInt8(ascii: "[") else { return }
+        guard self == .auto, ScalarMark.isScalar(request.data) else { return }
         request.tags = (Base64JSON.mark + (request.tags.isEmpty ? [UInt8(ascii: "}")] : request.tags.dropFirst()))[...]
     }
 

@@ -193,6 +193,27 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         )
     }
 
+    @Test(
+        "a scalar from b64data has no envelope, keeps its mark, and is still read from the envelope of 0.5.0",
+        arguments: ["42", #""sold""#, "true"]
+    )
+    func markedScalar(_ json: String) throws {
+        let marked = body(json, tags: "{\t \t}")
+        let payload = ChannelPayload.encode(marked.encoded()[...], policyTimeToLive: 0)
+        #expect(text(payload) == json + "\t \t")
+        let former = Array(#"{"vencejo":{"tags":{\#t \#t}},"data":\#(json)}"#.utf8)
+        for sent in [payload, former] {
+            #expect(try MessageBody(decoding: ChannelPayload.decode(sent, policyTimeToLive: 0)[...]) == marked)
+        }
+        let others: [MessageBody] = [
+            body(json, ttl: 5, tags: "{\t \t}"), body(json, tags: "{\t \t\"k\":\"v\"}"), body("[\(json)]\t \t"),
+        ]
+        for other in others {
+            let sent = ChannelPayload.encode(other.encoded()[...], policyTimeToLive: 0)
+            #expect(try MessageBody(decoding: ChannelPayload.decode(sent, policyTimeToLive: 0)[...]) == other)
+        }
+    }
+
     @Test("what foreign publishers send is JSON, text or bytes, and never breaks a frame")
     func foreign() throws {
         func decode(_ bytes: [UInt8]) throws -> MessageBody {
@@ -221,6 +242,20 @@ private func check(_ holds: Bool, _ comment: Comment? = nil, at location: Source
         #expect(StreamPosition.offset(StreamID(8, 0), epoch: 7) == nil)
         #expect(StreamPosition.offset(StreamID(6, 3), epoch: 7) == nil)
         for bad in ["", "1", "1-", "-1", "a-b", "1-2-3", "99999999999999999999-1"] { #expect(StreamID(bad) == nil) }
+    }
+
+    @Test("the entry of a scalar from b64data has no tags, keeps its mark, and is still read as 0.5.0 wrote it")
+    func markedScalar() throws {
+        let body = MessageBody(payload: Array("42".utf8)[...], tags: Array("{\t \t}".utf8)[...])
+        let fields = StreamEntry.fields(body.encoded()[...], key: [], time: 9)
+        let written: [String] = fields.map { String(decoding: Array($0.bytes), as: UTF8.self) }
+        #expect(written == ["data", "42\t \t", "time", "9"])
+        let former: [String] = ["data", "42", "time", "9", "tags", "{\t \t}"]
+        for words in [written, former] {
+            let values: [RESPValue] = words.map { .bulk(Array($0.utf8)) }
+            let entry = try #require(StreamEntry(.array([.bulk(Array("7-0".utf8)), .array(values)])))
+            #expect(try MessageBody(decoding: entry.publication.body) == body)
+        }
     }
 
     @Test("an entry preserves a message's fields, and foreign entries are validated")

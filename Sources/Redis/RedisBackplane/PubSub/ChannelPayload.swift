@@ -11,9 +11,10 @@ package enum ChannelPayload {
 
     /// The namespace's time to live is omitted, because receivers add `policyTimeToLive` themselves.
     package static func encode(_ body: ArraySlice<UInt8>, policyTimeToLive: UInt64) -> [UInt8] {
-        let message = (try? MessageBody(decoding: body)) ?? MessageBody(payload: body, isJSON: false)
+        var message = (try? MessageBody(decoding: body)) ?? MessageBody(payload: body, isJSON: false)
         let form = message.isJSON ? PayloadForm.json : PayloadForm.classifyOpaque(message.payload)
         let ttl = message.timeToLive == policyTimeToLive ? 0 : message.timeToLive
+        if ttl == 0 { message.moveMarkToPayload() }
         var out: [UInt8] = []
         let isPlain = ttl == 0 && message.tags.isEmpty && form == .json && !message.payload.starts(with: envelopePrefix)
         if !isPlain {
@@ -53,11 +54,13 @@ package enum ChannelPayload {
         if payload.starts(with: envelopePrefix), let message = unwrap(payload, policyTimeToLive) {
             return message.encoded()
         }
-        return MessageBody(
+        var message = MessageBody(
             payload: payload[...],
             isJSON: PayloadForm.classify(payload[...]) == .json,
             timeToLive: policyTimeToLive
-        ).encoded()
+        )
+        message.moveMarkToTags()
+        return message.encoded()
     }
 
     private static func unwrap(_ payload: [UInt8], _ policyTimeToLive: UInt64) -> MessageBody? {

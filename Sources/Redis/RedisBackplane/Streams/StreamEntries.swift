@@ -175,7 +175,8 @@ package struct StreamEntry: Equatable, Sendable {
         key: ArraySlice<UInt8>,
         time: Timestamp
     ) -> [RESPArgument] {
-        let message = (try? MessageBody(decoding: body)) ?? MessageBody(payload: body, isJSON: false)
+        var message = (try? MessageBody(decoding: body)) ?? MessageBody(payload: body, isJSON: false)
+        message.moveMarkToPayload()
         var fields: [RESPArgument] = ["data", RESPArgument(message.payload), "time", RESPArgument(time)]
         if !message.isJSON { fields += ["form", "bytes"] }
         if message.timeToLive > 0 { fields += ["ttl", RESPArgument(message.timeToLive)] }
@@ -207,6 +208,7 @@ package struct StreamEntry: Equatable, Sendable {
         // Any program may have written the entry, and invalid JSON must not get into a client's frame.
         if message.isJSON, PayloadForm.classify(message.payload) != .json { message.isJSON = false }
         if PayloadForm.classify(message.tags) != .json { message.tags = [] }
+        message.moveMarkToTags()
         self.id = id
         publication = Publication(offset: id.sequence &+ 1, timestamp: time, body: message.encoded()[...])
     }

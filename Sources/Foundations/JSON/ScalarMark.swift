@@ -1,0 +1,12 @@
+/// Marks a JSON scalar that a publisher has sent in base64. The mark is whitespace, which JSON parsers skip and nodes
+/// of every version carry along. It is at the start of the message's tags, or in Redis at the end of its payload.
+package enum ScalarMark {
+    package static let whitespace: [UInt8] = Array("\t \t".utf8)
+    /// The tags of a marked message that has none of its own.
+    package static let emptyTags: [UInt8] = Array("{\t \t}".utf8)
+
+    package static func isScalar(_ json: ArraySlice<UInt8>) -> Bool {
+        let first = json.first { $0 > UInt8(ascii: " ") }
+        return first != UInt8(ascii: "{") && first != UInt8(ascii: "[")
+    }
+}
