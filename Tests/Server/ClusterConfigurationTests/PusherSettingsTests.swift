@@ -33,6 +33,12 @@ import Testing
         #expect(usual != changed && usual["pusher_app"]?.contains("path_prefix") == false)
     }
 
+    @Test("trusted roles only change the app's digest if there are any")
+    func trustedRoles() throws {
+        let (usual, changed) = (try load("").comparedValues, try load("trusted_roles = ['worker']").comparedValues)
+        #expect(usual != changed && usual["pusher_app"]?.contains("trusted_roles") == false)
+    }
+
     @Test(
         "a mistake in an app is refused by its key",
         arguments: [

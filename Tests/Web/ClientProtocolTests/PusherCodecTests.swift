@@ -103,6 +103,12 @@ import Testing
         #expect(PusherEvent.attribute(slice(#"{"pusher_except":"1.1"}"#), to: [], client: []).isEmpty)
     }
 
+    @Test("a trusted client's tags may exclude a connection, but name no sender")
+    func trustedTags() {
+        let tags = PusherEvent.withoutSender(slice(#"{"event":"a","pusher_except":"1.1","pusher_user":"boss"}"#))
+        #expect(String(decoding: tags, as: UTF8.self) == #"{"event":"a","pusher_except":"1.1"}"#)
+    }
+
     @Test("a batch may have 1,000 events and a socket_id 64 bytes, but no more")
     func triggerLimits() {
         func decoded(events: Int, idBytes: Int) -> Int? {

@@ -58,8 +58,9 @@ extension ClusterConfiguration {
         values["webhook.headers"] = "\(webhooks.map { $0.headers.map { "\($0.name): \($0.value.text)" }.sorted() })"
         values["webhook.previous_secret"] = "\(webhooks.map { secrets(of: $0).previous.key ?? [] })"
         values["pusher_app"] = pusherApps.flatMap { (app: PusherApp) -> [String] in
-            // Version 0.4.0 has no path prefix, and must get the same digest without one.
-            let settings = PusherApp.settings.filter { $0.key != "path_prefix" || !app.pathPrefix.isEmpty }
+            // Earlier versions lack these settings, and must get the same digest while they are not used.
+            let isUsed = ["path_prefix": !app.pathPrefix.isEmpty, "trusted_roles": !app.trustedRoles.isEmpty]
+            let settings = PusherApp.settings.filter { isUsed[$0.key] ?? true }
             return settings.map { $0.line(app.id, app) } + [app.secret.text, app.previousSecret.text]
         }.joined(separator: "\n")
         values["mirror"] = mirrors.map { "\($0.keyPrefix)\n\($0.room)" }.joined(separator: "\n")

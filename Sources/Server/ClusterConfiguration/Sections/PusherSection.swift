@@ -26,6 +26,7 @@ extension ClusterConfiguration {
         fileprivate var path = ""
         package var allowsClientEvents = true
         package var clientEventRate = 100
+        package var trustedRoles: [String] = []
         package var announcesCounts = false
         package var webhookURL = ""
         package var webhookEvents = PusherApp.lifecycleEvents + PusherApp.clientEvents
@@ -166,6 +167,14 @@ extension ClusterConfiguration.PusherApp {
             \.clientEventRate,
             0...1_000_000,
             "Rate limit: client events per second from one connection. 0: unlimited."
+        ),
+        .list(
+            "trusted_roles",
+            \.trustedRoles,
+            """
+            In shared rooms, clients of other protocols with one of these roles name events as backends do, without \
+            the prefix `client-`.
+            """
         ),
         .boolean(
             "subscription_count",

@@ -36,6 +36,7 @@ extension ClusterConfiguration {
         settings.hasPresence = mode != .redis
         settings.announcesCounts = app.announcesCounts
         settings.allowsClientEvents = app.allowsClientEvents
+        settings.trustedRoles = app.trustedRoles
         if app.clientEventRate > 0 {
             settings.clientEventRate = RateLimit(perSecond: app.clientEventRate, burst: app.clientEventRate)
         }

@@ -3,7 +3,7 @@ import JSON
 /// What a Pusher event has besides its data. It travels in the tags of an ordinary publication, so the clients of other
 /// protocols get the data unchanged, and their backends can trigger events by setting the tag `event`.
 ///
-/// The tags that begin with `pusher_` say who has sent it. Only nodes and backends can set them.
+/// The tags that begin with `pusher_` say who has sent it. Ordinary clients cannot set them.
 package struct PusherEvent: Equatable, Sendable {
     private static let nameBytesMax = 800
     private static let clientPrefix = Array("client-".utf8)
@@ -51,6 +51,14 @@ package struct PusherEvent: Equatable, Sendable {
         } else if members.count == given.count {
             return tags
         }
+        return members.isEmpty ? [] : PusherJSON.map(members.map { ($0.key, PusherJSON.string($0.value)) })[...]
+    }
+
+    /// Returns the tags of a client that may trigger events as a backend does. It still cannot name another sender.
+    package static func withoutSender(_ tags: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        let given = MessageWriter.members(of: tags)
+        let members = given.filter { !isReserved($0.key) || $0.key.elementsEqual("pusher_except".utf8) }
+        if members.count == given.count { return tags }
         return members.isEmpty ? [] : PusherJSON.map(members.map { ($0.key, PusherJSON.string($0.value)) })[...]
     }
 

@@ -12,7 +12,10 @@ struct Attribution {
     /// - Parameter client: the id of the connection, here and below.
     func correct(_ request: inout PublishRequest, client: @autoclosure () -> [UInt8]) {
         if !request.tags.isEmpty, reachesPusherClients(request) {
-            request.tags = PusherEvent.attribute(request.tags, to: provenName, client: client())
+            request.tags =
+                isTrusted(in: RoomName(request.channel))
+                ? PusherEvent.withoutSender(request.tags)
+                : PusherEvent.attribute(request.tags, to: provenName, client: client())
         }
         correctPayload(of: &request)
     }
@@ -52,6 +55,13 @@ struct Attribution {
     }
 
     private var provenName: [UInt8] { identity.hasProvenName ? identity.user : [] }
+
+    /// All apps that share the room get the same message, so each of them must trust one of the client's roles.
+    private func isTrusted(in room: RoomName) -> Bool {
+        edge.configuration.pusherApps.allSatisfy { app in
+            app.settings.trustedRoles.contains { identity.roles.contains($0) } || app.channel(of: room) == nil
+        }
+    }
 
     private func reachesPusherClients(_ request: PublishRequest) -> Bool {
         edge.configuration.pusherApps.contains { $0.channel(of: RoomName(request.channel)) != nil }

@@ -24,6 +24,8 @@ package final class PusherApp: Sendable {
         package var allowsClientEvents = true
         /// Per connection. Nil means unlimited.
         package var clientEventRate: RateLimit?
+        /// Clients of other protocols with one of these roles name events as backends do.
+        package var trustedRoles: [String] = []
         package var webhookEvents: Set<PusherWebhookEvent.Name> = []
         /// Where client events and cache misses wait for the webhook.
         package var webhookRoom = RoomName("")

@@ -88,7 +88,7 @@ import Tokens
             [[pusher_app]]; id = 1; key = 'a'; secret = 's'; room_prefix = 'shop:'; client_event_rate = 3
             [[pusher_app]]; id = 2; key = 'b'; secret = 's'; client_event_rate = 0; client_events = false
             subscription_count = true; webhook_url = 'http://127.0.0.1:1/'; webhook_events = ['cache_miss']
-            path_prefix = 'sockets/'
+            path_prefix = 'sockets/'; trusted_roles = ['worker']
             """
         var file = try load(text)
         let apps = file.servedPusherApps.map(\.settings)
@@ -97,6 +97,7 @@ import Tokens
         #expect(apps.map(\.clientEventRate) == [RateLimit(perSecond: 3, burst: 3), nil])
         #expect(apps.map(\.webhookEvents.count) == [0, 1])
         #expect(apps.map(\.pathPrefix) == ["", "/sockets"])
+        #expect(apps.map(\.trustedRoles) == [[], ["worker"]])
         let counts: [Int] = ["a", "shop:private-x1", "$pusher:2:a", "$pusher:webhook/2"].map { (room: String) in
             GatewayNamespace(file.namespace(for: room.utf8), of: file).privatePrefixes.count
         }

@@ -143,6 +143,29 @@ struct PusherGateTests {
         await site.node.stop()
     }
 
+    @Test(
+        "a role that all apps of a room trust names events as a backend does, but poses as no other user",
+        arguments: [("ann", true, "shipped"), ("bob", true, "client-shipped"), ("ann", false, "client-shipped")]
+    )
+    func trustedRoles(user: String, isTrustedByAll: Bool, name: String) async throws {
+        var tokens = NamedTokens()
+        tokens.add("ann", user: "ann", roles: ["worker"])
+        tokens.add("bob", user: "bob", roles: ["visitor"])
+        var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "shop:")
+        (app.sharesRooms, app.trustedRoles) = (true, ["worker"])
+        let other = PusherApp.Settings(id: "2", key: "other", roomPrefix: isTrustedByAll ? "blog:" : "shop:")
+        let apps: [PusherApp] = [app, other].map { PusherApp($0, signer: GateSite.secrets) }
+        let site = try await GateSite(rules: { _ in }, { ($0.tokens, $0.pusherApps) = (tokens, apps) })
+        let (tab, writer) = (try PusherTab(site), try site.sdk(user))
+        try tab.join("orders")
+        for tags in [#""event":"shipped""#, #""event":"shipped","pusher_sender":"1.1","pusher_user":"boss""#] {
+            writer.say(#"{"id":2,"publish":{"channel":"shop:orders","data":1,"tags":{\#(tags)}}}"#)
+            let event = tab.next()
+            #expect(event.contains(#""event":"\#(name)""#) && event.contains(#""user_id":"\#(user)""#), "\(event)")
+        }
+        await site.node.stop()
+    }
+
     @Test("the connect hook decides once on the unsigned channels of shared rooms, and not on signed ones")
     func refusedLogin() async throws {
         let site = try await GateSite(rules: { _ in }, { $0.hasAuthorizer = true })
