@@ -95,6 +95,41 @@ struct AccessTests {
         await server.stop()
     }
 
+    @Test(
+        "a blocked command fails when its user loses the permission for it, and the next element stays",
+        arguments: [
+            ("BLPOP q 0", "resetkeys", "RPUSH q x"), ("BLPOP q 0", "-blpop", "RPUSH q x"),
+            ("BLPOP q other 0", "resetkeys ~q", "RPUSH q x"), ("BLMOVE q to LEFT LEFT 0", "resetkeys ~q", "RPUSH q x"),
+            ("BZPOPMIN q 0", "resetkeys %R~q", "ZADD q 1 x"), ("XREAD BLOCK 0 STREAMS q $", "-@read", "XADD q * a b"),
+        ]
+    )
+    func deniedWait(command: String, rules: String, push: String) async throws {
+        let server = try await LocalRESPServer.start()
+        let (admin, ann) = (try RESPClient(server), try RESPClient(server))
+        #expect(admin("ACL SETUSER ann on nopass +@all ~*") == "OK" && ann("AUTH ann x") == "OK")
+        ann.send(command)
+        let isBlocked = (0..<20_000).contains { _ in field(admin("INFO clients"), "blocked_clients") == "1" }
+        #expect(isBlocked && admin("ACL SETUSER ann \(rules)") == "OK")
+        #expect(!admin(push).hasPrefix("-"))
+        #expect(ann.reply().hasPrefix("-NOPERM"))
+        #expect(admin("EXISTS q") == ":1" && ann("PING") == "PONG")
+        #expect(admin("ACL LOG").contains("username ann"))
+        await server.stop()
+    }
+
+    @Test("a blocked command is served after a change that leaves its permissions", arguments: ["resetkeys ~q", "off"])
+    func allowedWait(rules: String) async throws {
+        let server = try await LocalRESPServer.start()
+        let (admin, ann) = (try RESPClient(server), try RESPClient(server))
+        #expect(admin("ACL SETUSER ann on nopass +@all ~*") == "OK" && ann("AUTH ann x") == "OK")
+        ann.send("BLPOP q 0")
+        let isBlocked = (0..<20_000).contains { _ in field(admin("INFO clients"), "blocked_clients") == "1" }
+        #expect(isBlocked && admin("ACL SETUSER ann \(rules)") == "OK")
+        #expect(admin("RPUSH q x") == ":1")
+        #expect(ann.reply() == "[q x]")
+        await server.stop()
+    }
+
     @Test("the default user needs its password; another user can log in directly")
     func defaultUser() async throws {
         var settings = RESPSettings()

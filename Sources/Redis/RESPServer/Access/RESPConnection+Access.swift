@@ -22,14 +22,35 @@ extension RESPConnection {
     }
 
     /// Called when users have changed. Disconnects the client if its user was removed, or may no longer use a channel
-    /// that it is subscribed to.
+    /// that it is subscribed to. Ends a wait for a key that the user may no longer begin.
     func follow(_ users: UserRegistry) {
         // A client that changes users gets its reply first.
         if case .users = pipeline.awaited { return }
         guard let changed = users[user.name] else { return close() }
         guard changed !== user else { return }
         client.follow(changed)
-        if !subscriptions.areAllowed(to: changed) { close() }
+        if subscriptions.areAllowed(to: changed) { endDeniedWait() } else { close() }
+    }
+
+    /// The command that waits for a key, or is about to, if its user has lost the permission for it.
+    private var deniedWait: (ticket: KeyTicket, row: Int, arguments: [[UInt8]])? {
+        guard !user.allowsEverything, let batch = pipeline.blockingBatch, let row = batch.rows.first,
+            let arguments = batch.calls.first, !mayCall(Int(row), arguments)
+        else { return nil }
+        return (KeyTicket(number: batch.ticket, partition: batch.partition), Int(row), arguments)
+    }
+
+    /// The owner decides whether a push or the error came first, so nothing that was popped is lost.
+    func endDeniedWait() {
+        guard let wait = deniedWait, let error = permissionError(wait.row, wait.arguments) else { return }
+        // Request 0 does not exist, so the answer is ignored.
+        shard.broker.unblock(
+            token(0),
+            ticket: wait.ticket.number,
+            keyPartition: wait.ticket.partition,
+            error: Array(error.utf8)
+        )
+        shard.calledBroker()
     }
 
     // MARK: Changing users
@@ -49,17 +70,29 @@ extension RESPConnection {
         pipeline.wait(for: .users)
         shard.node.changeUsers(from: shard, changes, revision: shard.users.revision) { outcome in
             if case .done = outcome { self.audit(changes) }
-            self.shard.node.gatherAfterChanges(from: self.shard, { $0.ticketsOfRemovedUsers }) { tickets in
-                self.awaitEnd(of: Array(tickets.joined())) {
-                    guard self.isOpen else { return }
-                    self.pipeline.endWait()
-                    switch outcome {
-                    case .done: done(changes.count)
-                    case .outdated: self.changeUsers(change, done: done)
-                    case .failed(let reason): self.fail("ERR \(reason)")
-                    }
-                    self.completeChangeOfUsers()
+            self.awaitEndOfForbiddenWaits {
+                guard self.isOpen else { return }
+                self.pipeline.endWait()
+                switch outcome {
+                case .done: done(changes.count)
+                case .outdated: self.changeUsers(change, done: done)
+                case .failed(let reason): self.fail("ERR \(reason)")
                 }
+                self.completeChangeOfUsers()
+            }
+        }
+    }
+
+    /// Waits until nothing more is popped for this node's clients that have lost their user or their permission.
+    private func awaitEndOfForbiddenWaits(then done: @escaping () -> Void) {
+        let query: @Sendable (RESPEdge) -> (removed: [KeyTicket], denied: [KeyTicket]) = { edge in
+            (edge.ticketsOfRemovedUsers, edge.clients.values.compactMap { $0.deniedWait?.ticket })
+        }
+        shard.node.gatherAfterChanges(from: shard, query) { answers in
+            let removed: [KeyTicket] = answers.flatMap { $0.removed }
+            let denied: [KeyTicket] = answers.flatMap { $0.denied }.sorted { $0.number < $1.number }
+            self.awaitEnd(of: removed) {
+                self.awaitEnd(of: denied, error: "NOPERM this user has no permissions to run this command", then: done)
             }
         }
     }

@@ -82,6 +82,8 @@ struct CommandPipeline {
     var isBlocked: Bool { stage == .blocked }
     /// The batch of the command that waits for a key.
     var blockedBatch: Batch? { isBlocked ? blocker?.batch : nil }
+    /// The batch of the command that may block or has blocked.
+    var blockingBatch: Batch? { blocker?.batch }
     /// A command waits for the end of CLIENT PAUSE.
     var isSuspended: Bool { if case .pause = awaited { true } else { false } }
     /// The command that may block or has blocked.

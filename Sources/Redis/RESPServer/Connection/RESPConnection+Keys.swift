@@ -91,6 +91,8 @@ extension RESPConnection {
         pipeline.onCapacityAvailable()
         if case .capacity(let sendPart) = pipeline.awaited { return sendPart() }
         sendBatch()
+        // The user may have changed while the batch waited.
+        endDeniedWait()
         proceed()
     }
 
@@ -311,9 +313,13 @@ extension RESPConnection {
 
     /// Waits until the key partitions have cancelled the waits of blocked clients that the current command has
     /// disconnected. Otherwise an element pushed afterwards, on any node, could be popped for one of them and be lost.
-    func awaitEnd(of tickets: [KeyTicket], then done: @escaping () -> Void) {
+    ///
+    /// - Parameter error: the clients are still connected, and get this reply unless their waits have ended already.
+    func awaitEnd(of tickets: [KeyTicket], error: String? = nil, then done: @escaping () -> Void) {
         guard !tickets.isEmpty, isOpen else { return done() }
-        let batch = KeyBatch(kind: .cancel, tickets: tickets.prefix(KeyBatch.itemsMax).map(\.number))
+        let numbers: [UInt64] = tickets.prefix(KeyBatch.itemsMax).map(\.number)
+        var batch = KeyBatch(kind: error == nil ? .cancel : .unblock, tickets: numbers)
+        if let error { batch.error = Array(error.utf8) }
         ask(Set(tickets.map(\.partition)).sorted(), batch.encoded(), isReadOnly: false, isLenient: true) { _ in done() }
     }
 

@@ -32,6 +32,26 @@ extension RealProcesses {
             }
         }
 
+        @Test("a job stays in its list if the blocked worker lost its keys just before", .timeLimit(.minutes(3)))
+        func deniedWorker() async throws {
+            try await withNode { _, port in
+                let client = try await RedisSocket.connect(port)
+                for _ in 0..<4 {
+                    try await client.call("ACL", "SETUSER", "worker", "on", ">secret", "~*", "+@all")
+                    let worker = try await RedisSocket.connect(port)
+                    #expect(try await worker.call("AUTH", "worker", "secret") == .simple("OK"))
+                    worker.send([["BLPOP", "jobs", "0"]])
+                    let isBlocked = try await eventually(within: 20) {
+                        try await client.call("CLIENT", "LIST").text?.contains("flags=b") == true
+                    }
+                    let deny = ["ACL", "SETUSER", "worker", "resetkeys"]
+                    let replies = try await client.pipeline([deny, ["RPUSH", "jobs", "job"], ["DEL", "jobs"]])
+                    #expect(isBlocked && replies == [.simple("OK"), .integer(1), .integer(1)])
+                    worker.close()
+                }
+            }
+        }
+
         @Test("a transaction's PUBLISH counts its subscribers, and a watched key cancels it", .timeLimit(.minutes(3)))
         func transactionMessage() async throws {
             try await withNode { cluster, port in
