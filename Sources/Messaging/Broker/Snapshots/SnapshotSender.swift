@@ -63,9 +63,12 @@ final class SnapshotSender {
         begin(to: node)
     }
 
-    /// Whether another transfer to the node may start. The control group needs no free slot.
+    /// The control group waits neither for a slot nor for the rate limit, because a node is not ready without it.
+    private var isThrottled: Bool { replica.group != .control }
+
+    /// Whether another transfer to the node may start.
     private func hasSlot(for node: NodeID) -> Bool {
-        replica.group == .control
+        !isThrottled
             || context.replicas.all.count(where: { $0.sender.isSending(to: node) }) < context.settings.parallelSyncs
     }
 
@@ -171,7 +174,7 @@ final class SnapshotSender {
 
     private func send(to node: NodeID, from offset: UInt64) {
         guard let transfer = transfers[node] else { return }
-        guard context.transferLimit.allowsChunk(at: context.now) else {
+        guard !isThrottled || context.transferLimit.allowsChunk(at: context.now) else {
             transfers[node]?.held = offset
             return
         }
@@ -213,7 +216,9 @@ final class SnapshotSender {
             "no chunk is sent before the state is encoded",
             "group \(replica.group), node \(node)"
         )
-        context.transferLimit.spend(bytes: entries.reduce(state.count) { $0 + $1.data.count }, at: context.now)
+        if isThrottled {
+            context.transferLimit.spend(bytes: entries.reduce(state.count) { $0 + $1.data.count }, at: context.now)
+        }
         let chunk = SnapshotChunk(
             group: replica.group,
             term: replica.raft.term,

@@ -233,7 +233,7 @@ extension ClusterConfiguration.Cluster {
             65536...(10 << 30),
             """
             Rate limit for the data that a shard sends to new replicas, in bytes per second. Lower it if syncing slows \
-            down clients.
+            down clients. The control group is exempt.
             """
         ),
         .number(

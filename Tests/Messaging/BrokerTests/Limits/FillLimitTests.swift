@@ -37,6 +37,20 @@ import Testing
         #expect(filled() == 2 && syncs.value == 0)
     }
 
+    @Test("a damaged control replica is filled at once, however low the rate limit is")
+    func controlIsNotThrottled() throws {
+        let cluster = try MiniCluster { ($0.snapshotChunkBytes, $0.transferRate) = (12, 1) }
+        cluster.run(milliseconds: 1000)
+        let leader = try #require(cluster.controlLeader)
+        let node = leader % 3 + 1
+        var disk = cluster.disk(node)
+        for row in disk.indices where disk[row].0 == .control { disk[row].1.isFaulty = true }
+        cluster.kill(node)
+        try cluster.revive(node, disk)
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.broker(node).counters.snapshotsInstalled > 0 && cluster.broker(node).placement != nil)
+    }
+
     @Test("a damaged control replica is filled while partitions use up the limits of both nodes")
     func controlDoesNotWait() throws {
         let cluster = try MiniCluster()
