@@ -22,7 +22,7 @@ package struct NodeReport: NodeReporting {
     /// The Redis pool of a node whose rooms do not go through Redis.
     let redis: RedisBridge?
 
-    package static let version = "0.5.0"
+    package static let version = "0.6.0"
 
     private struct ShardReport: Sendable {
         var broker: BrokerStatus
