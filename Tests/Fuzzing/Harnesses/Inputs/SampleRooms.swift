@@ -33,7 +33,7 @@ enum SampleRooms {
             PublishCommand(room: room, producer: producer, body: body[...]).encoded(),
             PublishCommand(room: room, idempotencyKey: [107], body: body[...]).encoded(),
         ]
-        guard level == FeatureLevel.newest else { return publishes }
+        guard level >= FeatureLevel.edits else { return publishes }
         var stream = StreamCommand(.appendOrCreate, by: Author(UserKey(user: [117])))
         stream.messages = [body[...]]
         let row = MessageBody(payload: [49], key: [107])

@@ -2,7 +2,7 @@
 
 Usage: history_costs.py VENCEJO pages [MEGABYTES]   pages of a quiet room beside a busy one, also after restarts
        history_costs.py VENCEJO crowd [ROOMS]       the last 20 messages of many rooms at once, after a restart
-       history_costs.py VENCEJO rollback EARLIER    an earlier release and this one take turns on one directory
+       history_costs.py VENCEJO rollback EARLIER N  a release of feature level N and this one take turns on a directory
        history_costs.py VENCEJO writes [MESSAGES]   prints the bytes written for small messages to 1,000 rooms
 """
 
@@ -163,8 +163,8 @@ def crowd(node, count="600"):
     assert not wrong, wrong[0]
 
 
-def rollback(node, earlier):
-    pinned = "highest_feature_level = 4"
+def rollback(node, earlier, level):
+    pinned = f"highest_feature_level = {level}"
     node.start(earlier, pinned)
     spread(node, range(1, 61), 70)
     node.start(VENCEJO, pinned)

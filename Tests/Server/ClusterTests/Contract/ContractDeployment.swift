@@ -95,11 +95,16 @@ struct ContractDeployment {
         }
     }
 
-    /// The path of the binary of version 0.3.0, if this machine has one.
+    /// The path of the binary of an earlier release, if this machine has one.
     static func release(_ version: String) async throws -> String? {
         for program in RealProcesses.ReleaseTests.previous
         where try await Executable.run(program, ["--version"]).lines == [version] { return program }
         return nil
+    }
+
+    static func hasReleases(_ versions: [String]) async throws -> Bool {
+        for version in versions where try await release(version) == nil { return false }
+        return true
     }
 
     /// - Parameter program: nil for the binary under test.

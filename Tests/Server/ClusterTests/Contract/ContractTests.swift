@@ -165,10 +165,10 @@ extension RealProcesses {
             "in Redis mode, an older node shares rooms, cursors and calls with a new one, until its upgrade",
             .thorough,
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
-            .enabled("VENCEJO_PREVIOUS lacks 0.3.0 or 0.4.0") {
-                try await ![ContractDeployment.release("0.3.0"), ContractDeployment.release("0.4.0")].contains(nil)
+            .enabled("VENCEJO_PREVIOUS lacks a release since 0.3.0") {
+                try await ContractDeployment.hasReleases(["0.3.0", "0.4.0", "0.5.0"])
             },
-            arguments: ["0.3.0", "0.4.0"],
+            arguments: ["0.3.0", "0.4.0", "0.5.0"],
             [0, 1]
         )
         func besideRelease(_ version: String, onNode old: Int) async throws {

@@ -56,6 +56,14 @@ extension RealProcesses {
                 hasUser: true,
                 hasTable: true
             ),
+            Release(
+                version: "0.5.0",
+                orders: 0x7214_7db7_b6d7_5a15,
+                lobby: 0x7eaa_90f0_72a9_35e1,
+                spaced: 0x46c6_6e1f_cb7e_5691,
+                hasUser: true,
+                hasTable: true
+            ),
         ]
 
         /// The configuration of the cluster that wrote the data. Nothing expires, or the fixture would age out.

@@ -8,11 +8,14 @@ extension RealProcesses {
     @Suite(.enabled(if: Python.has("centrifuge, redis, websockets"), "needs centrifuge-python and redis-py"))
     struct RegionDrillTests {
         /// Runs the drills side by side.
-        private func run(_ drills: String...) async throws {
+        private func run(_ drills: String..., earlier: String = "") async throws {
+            let variables = [
+                "VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":"), "EARLIER_RELEASE": earlier,
+            ]
             let result = try await Executable.run(
                 Python.executable,
                 [Python.script("Examples/regions.py"), try Executable.vencejo()] + drills,
-                environment: Executable.environment(["VENCEJO_PREVIOUS": ReleaseTests.previous.joined(separator: ":")]),
+                environment: Executable.environment(variables),
                 within: 400
             )
             #expect(result.exit == .code(0), "\(result.lines.suffix(40).joined(separator: "\n"))")
@@ -48,12 +51,13 @@ extension RealProcesses {
         func readers() async throws { try await run("readers") }
 
         @Test(
-            "either region can be upgraded from 0.4.0 first",
+            "either region can be upgraded first from an earlier release",
             .thorough,
             .enabled(if: !ReleaseTests.previous.isEmpty, "VENCEJO_PREVIOUS names no binary"),
-            arguments: ["primary_first", "standby_first", "earlier_backups"]
+            arguments: ["primary_first", "standby_first", "earlier_backups"],
+            ["0.4.0", "0.5.0"]
         )
-        func upgrade(drill: String) async throws { try await run(drill) }
+        func upgrade(drill: String, from version: String) async throws { try await run(drill, earlier: version) }
 
         @Test("centrifuge-python recovers and publishes in the other region", .thorough)
         func sdk() async throws { try await run("sdk") }

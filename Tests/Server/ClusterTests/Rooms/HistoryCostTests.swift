@@ -15,13 +15,16 @@ extension RealProcesses {
         func crowd() async throws { try await run("crowd") }
 
         @Test(
-            "version 0.4.0 and this one take turns on a directory while the level is pinned",
+            "an earlier release and this one take turns on a directory while the level is pinned",
             .thorough,
-            .enabled("VENCEJO_PREVIOUS lacks 0.4.0") { try await ContractDeployment.release("0.4.0") != nil }
+            .enabled("VENCEJO_PREVIOUS lacks 0.4.0 or 0.5.0") {
+                try await ContractDeployment.hasReleases(["0.4.0", "0.5.0"])
+            },
+            arguments: [("0.4.0", "4"), ("0.5.0", "5")]
         )
-        func rollback() async throws {
-            let earlier = try await ContractDeployment.release("0.4.0")
-            try await run("rollback", try #require(earlier))
+        func rollback(version: String, level: String) async throws {
+            let earlier = try await ContractDeployment.release(version)
+            try await run("rollback", try #require(earlier), level)
         }
     }
 }

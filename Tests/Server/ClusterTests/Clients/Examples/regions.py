@@ -377,25 +377,29 @@ def sdk(east):
     assert re.findall(r'"data": "(\w+)"', log.read_text()) == ["seen", "missed", "own"]
 
 
-def release(version):
+def earlier_release():
+    """The program of the version in EARLIER_RELEASE, and its feature level."""
+    version = os.environ.get("EARLIER_RELEASE", "0.5.0")
     for program in filter(None, os.environ.get("VENCEJO_PREVIOUS", "").split(":")):
         if subprocess.check_output([program, "--version"], text=True).strip() == version:
-            return program
+            return program, int(version.split(".")[1])
     raise SkippedError(f"VENCEJO_PREVIOUS names no binary of {version}")
 
 
 def upgrade(east, is_primary_first):
     west = east.add_standby()
     first, second = (east, west) if is_primary_first else (west, east)
+    earlier, level = earlier_release()
     for region in (east, west):
-        region.install(release("0.4.0"))
+        region.install(earlier)
         region.start()
+        until(lambda region=region: region.level() == level)
     west.catch_up()
     for region in (east, west):
         region.kill()
     first.install(PROGRAM)
     first.start()
-    first.says("feature level stays at 4 until the other cluster answers")
+    first.says(f"feature level stays at {level} until the other cluster answers")
     second.start()
     first.says("upgrade all its nodes")
     for number, (primary, standby) in enumerate([(west, east), (east, west)], 1):
@@ -404,12 +408,12 @@ def upgrade(east, is_primary_first):
         assert primary.publish("orders", f"order {number}")["offset"] == primary.redis().incr("orders") == number
         standby.catch_up()
         assert standby.history("orders") == primary.history("orders") and standby.redis().get("orders") == str(number)
-    assert (east.level(), west.level()) == (4, 4)
+    assert (east.level(), west.level()) == (level, level)
 
     second.kill()
     second.install(PROGRAM)
     second.start()
-    until(lambda: east.level() == west.level() > 4, lambda: east.status() + west.status())
+    until(lambda: east.level() == west.level() > level, lambda: east.status() + west.status())
     east.publish("orders", "upgraded")
     west.catch_up()
     assert west.history("orders") == east.history("orders") and "warning" not in east.status() + west.status()
@@ -485,7 +489,7 @@ def point_in_time(east, program=PROGRAM):
 
 
 def earlier_backups(east):
-    point_in_time(east, release("0.4.0"))
+    point_in_time(east, earlier_release()[0])
 
 
 def readers(east):
