@@ -61,6 +61,13 @@ struct EventGroup {
         }.joined()
     }
 
+    /// The texts of the events. Empty if `text` is the same as all of them.
+    var details: [String] {
+        var seen: Set<String> = []
+        let all = texts.map { $0.joined() }.filter { seen.insert($0).inserted }
+        return all.count > 1 ? all : []
+    }
+
     /// Keeps names such as `vencejo-0` in one piece.
     private static func split(_ text: String) -> [Substring] {
         func isInWord(_ character: Character) -> Bool {

@@ -14,13 +14,13 @@ struct EventsCommand: AsyncParsableCommand {
         abstract: "Show recent events from all nodes, oldest first.",
         discussion: """
             Covers failovers and their durations, suspected nodes, quorum loss, membership, placement, drains, and \
-            slow, reconnecting and refused clients. On a terminal, events that belong together share a line. They \
-            survive restarts. Times are in UTC.
+            slow, reconnecting and refused clients. Events that belong together share a line. They survive restarts. \
+            Times are in UTC.
             """
     )
 
-    @Option(name: .long, help: "How many of the newest lines to show. Default: 100, or in a pipe the events in them.")
-    var last: Int?
+    @Option(name: .long, help: "How many of the newest lines to show.")
+    var last = 100
 
     @Option(name: .long, help: "Show only this kind (repeatable): \(StatusReport.Event.kinds.joined(separator: ", ")).")
     var kind: [String] = []
@@ -31,9 +31,6 @@ struct EventsCommand: AsyncParsableCommand {
     )
     var since: String?
 
-    @Flag(name: .long, help: "Let events that belong together share a line in a pipe or a file too.")
-    var grouped = false
-
     @Flag(name: .long, help: "Give each event its own line.")
     var ungrouped = false
 
@@ -41,8 +38,6 @@ struct EventsCommand: AsyncParsableCommand {
     var json = false
 
     @OptionGroup var configurationOptions: ConfigurationOptions
-
-    private var count: Int { last ?? 100 }
 
     /// Nil if `since` is invalid.
     private var start: Timestamp? {
@@ -52,7 +47,7 @@ struct EventsCommand: AsyncParsableCommand {
     }
 
     func validate() throws {
-        if count < 1 { throw ValidationError("--last must be at least 1") }
+        if last < 1 { throw ValidationError("--last must be at least 1") }
         if start == nil {
             throw ValidationError("--since must be a duration such as 2h, or a time such as 2026-12-24T18:00:00Z")
         }
@@ -65,7 +60,7 @@ struct EventsCommand: AsyncParsableCommand {
     func run() async throws {
         let nodes = EveryNode(await ClusterAdmin.open(try configurationOptions.load()))
         let answers = await nodes.cluster.survey()
-        let filter = EventList.Filter(kinds: kind, since: start ?? 0, limit: json || ungrouped ? count : .max)
+        let filter = EventList.Filter(kinds: kind, since: start ?? 0, limit: json || ungrouped ? last : .max)
         var rows: [EventGroup.Row] = []
         for answer in answers {
             guard let report = answer.report else { continue }
@@ -75,31 +70,25 @@ struct EventsCommand: AsyncParsableCommand {
         }
         rows.sort { ($0.event.time, $0.node) < ($1.event.time, $1.node) }
         if json {
-            for (node, event) in rows.suffix(count) {
+            for (node, event) in rows.suffix(last) {
                 let details = #""kind":\#(json: event.kind),"text":\#(json: event.text)"#
                 Output.line(#"{"time":\#(event.time),"node":\#(json: node),\#(details)}"#)
             }
         } else {
-            printLines(lines(of: rows))
+            printLines(ungrouped ? rows.flatMap { EventGroup.groups(of: [$0]) } : EventGroup.groups(of: rows))
         }
         try ClusterSurvey.reportMissing(answers, "events")
     }
 
-    /// Scripts look for a node, a partition or a whole phrase, so a pipe gets each event on its own line.
-    private func lines(of rows: [EventGroup.Row]) -> [EventGroup] {
-        let groups = EventGroup.groups(of: rows).suffix(count)
-        if !ungrouped, grouped || Terminal().isInteractive { return Array(groups) }
-        let singles: [EventGroup] = rows.flatMap { EventGroup.groups(of: [$0]) }
-        guard last == nil, !ungrouped, let oldest = groups.first else { return Array(singles.suffix(count)) }
-        return singles.filter { $0.time >= oldest.time }
-    }
-
     private func printLines(_ groups: [EventGroup]) {
         let today = UTCText.of(WallClock.now()).prefix(10)
-        for group in groups {
+        let isPipe = !Terminal().isInteractive
+        for group in groups.suffix(last) {
             let day = UTCText.of(group.time).prefix(10)
             let time = (day == today ? "" : "\(day)T") + TimeText.utc(group.time)
-            Output.line("\(time)  \(group.nodes)  \(group.kind)  \(group.text)")
+            // Scripts search for a partition or a phrase, which a range would hide.
+            let details = isPipe && !group.details.isEmpty ? "  [\(group.details.joined(separator: "; "))]" : ""
+            Output.line("\(time)  \(group.nodes)  \(group.kind)  \(group.text)\(details)")
         }
     }
 }

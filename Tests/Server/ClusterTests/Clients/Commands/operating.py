@@ -267,7 +267,7 @@ def test_events_of_old_and_new_nodes_are_merged():
         1970-01-01T00:00:04.000  n1  node  at 4000
         vencejo: events of n3 are missing: …""", "n1 GET /events?kind=node&since=1000&limit=10000\n…")
     twins = Cluster(Node("n1", events=[event(1000)]), Node("n2", events=[event(1000)]))
-    twins.run("events --grouped", 0, "1970-01-01T00:00:01.000  n1,n2  node  at 1000")
+    twins.run("events", 0, "1970-01-01T00:00:01.000  n1,n2  node  at 1000")
     twins.run("events --ungrouped", 0, "…  n1  node  at 1000\n…  n2  node  at 1000")
     twins.run("events --json --last 1", 0, '{"time":1000,"node":"n2","kind":"node","text":"at 1000"}')
     Cluster(Down("n1")).run("events", 1, "…vencejo: no node answers")
@@ -275,13 +275,10 @@ def test_events_of_old_and_new_nodes_are_merged():
     assert abs(time.time() - 3600 - int(new.requests[0].split("since=")[1].split("&")[0]) / 1000) < 600
 
 
-def test_a_pipe_gets_each_event_on_its_own_line():
-    owners = [dict(time=1000 + number, kind="owner", text=f"n1 owns p{number}") for number in range(120)]
-    cluster = Cluster(Node("n1", events=owners))
-    cluster.run("events --grouped", 0, "1970-01-01T00:00:01.000  n1  owner  n1 owns p0-p119")
-    for line, first in ("events", 0), ("events --last 3", 117), ("events --ungrouped", 20):
-        lines = (f"1970-01-01T00:00:01.{number:03}  n1  owner  n1 owns p{number}" for number in range(first, 120))
-        cluster.run(line, 0, "\n".join(lines))
+def test_a_pipe_finds_each_event_of_a_grouped_line():
+    owners = [dict(time=1000 + number, kind="owner", text=f"n1 owns p{number}") for number in range(3)]
+    line = "1970-01-01T00:00:01.000  n1  owner  n1 owns p0-p2  [n1 owns p0; n1 owns p1; n1 owns p2]"
+    Cluster(Node("n1", events=owners)).run("events", 0, line)
 
 
 def test_a_trace_reports_its_holes():
