@@ -25,6 +25,7 @@ final class Search: Sendable {
     }
 
     private static let reportSeconds = 15.0
+    private static let shrinkSeconds = 120.0
 
     private let plan: Plan
     private let scenario: @Sendable (UInt64) -> Scenario
@@ -75,21 +76,33 @@ final class Search: Sendable {
             progress(tally.summary.with(tally.coverage, seconds: elapsed).progress)
         }
         guard !result.isGood else { return }
-        let report = plan.shrinks && !isSound ? shrink(scenario, result) : result.report(scenario)
         let plant = ProcessInfo.processInfo.environment["VENCEJO_PLANTED"].map { " --plant \($0)" } ?? ""
-        tally.withLock { $0.summary.failures.append(report + plant) }
-        say(report + plant)
+        var report = result.report(scenario) + plant
+        say(report)
+        if plan.shrinks, !isSound, let smaller = shrink(scenario) {
+            report = smaller + plant
+            say("with fewer features and faults, " + report)
+        }
+        tally.withLock { [report] in $0.summary.failures.append(report) }
     }
 
-    private func shrink(_ scenario: Scenario, _ result: SimulationResult) -> String {
-        progress("shrinking seed \(scenario.seed), which has \(scenario.names.count) features and faults")
-        var last = result
-        let smallest = scenario.shrunk { smaller in
+    /// Returns the report of the smallest scenario that still fails, or nil if no smaller one was found in time.
+    private func shrink(_ scenario: Scenario) -> String? {
+        let began = Date()
+        var report: String?
+        var left = scenario.names.count
+        _ = scenario.shrunk { smaller in
+            let seconds = Date().timeIntervalSince(began)
+            guard seconds < Search.shrinkSeconds else { return false }
+            let time = "\(Int(seconds)) of \(Int(Search.shrinkSeconds)) s"
+            progress("shrinking seed \(scenario.seed): \(left) features and faults left after \(time)")
             let result = SeedProcess.run(smaller)
-            if !result.isGood { last = result }
-            return !result.isGood
+            guard !result.isGood else { return false }
+            report = result.report(smaller)
+            left = smaller.names.count
+            return true
         }
-        return last.report(smallest)
+        return report
     }
 
     private func say(_ line: String) { if !plan.isQuiet { FileHandle.standardOutput.write(Data((line + "\n").utf8)) } }

@@ -8,7 +8,7 @@ struct Simulate: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Runs whole clusters in a deterministic simulation. Each seed draws its features and faults.",
         discussion: """
-            Exits with status 1 at the first seed that fails, shrinks it, and prints the command that repeats it.
+            Prints the first seed that fails and its command, shrinks it for up to two minutes, and exits with 1.
 
             Features: \(Feature.allCases.map { "\($0)" }.joined(separator: ", ")).
 

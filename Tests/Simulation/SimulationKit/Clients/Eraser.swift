@@ -120,7 +120,9 @@ final class Eraser: Client {
         var nodes: [SimulatedNode] { simulation.clusters.flatMap(\.nodes).filter { !$0.isOutside && !$0.isAbandoned } }
         let goal: UInt64 = cluster.nodes.compactMap { progress(of: partition, at: $0)?.applied }.max() ?? 0
         var slow = ""
-        let isComplete = simulation.wait(.seconds(120), "erasure \(goal) leaves the disk of \(slow)") {
+        // A new replica reports nothing until its snapshot has arrived, which starts again if the purge overtakes it.
+        let timeout = simulation.clusters.map(\.quietTimeout).max() ?? .zero
+        let isComplete = simulation.wait(timeout, "erasure \(goal) leaves the disk of \(slow)") {
             guard let node = nodes.first(where: { !hasPurged(partition, upTo: goal, at: $0) }) else { return true }
             let purged: UInt64? = progress(of: partition, at: node)?.purged
             slow = "\(node.cluster.name) node \(node.id), which reports \(purged.map { "\($0)" } ?? "no replica")"
