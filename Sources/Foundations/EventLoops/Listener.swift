@@ -137,7 +137,14 @@ private final class ListeningSocket: PollHandle, @unchecked Sendable {
 
     func end() async {
         // The socket is on the loop of the first shard that it serves.
-        try? await takers[0].shard.loop.submit { if self.descriptor >= 0 { self.loop?.close(self) } }.get()
+        try? await takers[0].shard.loop.submit { self.acceptAndClose() }.get()
+    }
+
+    /// Closing resets the connections in the kernel's queue, whose clients may have sent their requests.
+    private func acceptAndClose() {
+        guard descriptor >= 0 else { return }
+        for _ in 0..<256 where !isQueueEmpty { ready(0) }
+        loop?.close(self)
     }
 
     override func ready(_ events: UInt32) {

@@ -4,7 +4,7 @@
 /// understand gets a name here, with the level of the coming release. Released values never change.
 package enum FeatureLevel {
     /// The highest level that this version supports.
-    @inlinable package static var newest: UInt16 { 5 }
+    @inlinable package static var newest: UInt16 { 6 }
 
     // MARK: Version 0.1.0
 
@@ -130,4 +130,11 @@ package enum FeatureLevel {
     @inlinable package static var lossyLinks: UInt16 { 5 }
     /// Namespaces can be editable: messages are changed, and read folded.
     @inlinable package static var edits: UInt16 { 5 }
+
+    // MARK: Version 0.6.0
+
+    /// Relays report to each new owner, and pause while an ownership is handed over.
+    @inlinable package static var rollCalls: UInt16 { 6 }
+    /// Nodes tell each other which revision of the cluster's records they have applied.
+    @inlinable package static var recordQueries: UInt16 { 6 }
 }

@@ -49,6 +49,7 @@ package final class Broker {
     private let appends: AppendQueue
     private let keys: KeyAccess
     private let controlAgent: ControlAgent
+    private let controlCatchUp: ControlCatchUp
     private let installer: SnapshotInstaller
     private let ownerships: Ownerships
     private let applier: EntryApplier
@@ -73,6 +74,10 @@ package final class Broker {
         now: Instant,
         wall: Timestamp
     ) throws(DecodeError) {
+        var settings = settings
+        settings.isEstablished =
+            settings.agreedFeatureLevel > FeatureLevel.initial
+            || restored.contains { $0 == .control && ($1.snapshot != nil || $1.hardState.commit > 0) }
         self.settings = settings
         context = ShardContext(settings: settings, now: now, wall: wall)
         hub = context.hub
@@ -94,6 +99,7 @@ package final class Broker {
         let elections = Elections(context, leaderships: leaderships)
         let controlFollower = ControlFollower(context)
         controlAgent = ControlAgent(context, memberships: memberships, leaderships: leaderships)
+        controlCatchUp = ControlCatchUp(context)
         regions = RegionAgent(context, controlAgent: controlAgent)
         installer = SnapshotInstaller(context, controlFollower: controlFollower)
         ownerships = Ownerships(
@@ -147,6 +153,7 @@ package final class Broker {
             timekeeper: timekeeper,
             controlFollower: controlFollower,
             controlAgent: controlAgent,
+            controlCatchUp: controlCatchUp,
             memberships: memberships,
             replicaCount: replicaCount,
             digests: digests,
@@ -182,12 +189,9 @@ package final class Broker {
     /// - Parameter lateness: how long the shard's own work has delayed this tick.
     package func tick(lateness: Interval = .zero) {
         driver.tickRaft()
-        hub.supportsOperations = featureLevel >= FeatureLevel.roomOperations
-        hub.supportsEpochConditions = featureLevel >= FeatureLevel.epochConditions
-        hub.supportsStreams = featureLevel >= FeatureLevel.durableStreams
-        hub.supportsStreamParameters = featureLevel >= FeatureLevel.streamParameters
-        hub.supportsEdits = featureLevel >= FeatureLevel.edits
-        hub.tracksAuthorsAndAttempts = featureLevel >= FeatureLevel.messageIdentity
+        hub.follow(featureLevel: featureLevel)
+        hub.knowsCluster = context.knowsCluster
+        controlCatchUp.tick()
         context.tickRoomInvalidator()
         peerMonitor.checkLiveness()
         backupCut.tick()
@@ -235,6 +239,7 @@ package final class Broker {
         let pause = pacer.pause
         peerMonitor.sendKeepaliveIfDue(beforePausing: pause)
         timekeeper.expectPause(pause)
+        context.absence.tick(beforePausing: pause)
     }
 
     /// True if the shard has been idle for several seconds (see `TickPacer`).
@@ -432,6 +437,13 @@ package final class Broker {
         controlAgent.submit(request, token: token)
     }
 
+    /// Returns the members that have not confirmed this revision of the records yet. Poll it on the control group's
+    /// shard.
+    package func members(lackingRecords revision: UInt64) -> [ClusterNode] {
+        pacer.noteInput()
+        return controlCatchUp.members(lacking: revision)
+    }
+
     /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by
     /// itself.
     package func resign() {
@@ -447,6 +459,11 @@ package final class Broker {
 
     /// The number of groups that this node leads and that another node could take over immediately.
     package var leadershipsToHandOver: Int { leaderships.left }
+
+    /// True while this shard still has to give owners what it has accepted from clients, and can expect to.
+    package var hasUnsaved: Bool {
+        context.acceptsWrites && context.relays.all.contains { !$0.isDegraded && $0.hasUnsaved }
+    }
 
     /// Saves the key partitions of this shard even if no snapshot is due. Returns the groups that are being saved.
     package func saveKeys() -> [GroupID] {
@@ -570,6 +587,7 @@ package final class Broker {
 /// The hub serves sessions and channels, and `KeyAccess` serves keys.
 extension Broker: RESPBroker {
     package var featureLevel: UInt16 { context.featureLevel }
+    package var knowsCluster: Bool { hub.knowsCluster }
     package var keyPartitions: Int { settings.keyPartitions }
 
     package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {

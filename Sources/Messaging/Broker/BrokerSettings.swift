@@ -38,6 +38,8 @@ package struct ClusterNode: Equatable, Sendable {
 /// The settings of a broker. The defaults of all bounds suit a small node.
 package struct BrokerSettings: Sendable {
     package var node: NodeID
+    /// The same on all shards of the node. Nil lets a shard that is on its own draw one.
+    package var run: RunID?
     /// The nodes that formed the cluster, sorted by id. For a joining node, only itself.
     package var nodes: [ClusterNode]
     /// The control group's initial voters: the first five nodes in file order, sorted by id.
@@ -217,6 +219,12 @@ package struct BrokerSettings: Sendable {
     package var featureLevel = FeatureLevel.newest
     /// The feature level that the cluster had agreed on when this node last ran.
     package var agreedFeatureLevel: UInt16 = FeatureLevel.initial
+    /// The node has the state of its cluster on its disk. The broker sets it from what was restored.
+    var isEstablished = false
+    /// Whether the node may admit clients from the start. A standby has to read in its log whether it has been paired.
+    var knowsCluster: Bool { isEstablished && !region.startsAsStandby }
+    /// How long a node that was away waits for the cluster's records before it goes on without them.
+    package var catchUpTimeout: Interval { degradedAfter * 2 }
     package var seed: UInt64
 
     /// The control leader does not raise the cluster's feature level above this. Operators can hold it back while they

@@ -16,6 +16,7 @@ final class ShardContext {
     let hub: Hub
 
     let begunAt: Instant
+    let run: RunID
     private(set) var now: Instant
     /// The cluster's time, or the time of this node's own clock while there is no agreed time.
     private(set) var wall: Timestamp
@@ -25,6 +26,9 @@ final class ShardContext {
     var control = ControlState()
     /// The settings that this node follows: those that the cluster has agreed on, or else those of its own file.
     var shared: SharedSettings
+    /// False until `control` and the records are the cluster's, and not defaults. The hub follows at the next tick,
+    /// together with the feature level.
+    var knowsCluster: Bool
     var peers: PeerList
     var links = LinkQueues()
     /// The logs whose tails may be missing on this node's disk, until they have caught up with their leaders.
@@ -59,6 +63,7 @@ final class ShardContext {
     // These need the context themselves, so `attach` sets them.
     private(set) var relays: Relays!
     private(set) var replicas: Replicas!
+    private(set) var absence: AbsenceHold!
     /// Receives the messages that this node sends to itself.
     private unowned var router: MessageRouter!
 
@@ -71,9 +76,11 @@ final class ShardContext {
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
         hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
-        // A publish that is retried before the first tick needs its author, or its idempotency key is not found.
-        hub.tracksAuthorsAndAttempts = settings.agreedFeatureLevel >= FeatureLevel.messageIdentity
+        knowsCluster = settings.knowsCluster
+        hub.knowsCluster = knowsCluster
+        hub.follow(featureLevel: settings.agreedFeatureLevel)
         random = Xoshiro256(seed: settings.seed)
+        run = settings.run ?? RunID(SplitMix64.mix(settings.seed))
         busyNames = BusyNames(seed: ~settings.seed)
         // Older members do not understand such votes.
         doubt = settings.agreedFeatureLevel >= FeatureLevel.doubtfulVotes ? settings.doubt : .none
@@ -86,6 +93,7 @@ final class ShardContext {
         self.relays = relays
         self.replicas = replicas
         self.router = router
+        absence = AbsenceHold(self)
     }
 
     func advance(now: Instant, wall: Timestamp) {
@@ -94,6 +102,8 @@ final class ShardContext {
         self.wall = wall
         hub.advance(now: now)
     }
+
+    func newRelayID() -> RelayID { RelayID(of: run, random: random.next()) }
 
     // MARK: Messages
 
@@ -133,7 +143,7 @@ final class ShardContext {
 
     /// Sends a message to the RESP server. This shard's own hub is called directly.
     func answer(_ message: HubMessage, to hub: Int) {
-        if hub == settings.shard { self.hub.receive(message) } else { notify(message, to: hub) }
+        if hub == settings.shard { absence.deliver(message) } else { notify(message, to: hub) }
     }
 
     func broadcast(_ message: PeerMessage) {
@@ -246,6 +256,9 @@ final class ShardContext {
 
     /// Called for each message. `control.isFormer` would copy the whole state first.
     func isFormer(_ node: NodeID) -> Bool { control.formerNodes.contains { $0.id == node } }
+
+    /// True for a node that has a link, but has not been admitted. Until the members are known, no node is.
+    func isStranger(_ node: NodeID) -> Bool { control.isFounded && !control.members.contains { $0.id == node } }
 
     func isReachable(_ node: NodeID) -> Bool {
         node == settings.node || peers.contains { $0.id == node && $0.isUp }

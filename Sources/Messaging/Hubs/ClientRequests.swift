@@ -28,6 +28,8 @@ package struct RequestToken: Hashable, Sendable {
 
     /// For a request whose answer nobody waits for.
     package static let nobody = RequestToken(session: SessionID(slot: .max, generation: .max), command: 0)
+    /// The same for the removal of something that a client has left behind.
+    package static let departure = RequestToken(session: nobody.session, command: 1)
 }
 
 /// Why a client's request failed. If `isDefinite` is false, the request may have taken effect. It can be retried safely

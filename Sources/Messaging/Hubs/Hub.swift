@@ -20,6 +20,9 @@ package final class Hub {
     /// Kept up to date by whoever answers the requests.
     package var backlog = Backlog()
     package let shedder = LoadShedder()
+    /// False while a new node waits for the state of its cluster. No session can be opened then: it would be served
+    /// without the cluster's users, revocations, feature level and namespaces.
+    package var knowsCluster = true
     /// Whether the rooms' owners support `RoomOperation`s and tables.
     package var supportsOperations = false
     package var supportsEpochConditions = false
@@ -148,6 +151,16 @@ package final class Hub {
         set { context.supportsEdits = newValue }
     }
 
+    /// Uses what the rooms' owners support at this feature level.
+    package func follow(featureLevel level: UInt16) {
+        supportsOperations = level >= FeatureLevel.roomOperations
+        supportsEpochConditions = level >= FeatureLevel.epochConditions
+        supportsStreams = level >= FeatureLevel.durableStreams
+        supportsStreamParameters = level >= FeatureLevel.streamParameters
+        supportsEdits = level >= FeatureLevel.edits
+        tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
+    }
+
     /// Applies the namespaces that the cluster has agreed on.
     package func follow(_ namespaces: NamespaceTable) {
         classChanges.adopt(namespaces)
@@ -247,6 +260,7 @@ package final class Hub {
         case .roomRestarted(let room, let position): registrations.restart(room, newAfter: position)
         case .outage(let lost, let found): stranded.note(lost: lost, found: found)
         case .counted(let token): if !subscribes.startCounted(number: token) { patterns.confirm(token) }
+        case .cursorsSaved(let token): acknowledgements.noteSaved(token)
         case .channelReply(let token, let partition, let result):
             if !pages.receive(result, number: token) { channelQueries.receive(result, from: partition, number: token) }
         case .presenceChanged(let room, let serial, let events): presence.receive(events, in: room, serial: serial)
@@ -267,14 +281,18 @@ package final class Hub {
 
     // MARK: Sessions
 
-    /// Opens a session for a client connection. Returns nil at the limit.
+    /// Opens a session for a client connection. Returns nil at the limit, and unless `knowsCluster`.
     package func openSession() -> SessionID? {
+        guard knowsCluster else { return nil }
         // Closed connections must not keep new ones out.
         if registry.openSessions >= context.settings.maxSessions { _ = budget.runNext(.departures) }
         return registry.open(limit: context.settings.maxSessions)
     }
 
-    package func closeSession(_ session: SessionID) { departures.close(session) }
+    package func closeSession(_ session: SessionID) {
+        acknowledgements.forget(session)
+        departures.close(session)
+    }
 
     /// The next `Outage` may lead to `.stranded` for all subscriptions again.
     package func endOutage() { stranded.endOutage() }
@@ -334,6 +352,10 @@ package final class Hub {
     package func acknowledge(_ session: SessionID, room: RoomName, position: Position) throws(RequestError) -> UInt64 {
         try acknowledgements.acknowledge(position, by: session, in: room)
     }
+
+    /// Has the cluster store everything that the session's named consumers have acknowledged. Call it again until it
+    /// returns true.
+    package func saveCursors(of session: SessionID) -> Bool { acknowledgements.saveCursors(of: session) }
 
     /// Stores the session's cursor immediately, with these failed attempts unless it already has later ones. Returns
     /// false if the session has no cursor in the room, or without `tracksAuthorsAndAttempts`.

@@ -21,6 +21,7 @@ package enum HubMessage: Sendable {
     /// During an `Outage`: the node cannot serve the partitions in `lost`. That no longer holds for those in `found`.
     case outage(lost: Set<PartitionID>, found: Set<PartitionID>)
     case counted(token: UInt64)
+    case cursorsSaved(token: UInt64)
     indirect case channelReply(token: UInt64, PartitionID, Result<ChannelReply, RequestError>)
     /// Members have joined or left a room that the hub watches under this serial number.
     case presenceChanged(RoomName, serial: UInt64, [PresenceEvent])

@@ -6,6 +6,8 @@ import Rooms
 ///
 /// Any call may add directives to the broker's outbox. `RESPEdge.handle` gets them after the call, never during it.
 package protocol RESPBroker: AnyObject {
+    /// See `Hub.knowsCluster`.
+    var knowsCluster: Bool { get }
     /// Returns nil if the shard has reached its session limit.
     func openSession() -> SessionID?
     /// Closes the session and removes its subscriptions. Answers to its pending requests are dropped.

@@ -27,6 +27,9 @@ package enum RoomRequest: Sendable {
     indirect case fetch(hub: Int, Fetch)
     /// Stores the position of a named consumer. Unless it is urgent, it is briefly delayed and batched with others.
     case acknowledge(PartitionID, CursorUpdate, isUrgent: Bool = false)
+    /// Stores the room's delayed positions now. Unless the token is 0, `.cursorsSaved` follows once they are durable,
+    /// or cannot be stored for the time being.
+    case saveCursors(hub: Int, PartitionID, RoomName, token: UInt64)
     indirect case presence(PartitionID, PresenceRequest)
     indirect case lifecycle(PartitionID, VisitChange)
 

@@ -92,6 +92,11 @@ struct PeerDecoder {
         case .trackKeys:
             let partition = try partition()
             return .trackKeys(partition, isOn: try flag("tracking"))
+        case .signal:
+            let partition = try partition()
+            return .signal(partition, try RelaySignal(from: &reader))
+        case .recordsQuery: return .recordsQuery(token: try reader.readVarint())
+        case .recordsReply: return .recordsReply(token: try reader.readVarint(), revision: try reader.readVarint())
         case .keysChanged: return .keysChanged(try keysChanged())
         case .subscribers:
             let partition = try partition()

@@ -72,6 +72,9 @@ extension PeerMessage {
         case .keyReadReply: .keyReadReply
         case .keyServed: .keyServed
         case .trackKeys: .trackKeys
+        case .signal: .signal
+        case .recordsQuery: .recordsQuery
+        case .recordsReply: .recordsReply
         case .keysChanged: .keysChanged
         case .subscribers: .subscribers
         case .patterns: .patterns
@@ -192,6 +195,11 @@ extension PeerMessage {
         case .trackKeys(let partition, let isOn):
             writer.write(partition)
             writer.write(UInt8(isOn ? 1 : 0))
+        case .signal(let partition, let signal):
+            writer.write(partition)
+            signal.encode(into: &writer)
+        case .recordsQuery(let token): writer.writeVarint(token)
+        case .recordsReply(let token, let revision): writer.writeVarints(token, revision)
         case .keysChanged(let changed): changed.encode(into: &writer)
         case .subscribers(let partition, let token, let counts):
             writer.write(partition)

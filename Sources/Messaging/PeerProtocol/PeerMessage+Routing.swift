@@ -89,6 +89,8 @@ extension PeerMessage: LinkMessage {
         case .channelQuery(let partition, _, _): partition
         case .channelReply(let partition, _, _): partition
         case .presence(let partition, _): partition
+        case .signal(let partition, _): partition
+        case .recordsQuery, .recordsReply: nil
         }
     }
 

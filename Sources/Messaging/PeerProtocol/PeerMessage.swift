@@ -99,6 +99,11 @@ package enum PeerMessage: Equatable, Sendable {
     case trackKeys(PartitionID, isOn: Bool)
     /// Changed keys, from the owner to the nodes whose clients cache keys.
     case keysChanged(KeysChanged)
+    /// Between a partition's owner and a relay. Since feature level 6.
+    case signal(PartitionID, RelaySignal)
+    /// Asks for the revision of the cluster's records that the receiver has applied. Since feature level 6.
+    case recordsQuery(token: UInt64)
+    case recordsReply(token: UInt64, revision: UInt64)
 
     /// The number of subscribers that the sender has in rooms of the partition, for the owner. Answered by `noted`,
     /// unless the token is 0.

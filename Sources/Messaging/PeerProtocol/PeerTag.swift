@@ -62,6 +62,9 @@ enum PeerTag: UInt8 {
     case settings = 54
     case patternChanges = 60
     case presence = 70
+    case signal = 130
+    case recordsQuery = 131
+    case recordsReply = 132
 
     /// Whether the decoded message keeps slices of the frame's bytes.
     var keepsSlices: Bool {
@@ -75,7 +78,7 @@ enum PeerTag: UInt8 {
             .keyResults, .keyReadReply, .keyServed, .patterns, .noted, .received, .retireRequest, .retire,
             .controlRequest, .controlReply, .standing, .loads, .adminRequest, .adminReply, .pulse, .trackKeys,
             .keysChanged, .copies, .replaying, .digestRequest, .digest, .outvoted, .settings, .patternChanges,
-            .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake:
+            .presence, .quotaUsage, .emulation, .overloaded, .quiesce, .wake, .signal, .recordsQuery, .recordsReply:
             false
         }
     }

@@ -63,7 +63,7 @@ extension RESPShard {
     package func handle(_ directives: [EdgeDirective]) { edge.handle(directives) }
     package func retire() { edge.retire() }
     package func serve() { edge.serve() }
-    package func move(_ count: Int) -> Int { edge.move(count) }
+    package func move(_ count: Int, within timeout: Interval) -> Int { edge.move(count, within: timeout) }
     package func cut() -> Int { edge.cut() }
     package func stop() { edge.stop() }
 }

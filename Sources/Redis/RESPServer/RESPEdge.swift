@@ -25,6 +25,9 @@ package final class RESPEdge: @unchecked Sendable {
     package private(set) var isDraining = false
     /// True if no connections are accepted because the node is stopping.
     package private(set) var isStopping = false
+    /// When a client last disconnected.
+    /// `workDone` when it was last seen to have changed.
+    private var lastWork: (count: UInt64, time: Instant)?
     package internal(set) var settings: RESPSettings
     private(set) var users: UserRegistry
     /// The blocked commands of the clients that the last change of users has closed.
@@ -134,10 +137,11 @@ package final class RESPEdge: @unchecked Sendable {
         readClocks()
         metrics.connectionsTotal += 1
         guard !isStopping else { return nil }
-        if isDraining {
+        if isDraining || !broker.knowsCluster {
             metrics.rejectedConnections += 1
             // Clients retry after LOADING, but not after other errors.
-            stream.write(Array("-LOADING this node is draining, connect to another one\r\n".utf8))
+            let state = isDraining ? "draining" : "waiting for the state of its cluster"
+            stream.write(Array("-LOADING this node is \(state), connect to another one\r\n".utf8))
             stream.flush()
             return nil
         }
@@ -218,6 +222,7 @@ package final class RESPEdge: @unchecked Sendable {
         if now >= nextSweep {
             nextSweep = now + .seconds(1)
             metrics.endSecond()
+            if workDone != lastWork?.count ?? 0 { lastWork = (workDone, now) }
             for connection in sessions { connection?.sweep() }
         }
         finishInput()
@@ -366,6 +371,15 @@ package final class RESPEdge: @unchecked Sendable {
 
     // MARK: Drain
 
+    /// When the shard last served an application. Health checks and monitoring use neither keys nor channels.
+    package var lastUse: Instant? {
+        workDone != lastWork?.count ?? 0 || clients.values.contains(where: \.isWaitingForWork) ? now : lastWork?.time
+    }
+
+    private var workDone: UInt64 {
+        metrics.commandsByUse[RESPMetrics.Use.cache.rawValue] &+ metrics.commandsByUse[RESPMetrics.Use.pubsub.rawValue]
+    }
+
     /// Admits no more clients. Those that are connected stay until `move` or `cut`.
     package func retire() {
         isDraining = true
@@ -378,13 +392,14 @@ package final class RESPEdge: @unchecked Sendable {
         staying = []
     }
 
-    /// Selects up to `count` more connections to close, and returns how many. Each closes once it has its replies.
-    package func move(_ count: Int) -> Int {
+    /// Selects up to `count` more connections to close, and returns how many. Each closes once it has its replies, and
+    /// a moment has come at which its client survives that (`Departure`).
+    package func move(_ count: Int, within timeout: Interval) -> Int {
         readClocks()
         var selected = 0
         while selected < count, let connection = staying.popLast() {
             guard connection.isOpen else { continue }
-            askToLeave(connection)
+            askToLeave(connection, within: timeout)
             selected += 1
         }
         closeDrainedConnections()
@@ -392,8 +407,8 @@ package final class RESPEdge: @unchecked Sendable {
         return selected
     }
 
-    private func askToLeave(_ connection: RESPConnection) {
-        connection.beginLeaving()
+    private func askToLeave(_ connection: RESPConnection, within timeout: Interval = Departure.timeout) {
+        connection.beginLeaving(within: timeout)
         leaving.append(connection)
     }
 

@@ -180,6 +180,7 @@ package final class Backplane {
         case .acknowledge(_, let update, let isUrgent):
             streams[update.room]?.retention.noteCursor()
             cursors.record(update, isUrgent: isUrgent)
+        case .saveCursors(let hub, _, _, let token): cursors.save(hub: hub, token: token)
         // Redis mode has no subscriber counts and no RESP server: Redis clients connect to Redis itself.
         case .subscriberCount, .patterns, .announceCounted, .channelQuery: break
         // Redis mode has neither presence nor a lifecycle room.

@@ -11,19 +11,20 @@ package struct AdminAccess: Sendable {
     /// certificate are the organizations in its subject.
     package struct Operators: Sendable {
         private let verifier: (any TokenVerifier)?
-        private let revocations: @Sendable () -> Revocations
+        private let revocations: @Sendable () -> Revocations?
         /// The roles that grant each permission.
         private let roles: [(permission: Permission, names: [String])]
 
         /// - Parameters:
         ///   - verifier: Nil: there are no tokens.
         ///   - ownRoles: Empty: the `operateRoles`.
+        ///   - revocations: Nil while a joining node does not know them.
         package init(
             _ verifier: (any TokenVerifier)?,
             readRoles: [String],
             operateRoles: [String],
             ownRoles: [String] = [],
-            revocations: @escaping @Sendable () -> Revocations = { Revocations() }
+            revocations: @escaping @Sendable () -> Revocations? = { Revocations() }
         ) {
             self.verifier = verifier
             self.revocations = revocations
@@ -32,15 +33,21 @@ package struct AdminAccess: Sendable {
 
         fileprivate func sender(token: [UInt8], at time: Timestamp) -> Sender? {
             guard let claims = try? verifier?.verify(token[...], at: time), claims.subscription == nil,
-                !revocations().cover(claims.user, since: claims.issued)
+                revocations()?.cover(claims.user, since: claims.issued) != true
             else { return nil }
             return sender(claims.user, claims.roles)
         }
 
         fileprivate func sender(_ holder: CertificateHolder, at time: Timestamp) -> Sender? {
             let (user, age) = (Array(holder.name.utf8), Timestamp(max(0, holder.age)) * 1000)
-            guard !revocations().cover(user, since: time - min(age, time)) else { return nil }
+            guard revocations()?.cover(user, since: time - min(age, time)) != true else { return nil }
             return sender(user, holder.organizations)
+        }
+
+        /// Whoever may have been revoked can only read the node's status, or found the cluster that it waits for.
+        fileprivate func limit(_ sender: Sender?, _ head: HTTPRequestHead) -> Sender? {
+            guard let sender, revocations() == nil, !head.isPath("/bootstrap") else { return sender }
+            return Sender(permission: .read, user: sender.user)
         }
 
         private func sender(_ user: [UInt8], _ own: [String]) -> Sender? {
@@ -121,7 +128,9 @@ package struct AdminAccess: Sendable {
         let user = basic.map { String(decoding: $0.user, as: UTF8.self) } ?? ""
         if isOpen { return Sender(permission: .own, user: user, grantees: ["no_password"]) }
         let bearer = head.credentials("bearer").map { Array($0) }
-        let holder = certificate.flatMap { operators?.sender($0, at: time) } ?? Sender(permission: .monitor)
+        let holder =
+            certificate.flatMap { operators?.limit(operators?.sender($0, at: time), head) }
+            ?? Sender(permission: .monitor)
         guard let given = bearer ?? basic?.password, !given.isEmpty else { return holder }
         if Digest.constantTimeEqual(given, password) {
             let name = holder.user.isEmpty ? user : holder.user
@@ -132,7 +141,9 @@ package struct AdminAccess: Sendable {
             sender.grantees.append("read_password")
             return sender
         }
-        guard let bearer, let named = operators?.sender(token: bearer, at: time) else { return holder }
+        guard let bearer, let named = operators?.limit(operators?.sender(token: bearer, at: time), head) else {
+            return holder
+        }
         return named.permission < holder.permission ? holder : named
     }
 

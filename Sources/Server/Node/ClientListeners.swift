@@ -26,6 +26,7 @@ struct ClientListeners: Sendable {
             edges: backplane.edges,
             leadership: backplane.leadership,
             settings: setup.configuration.drain,
+            isAlone: setup.configuration.mode == .standalone,
             name: setup.own.id,
             events: backplane.events,
             logger: setup.logger,
@@ -62,6 +63,9 @@ struct ClientListeners: Sendable {
 
     /// The port on which WebSocket and HTTP clients are accepted.
     var port: Int { gateway.port }
+
+    /// A balancer that has not noticed the drain now tries another node, without having sent its request here.
+    func stopAccepting() async { await gateway.stopAccepting() }
 
     /// Closes the listeners and all connections.
     func stop() async {

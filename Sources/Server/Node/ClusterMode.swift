@@ -7,6 +7,7 @@ import Hubs
 import Locks
 import Logging
 import NIOCore
+import Synchronization
 
 extension NodeService {
     /// Starts the backplane of a node in cluster mode, or in standalone mode, which is a cluster of one node.
@@ -88,7 +89,10 @@ extension NodeService {
                 return await used?.health() ?? AdminRoutes.redisDisabled(standalone: isStandalone)
             },
             sessions: sessions,
-            revocations: { node.records.revocations.withLock { $0 } },
+            revocations: {
+                cluster.isJoining && !node.records.areKnown.load(ordering: .acquiring)
+                    ? nil : node.records.revocations.withLock { $0 }
+            },
             command: { $0 == "bootstrap" ? await founding.answer($1) : await control.run($0, $1) },
             identity: storage.identity,
             log: node.writer,
@@ -97,6 +101,7 @@ extension NodeService {
             founding: founding,
             backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
             probe: { await report.probe() },
+            awaitCluster: { if !cluster.isJoining { await shards.awaitCluster() } },
             takeover: takeoverRoute(node, report),
             region: NodeRegion(node),
             outboxes: outboxes,

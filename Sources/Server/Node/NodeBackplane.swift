@@ -15,7 +15,8 @@ struct NodeBackplane: Sendable {
     /// The answer to `/health/redis`.
     let redisHealth: @Sendable () async -> String
     let sessions: ClusterSessions
-    let revocations: @Sendable () -> Revocations
+    /// Nil until a joining node knows them.
+    let revocations: @Sendable () -> Revocations?
     /// Carries out one of the `ControlCommands`.
     let command: @Sendable (String, _ parameters: [String: String]) async -> CommandOutcome
 
@@ -28,6 +29,8 @@ struct NodeBackplane: Sendable {
     var backup: NodeBackup?
     /// Returns why a message did not get from publish to receipt in time, or nil if it did.
     var probe: (@Sendable () async -> DeliveryProbe.Problem?)?
+    /// Returns when the node may admit clients, or should open its ports to refuse them for now.
+    var awaitCluster: (@Sendable () async -> Void)?
     var takeover: (@Sendable (_ begins: Bool) async -> TakeoverReport)?
     var region: NodeRegion?
     var outboxes: [NodeOutbox] = []

@@ -8,6 +8,7 @@ import NIOCore
 import Primitives
 import RESPGateway
 import RESPServer
+import Sessions
 
 /// Drains a node and puts it back into service. `Drain` makes the decisions. This actor reports the remaining load to
 /// it every few milliseconds, and carries out its directives.
@@ -25,6 +26,8 @@ actor NodeDrain {
         var left: @Sendable () async -> Int
         var resign: @Sendable () -> Void
         var standAgain: @Sendable () -> Void
+        /// See `Broker.hasUnsaved`.
+        var hasUnsaved: @Sendable () async -> Bool
     }
 
     private static let interval = Duration.milliseconds(20)
@@ -32,6 +35,8 @@ actor NodeDrain {
     private let edges: [Edge]
     private let leadership: Leadership?
     private var settings: ClusterConfiguration.Drain
+    /// A load balancer has no other node to turn to.
+    private let isAlone: Bool
     private let name: String
     private let events: EventLog
     private let logger: Logger
@@ -39,6 +44,7 @@ actor NodeDrain {
     private let announce: @Sendable (_ isDraining: Bool) -> Void
 
     private var core = Drain()
+    private var balancers = BalancerWatch()
     /// The number of drains and cancellations so far. The loop of an older drain stops when it changes.
     private var number = 0
     /// The latest task. Each task waits for the previous one.
@@ -52,6 +58,7 @@ actor NodeDrain {
         edges: [Edge],
         leadership: Leadership?,
         settings: ClusterConfiguration.Drain,
+        isAlone: Bool,
         name: String,
         events: EventLog,
         logger: Logger,
@@ -60,6 +67,7 @@ actor NodeDrain {
         self.edges = edges
         self.leadership = leadership
         self.settings = settings
+        self.isAlone = isAlone
         self.name = name
         self.events = events
         self.logger = logger
@@ -73,7 +81,7 @@ actor NodeDrain {
 
     /// Applies changes of the `drain` settings while the node runs.
     nonisolated func follow(_ live: LiveSettings) {
-        live.add(["drain.budget", "drain.spread"]) { configuration in
+        live.add(["drain.budget", "drain.delay", "drain.spread"]) { configuration in
             { Task { await self.change(configuration.drain) } }
         }
     }
@@ -87,20 +95,32 @@ actor NodeDrain {
             }
             budget = wanted
         }
-        begin(budget)
+        await begin(budget)
         return .done(await report()?.json() ?? "{}")
     }
 
-    private func begin(_ budget: Interval) {
+    private func begin(_ budget: Interval) async {
+        let expectsClients = await expectsClients()
         guard core.phase == .serving else { return }
         let spread = Interval(nanoseconds: UInt64(Double(budget.nanoseconds) * settings.spread))
         var directives: [Drain.Directive] = []
-        core.begin(Drain.Plan(budget: budget, spread: spread), now: MonotonicClock.now(), into: &directives)
+        let plan = Drain.Plan(budget: budget, spread: spread, delay: expectsClients ? settings.delay : .zero)
+        core.begin(plan, now: MonotonicClock.now(), into: &directives)
         moved = 0
         cut = 0
         announce(true)
         note("\(name) is draining within \(SettingText.duration(budget))")
         next { [directives] in await $0.run($1, directives) }
+    }
+
+    private func expectsClients() async -> Bool {
+        let (balancers, now) = (balancers, MonotonicClock.now())
+        let used = await each { edge in
+            [edge.gateway.edge.lastUse, edge.resp?.edge.lastUse].count {
+                balancers.expectsClients(lastUse: $0, at: now)
+            }
+        }
+        return used > 0 && !isAlone
     }
 
     /// Puts the node back into service.
@@ -118,11 +138,19 @@ actor NodeDrain {
 
     /// Drains the node before it stops, and returns when it is empty. If a drain is in progress, it ends within the
     /// usual budget from now, so that whoever stops the process does not wait longer.
-    func finish() async {
+    func finish(closeListeners: @Sendable () async -> Void) async {
         isStopping = true
-        begin(settings.budget)
+        await begin(settings.budget)
         core.hasten(within: settings.budget, now: MonotonicClock.now())
         await work?.value
+        await closeListeners()
+        while true {
+            let requests = await each { $0.gateway.edge.finishRequests() }
+            let hasUnsaved = await leadership?.hasUnsaved() ?? false
+            if core.mayExit(isBusy: requests > 0 || hasUnsaved, now: MonotonicClock.now()) { return }
+            // A cancelled task would not sleep.
+            await Task { try? await Task.sleep(for: NodeDrain.interval) }.value
+        }
     }
 
     /// Asks all clients to reconnect within about five seconds, and keeps the leaderships. A drain takes precedence.
@@ -195,6 +223,12 @@ actor NodeDrain {
     private func execute(_ directives: [Drain.Directive]) async {
         for directive in directives {
             switch directive {
+            case .resign:
+                leadership?.resign()
+                await each { edge in
+                    edge.gateway.edge.expectDrain()
+                    return 0
+                }
             case .retire:
                 leadership?.resign()
                 await admitClients(false)
@@ -204,10 +238,10 @@ actor NodeDrain {
             case .move(let count):
                 var left = count
                 for edge in edges where left > 0 {
-                    let most = left
+                    let (most, patience) = (left, core.patience(at: MonotonicClock.now()))
                     let told = await on(edge) { edge in
                         let told = edge.gateway.move(most)
-                        return told + (edge.resp?.move(most - told) ?? 0)
+                        return told + (edge.resp?.move(most - told, within: patience) ?? 0)
                     }
                     left -= told
                     moved += told
@@ -262,6 +296,9 @@ actor NodeDrain {
     func readiness(_ other: @Sendable () async -> HealthReport) async -> HealthReport {
         core.phase == .serving ? await other() : .unhealthy("draining")
     }
+
+    /// A client of the admin port or the gateway was told that the node is ready.
+    func notePassedCheck() { balancers.notePassedCheck(at: MonotonicClock.now()) }
 
     /// Returns `report` with the state of the drain added.
     func complete(_ report: StatusReport) async -> StatusReport {

@@ -68,6 +68,7 @@ package enum NodeService {
             setup.configuration.mode == .redis
             ? try await startRedisMode(setup, &parts) : try await startCluster(setup, &parts)
         try await setup.tokens?.fetchFirst(setup.live, backplane.edges.first?.shard, setup.logger)
+        await backplane.awaitCluster?()
         let listeners = try await ClientListeners.open(setup, backplane)
         parts.add(.listeners) { await listeners.stop() }
         let conditions = ConditionWatch()
@@ -97,7 +98,7 @@ package enum NodeService {
         let sequel: Sequel = backplane.founding?.isGranted == true ? .found : .exit
         // systemd never takes this back: it kills a process that is still there after its stop timeout.
         if sequel == .exit { Systemd.reportStopping() }
-        await listeners.drain.finish()
+        await listeners.drain.finish { await listeners.stopAccepting() }
         await backplane.diagnostics.finish()
         return sequel
     }

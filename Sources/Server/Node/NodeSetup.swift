@@ -6,6 +6,7 @@ import EventLoops
 import Gateway
 import Logging
 import NIOCore
+import Primitives
 import Synchronization
 
 /// The parameters of a node's start, which all its parts share. It is a class because each copy of the configuration
@@ -40,6 +41,7 @@ final class NodeSetup: Sendable {
     let demo: ChatDemo?
     private let isFoundingGranted = Atomic(false)
     let usage = NodeUsage()
+    let run = RunID(UInt64.random(in: 0...UInt64.max))
     let started = MonotonicClock.now()
     /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft

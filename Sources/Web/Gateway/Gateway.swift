@@ -42,6 +42,8 @@ package final class Gateway: Sendable {
         return Gateway(listener: listener, shards: shards)
     }
 
+    package func stopAccepting() async { await listener.close() }
+
     /// Closes the listener and all connections.
     package func stop() async {
         await listener.close()

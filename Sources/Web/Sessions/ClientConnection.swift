@@ -9,6 +9,8 @@ package final class ClientConnection: ByteStreamHandler {
         case open
         /// The node is above `redirectAbove`. The client is redirected if another node has capacity.
         case redirected
+        /// The node is draining. It still answers a request, but opens no session, and the drain does not wait for it.
+        case passing
         /// Every request is answered with 307 or 503.
         case refused
     }
@@ -268,12 +270,11 @@ package final class ClientConnection: ByteStreamHandler {
 
     // MARK: Drain
 
-    /// Starts draining the connection. Idle HTTP connections are closed. A request that was started is answered, and
-    /// its connection is closed afterwards. Returns the session that the drain has to wait for, if there is one.
+    /// Starts draining the connection. Returns the session that the drain has to wait for, if there is one.
     func beginLeaving() -> ClientSession? {
         switch state {
         case .http(let exchange):
-            if exchange.isIdle { end(waitsForPeer: false) } else { exchange.holder?.windUp() }
+            exchange.windUp()
             return nil
         case .session(let session):
             session.beginLeaving()
@@ -281,6 +282,12 @@ package final class ClientConnection: ByteStreamHandler {
             return session
         case .closing, .closed: return nil
         }
+    }
+
+    /// Returns true while an HTTP connection is open, or its last response is not sent.
+    func finishRequest() -> Bool {
+        if case .http(let exchange) = state { exchange.windUp() }
+        return if case .http = state { true } else { stream.queuedBytes > 0 }
     }
 
     /// Closes the connection immediately. Returns true if this interrupts a session or a request.

@@ -59,6 +59,7 @@ package final class ClientEdge {
     private var lastRequest: UInt32 = 0
     var pages = EncodedPages()
     var date = HTTPDate()
+    var lastRequestAt: Instant?
 
     /// The keys of the server API. Without any, it only serves loopback.
     package var apiKeys: [BackendKey]
@@ -358,17 +359,30 @@ package final class ClientEdge {
 
     package var isDraining: Bool { admission.isDraining }
     /// The number of connections that a drain has to wait for.
-    package var clientsLeft: Int { admission.admittedOnShard }
+    package var clientsLeft: Int { admission.admittedOnShard - admission.passing }
     package var hasConnections: Bool { context.metrics.activeConnections > 0 }
+
+    /// When the shard last had a client or a request, other than a health check.
+    package var lastUse: Instant? { context.metrics.activeSessions == 0 ? lastRequestAt : now }
+
+    /// Closes HTTP connections after their next responses, so that none is in use when the drain closes it.
+    package func expectDrain() { admission.phase = .unready }
+
+    /// For a node that has closed its listener. Returns how many requests may still have to be answered.
+    package func finishRequests() -> Int {
+        readClocks()
+        defer { finishInput() }
+        return drain.finishRequests()
+    }
 
     /// Stops admitting clients. Connected ones stay until `move` and `cut`.
     package func retire() {
-        admission.startDraining()
+        admission.phase = .draining
         drain.restart()
     }
 
     /// Admits clients again.
-    package func serve() { admission.stopDraining() }
+    package func serve() { admission.phase = .serving }
 
     /// Asks up to `count` more clients to leave, and returns how many it asked. Each session is closed once everything
     /// it waits for has been sent.

@@ -60,7 +60,7 @@ extension ClientSession {
         guard membership.stay == .keyed else { return }
         let key = connectionID
         edge.rooms.change(
-            .nobody,
+            .departure,
             RoomPass(exempt: .departure, membership.name),
             PublishCommand(membership.name, MessageBody(removing: key), TableTerms([.present(key)]))
         )

@@ -683,12 +683,15 @@ class ClientSession: SessionDefaults {
         pongDeadline = .distantFuture
     }
 
-    /// Closes the session if all its requests are answered and all its output is in the kernel, or if it `isOverdue`.
-    /// Returns true if the session has ended.
+    /// Closes the session if all its requests are answered, all its output is in the kernel and the cluster has its
+    /// acknowledgements, or if it `isOverdue`. Returns true if the session has ended.
     final func leaveWhenDone(isOverdue: Bool) -> Bool {
         if hasEnded { return true }
         let isDone = outstanding == 0 && !isBusy && !hasPausedInput && backlog == nil && stream.queuedBytes == 0
-        guard isDone || isOverdue else { return false }
+        guard isOverdue || isDone && edge.broker.saveCursors(of: id) else {
+            edge.calledBroker()
+            return false
+        }
         edge.metrics.moved += 1
         close(farewell)
         return true

@@ -6,6 +6,8 @@ import Rooms
 /// Every call may produce directives. They arrive through `ClientEdge.handle`, either right after the call or later in
 /// the turn, but never during the call.
 package protocol SessionBroker: AnyObject {
+    /// See `Hub.knowsCluster`.
+    var knowsCluster: Bool { get }
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)
@@ -31,6 +33,9 @@ package protocol SessionBroker: AnyObject {
     /// Stores the session's named cursor immediately, with these failed attempts unless it knows of later ones. Returns
     /// false if it has none, or below feature level 4.
     func storeCursor(_ session: SessionID, _ room: HubRoomID, failures: FailedAttempts) -> Bool
+    /// See `Hub.saveCursors`.
+    func saveCursors(of session: SessionID) -> Bool
+
     /// Makes a subscribed session a member of the room. If it `watches`, it is named in `.presenceChanged`.
     func enter(_ session: SessionID, room: RoomName, as member: PresenceMember, watches: Bool)
     func unfollowRoster(_ serial: UInt64)

@@ -11,6 +11,8 @@ package struct GatewayConfiguration: Sendable {
     package var nodeName = "vencejo"
     /// Makes the ids of unstored messages, clients and sessions unique in the cluster.
     package var node = NodeID(0)
+    /// Part of the id of each connection.
+    package var run = RunID(0)
     package var shard = 0
     package var version = "vencejo 0.1"
 

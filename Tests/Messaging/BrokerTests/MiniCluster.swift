@@ -483,6 +483,14 @@ final class MiniCluster {
         }
     }
 
+    /// Replaces all links of a node, as happens after a long pause.
+    func reconnect(_ number: Int) {
+        for other in ids.map({ Int($0.rawValue) }) where other != number {
+            disconnect(number, other)
+            connect(number, other)
+        }
+    }
+
     func takeEdge(_ number: Int) -> [(directive: EdgeDirective, live: [UInt32])] {
         let id = NodeID(UInt64(number))
         defer { edge[id] = [] }
@@ -531,7 +539,11 @@ final class MiniClient {
     init(_ cluster: MiniCluster, on number: Int) {
         self.cluster = cluster
         self.number = number
-        session = cluster.broker(number).hub.openSession()!
+        // Some tests send requests before the first election.
+        let hub = cluster.broker(number).hub
+        let knowsCluster = exchange(&hub.knowsCluster, with: true)
+        session = hub.openSession()!
+        hub.knowsCluster = knowsCluster
     }
 
     private func token() -> RequestToken {

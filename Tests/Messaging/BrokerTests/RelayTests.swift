@@ -127,11 +127,11 @@ import Testing
         expectSame(output(), "fetch fetch fetched channelReply")
         let update = CursorUpdate(room: room, consumer: [1], position: Position(epoch: 5, offset: 1))
         let steps: [(UInt64, String)] = [
-            (999, ""), (1000, "acknowledge"), (2000, "acknowledge"), (2001, "fetch fetch"),
-            (10_000, "fetch fetch acknowledge fetched fetched"),
+            (999, ""), (1000, "acknowledge subscribers"), (2000, ""), (2001, "fetch fetch"),
+            (10_000, "fetch fetch acknowledge subscribers fetched fetched"),
         ]
         for (time, expected) in steps {
-            relay.acknowledge(update, isUrgent: false)
+            relay.cursors.note(update, isUrgent: false)
             advance(to: time, ticking: relay)
             expectSame(output(), expected)
         }
@@ -301,6 +301,7 @@ import Testing
     @Test func `a node waits 30 seconds for owners, counted from when it last regained the majority`() throws {
         let broker = try Broker(settings: context.settings, restored: [], now: .zero, wall: 0)
         _ = broker.context.control.apply(founding())
+        broker.hub.knowsCluster = true
         var readiness = Readiness()
         let steps: [(UInt64, Readiness.Verdict)] = [
             (0, .starting), (1501, .cutOff(reached: 1, members: 3)), (2000, .starting), (31_999, .starting),
@@ -309,6 +310,7 @@ import Testing
         for (time, verdict) in steps {
             broker.context.advance(now: .zero + .milliseconds(time), wall: 0)
             if time != 1501 { broker.context.peers.connect(two, at: broker.context.now) }
+            broker.context.absence.recordsAreCurrent(asOf: broker.context.now)
             for _ in 1...2 { readiness.judge(broker.context) }
             expectSame(readiness.verdict, verdict)
         }

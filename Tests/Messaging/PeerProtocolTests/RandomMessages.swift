@@ -6,7 +6,7 @@ import Rooms
 
 /// Random peer messages of every case, for round trips and as seeds of the fuzzers.
 struct RandomMessages {
-    static let cases = 60
+    static let cases = 63
     static let raftCases = 11
     var random: Xoshiro256
 
@@ -114,6 +114,13 @@ struct RandomMessages {
             return .quotaUsage(QuotaUsage(startsOver: flip(), rows: rows))
         case 59: return .overloaded(isSevere: flip())
         case 58: return .emulation(bytes(300))
+        case 61: return .recordsQuery(token: number())
+        case 62: return .recordsReply(token: number(), revision: number())
+        case 60:
+            let signals: [RelaySignal] = [
+                .registered(RunID(random.next())), .pause(round: number()), .paused(round: number()), .resume,
+            ]
+            return .signal(partition(), signals[Int(random.below(4))])
         case 43: return .trackKeys(partition(), isOn: flip())
         case 44:
             var changes = flip() ? KeyChanges.everything : KeyChanges()

@@ -92,6 +92,8 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
 
     // MARK: Sessions
 
+    package var knowsCluster: Bool { true }
+
     package func openSession() -> SessionID? {
         if let slot = freeSlots.popLast() {
             generations[Int(slot)] &+= 1

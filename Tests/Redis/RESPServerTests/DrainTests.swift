@@ -1,5 +1,6 @@
 import Hubs
 import LocalRESP
+import Primitives
 import RESPServer
 import TestKit
 import Testing
@@ -9,7 +10,7 @@ struct DrainTests {
     private func begin(_ server: LocalRESPServer) async throws {
         _ = try await server.onLoop { _, edge in
             edge.retire()
-            return edge.move(.max)
+            return edge.move(.max, within: .seconds(2))
         }
     }
 
@@ -45,7 +46,7 @@ struct DrainTests {
         await server.stop()
     }
 
-    @Test("The owner of the keys unblocks a client before its connection is closed")
+    @Test("A blocked client is disconnected without an error, once the owner of the keys has ended its wait")
     func blocked() async throws {
         let server = try await LocalRESPServer.start()
         let waiting = try RESPClient(server)
@@ -54,7 +55,7 @@ struct DrainTests {
             try await Task.sleep(for: .milliseconds(10))
         }
         try await begin(server)
-        #expect(waiting.reply().hasPrefix("-UNBLOCKED force unblock"))
+
         #expect(waiting.reply() == "end")
         await server.stop()
     }
@@ -77,7 +78,7 @@ struct DrainTests {
         await server.stop()
     }
 
-    @Test("A transaction that is open is finished, and nothing after it is run")
+    @Test("A transaction that is open is finished, and so are the commands that follow it without a pause")
     func transaction() async throws {
         let server = try await LocalRESPServer.start()
         let client = try RESPClient(server)
@@ -86,11 +87,28 @@ struct DrainTests {
         #expect(client("SET a 1") == "QUEUED")
         client.raw("EXEC\r\nSET b 2\r\n")
         #expect(client.reply() == "[OK]")
+        #expect(client.reply() == "OK")
         #expect(client.reply() == "end")
         _ = try await server.onLoop { _, edge in edge.serve() }
         let next = try RESPClient(server)
         #expect(next("GET a") == "1")
-        #expect(next("GET b") == "nil")
+        #expect(next("GET b") == "2")
+        await server.stop()
+    }
+
+    @Test("A client that never pauses is disconnected between two commands")
+    func busy() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        #expect(client("MULTI") == "OK")
+        try await begin(server)
+        client.raw("EXEC\r\nINCR a\r\n")
+        #expect([client.reply(), client.reply()] == ["[]", ":1"])
+        var count = 1
+        while count < 1_000_000, client("INCR a") == ":\(count + 1)" { count += 1 }
+        #expect(client.reply() == "end")
+        _ = try await server.onLoop { _, edge in edge.serve() }
+        #expect(try RESPClient(server)("GET a") == "\(count)")
         await server.stop()
     }
 

@@ -403,9 +403,9 @@ private final class Dialogue {
         try dialogue.play("c> INFO stats → … rejected_connections:1 …")
         let moved = try await server.onLoop { _, edge -> [Int] in
             edge.retire()
-            let first = edge.move(1)
+            let first = edge.move(1, within: .seconds(2))
             edge.serve()
-            return [first, edge.move(9)]
+            return [first, edge.move(9, within: .seconds(2))]
         }
         #expect(moved == [1, 0])
         try dialogue.play("→ end | c> PING → PONG")

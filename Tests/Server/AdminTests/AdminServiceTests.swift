@@ -147,6 +147,18 @@ private func service(
         await admin.stop()
     }
 
+    @Test("an operator can only read at a node that does not know the revocations yet")
+    func unknownRevocations() async throws {
+        let operators = AdminAccess.Operators(Verifier(), readRoles: [], operateRoles: ["sre"]) { nil }
+        let admin = service(access: AdminAccess(operators: operators))
+        let port = try await admin.start()
+        for (line, status) in [("GET /status", 200), ("POST /drain", 403)] {
+            let request = "\(line) HTTP/1.1\r\nConnection: close\r\nAuthorization: Bearer sre@ann\r\n\r\n"
+            #expect(try exchange(port, request).hasPrefix("HTTP/1.1 \(status)"), "\(line)")
+        }
+        await admin.stop()
+    }
+
     @Test("a token for a subscription grants nothing here, whatever roles it has")
     func subscriptionToken() async throws {
         let operators = AdminAccess.Operators(Verifier(), readRoles: [], operateRoles: ["sre"])

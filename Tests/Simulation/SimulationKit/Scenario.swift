@@ -60,6 +60,10 @@ package enum Fault: CaseIterable, Sendable {
     case changedLog
     /// Again and again, all links of one node lose packets.
     case lossyNode
+    /// A node is drained. It then restarts, or returns to service.
+    case drain
+    /// A node is paused for longer than every lease, and loses its links. It may be killed soon afterwards.
+    case longPause
 
     var isRepeated: Bool {
         switch self {
@@ -114,6 +118,8 @@ package struct Scenario: Equatable, Sendable {
             switch fault {
             case _ where isAlone && (fault.needsMajority || fault.isBetweenNodes): false
             case .join where isAlone: random.chance(1, in: 4)
+            // These runs take twice as long.
+            case .longPause: random.chance(faultShare, in: 32)
             case .regionLink, .forcedPromotion: random.chance(1, in: 2)
             case .restoredMajority where features.contains(.standby): random.chance(1, in: 3)
             case .restoredMajority, .permanent, .changedLog: random.chance(1, in: 6)

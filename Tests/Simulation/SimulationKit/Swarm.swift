@@ -84,6 +84,7 @@ struct Swarm {
         if scenario.has(.clonedDisk) || scenario.has(.standby) {
             (faultSpacing, faultPhase) = (faultSpacing * 2, faultPhase + .seconds(2))
         }
+        if scenario.has(.longPause) { faultPhase = faultPhase + .seconds(4) }
         tick = random.pick([.milliseconds(10), .milliseconds(20)])
         latency = random.pick([.microseconds(100), .microseconds(500), .milliseconds(2), .milliseconds(5)])
         syncTime = random.pick([.microseconds(200), .milliseconds(1), .milliseconds(4), .milliseconds(10)])

@@ -177,8 +177,82 @@ struct DrainTests {
         #expect(resting.readToEnd().isEmpty)
         let late = try RawClient(port: node.port)
         late.send(request)
-        #expect(late.response().status == 503)
+        let last = late.response()
+        #expect(last.status == 200 && last.head.contains("Connection: close"))
         #expect(await node.eventually { _, edge in edge.clientsLeft == 0 })
+        await node.stop()
+    }
+
+    @Test("a node that waits for its balancer admits clients, and keeps no HTTP connection open")
+    func delay() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { _, edge in edge.edge.expectDrain() }
+        let client = try RawClient(port: node.port)
+        client.send("POST /api/info HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")
+        #expect(client.response().head.contains("Connection: close"))
+        let browser = try RawClient(port: node.port)
+        browser.send("GET /sse?room=a HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(await node.eventually { _, edge in edge.metrics.activeSessions == 1 })
+        await node.stop()
+    }
+
+    @Test(
+        "a drained node fails health checks and sends live readers elsewhere",
+        arguments: ["OPTIONS /", "GET /streams/a?offset=-1&live=long-poll"]
+    )
+    func passing(request: String) async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { _, edge in edge.retire() }
+        let client = try RawClient(port: node.port)
+        client.send("\(request) HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(client.response().status == 503)
+        await node.stop()
+    }
+
+    @Test("a stopping node waits for a request that it has begun to read, although the drain does not")
+    func lastRequest() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { _, edge in edge.retire() }
+        let (client, body) = (try RawClient(port: node.port), #"{"channel":"a","data":1}"#)
+        client.send("POST /api/publish HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n")
+        #expect(await node.eventually { _, edge in edge.edge.lastUse != nil })
+        #expect(
+            await node.onLoop { _, edge in [edge.move(.max), edge.clientsLeft, edge.edge.finishRequests()] } == [
+                0, 0, 1,
+            ]
+        )
+        client.send(body)
+        #expect(client.response().status == 200)
+        #expect(await node.eventually { _, edge in edge.edge.finishRequests() == 0 })
+        await node.stop()
+    }
+
+    @Test("a session is closed only once the cluster has its acknowledgements")
+    func acknowledgements() async throws {
+        let node = try await TestNode.start()
+        let browser = try RawClient(port: node.port)
+        browser.send("GET /sse?room=a HTTP/1.1\r\nHost: x\r\n\r\n")
+        #expect(await node.eventually { _, edge in edge.metrics.activeSessions == 1 })
+        await node.onLoop { broker, edge in
+            broker.savesCursors = false
+            edge.retire()
+            _ = edge.move(.max)
+        }
+        try await Task.sleep(for: .milliseconds(100))
+        #expect(await node.onLoop { _, edge in edge.metrics.moved } == 0)
+        await node.onLoop { broker, _ in broker.savesCursors = true }
+        #expect(await node.eventually { _, edge in edge.metrics.moved == 1 })
+        await node.stop()
+    }
+
+    @Test("a node that does not know its cluster refuses every request for the time being")
+    func unknownCluster() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { broker, _ in broker.knowsCluster = false }
+        let client = try RawClient(port: node.port)
+        client.send("GET /streams/a HTTP/1.1\r\nHost: x\r\n\r\n")
+        let answer = client.response()
+        #expect(answer.status == 503 && answer.head.contains("Retry-After"))
         await node.stop()
     }
 

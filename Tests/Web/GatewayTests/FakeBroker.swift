@@ -69,6 +69,11 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
 
     func isBackedUp(for priority: RoomPriority) -> Bool { isBackedUp }
 
+    var knowsCluster = true
+    var savesCursors = true
+
+    func saveCursors(of session: SessionID) -> Bool { savesCursors }
+
     func openSession() -> SessionID? {
         guard openSessions < maxSessions else { return nil }
         if let slot = isOpen.firstIndex(of: false) {

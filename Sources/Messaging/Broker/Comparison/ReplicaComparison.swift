@@ -99,7 +99,7 @@ package final class ReplicaComparison {
         rows[row].next = context.now + .seconds(1)
         let membership = replica.raft.membership
         let voters = membership.voters.filter(context.isHeard)
-        guard replica.raft.hasCommittedInTerm, !membership.isJoint, voters.count > 1, replica.raft.transferringTo == nil
+        guard replica.raft.hasCommittedInTerm, !membership.isJoint, voters.count > 1, !replica.isTransferring
         else { return }
         let witnesses = voters.map { node in
             ComparisonProgress.Witness(node: node, since: context.peers.first { $0.id == node }?.upSince ?? .zero)

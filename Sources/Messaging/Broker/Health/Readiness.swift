@@ -86,7 +86,7 @@ package struct Readiness {
 
     private mutating func judgeReplay(_ context: ShardContext) {
         let count = context.replicas.all.count { isReplaying($0) || Readiness.mayHaveErasures($0, context) }
-        let isCurrent = hasStarted && count == 0
+        let isCurrent = hasStarted && count == 0 && context.hub.knowsCluster && !context.absence.isBehind
         if isCurrent, targets.isEmpty {
             for replica in context.replicas.all { targets[replica.group] = replica.withRaft { $0.commitIndex } }
         }

@@ -2,8 +2,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Decides what an owner itself changes in its partition's tables: it removes expired keys, reports the clients of lost
-/// nodes and vacated rooms, and keeps mirrors up to date. One is made for each ownership.
+/// Decides what an owner itself changes in its partition's tables: it removes expired keys, removes the rows of
+/// ended runs, reports their clients and vacated rooms, and keeps mirrors up to date. One is made for each ownership.
 ///
 /// All these compare with the tables as they are applied here. They therefore take a step only when the changes of the
 /// last one are applied, which also keeps them from filling the log faster than it commits.
@@ -14,10 +14,11 @@ final class TableKeeper {
     private let context: ShardContext
     private var sweep: LifecycleSweep?
     private var vacancies: VacancyTimers?
+    private var clientRows: ClientRowSweep?
     private let mirrors: [KeyMirror]
     private var inFlight = 0
 
-    init(_ partition: PartitionID, _ context: ShardContext) {
+    init(_ partition: PartitionID, before index: LogIndex, _ context: ShardContext) {
         self.context = context
         let settings = context.settings
         func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
@@ -27,6 +28,16 @@ final class TableKeeper {
         }
         mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
         context.mirrors.add(mirrors, in: context)
+        runsEnded(before: index)
+    }
+
+    /// The clients of these runs have written nothing after this entry.
+    func runsEnded(before index: LogIndex) {
+        if context.settings.hub.keyedRooms.hasClientRows { clientRows = ClientRowSweep(after: index) }
+    }
+
+    func maySweepClients(_ rollCall: RollCall) -> Bool {
+        clientRows != nil && context.featureLevel >= FeatureLevel.rollCalls && rollCall.isExhaustive
     }
 
     /// The ownership has ended.
@@ -46,10 +57,11 @@ final class TableKeeper {
 
     /// True while a timer runs, or work that takes one step per tick is unfinished.
     var needsTicks: Bool {
-        sweep?.isRunning == true || vacancies?.isRunning == true || mirrors.contains { $0.isComparing }
+        sweep?.isRunning == true || vacancies?.isRunning == true || clientRows?.isRunning == true
+            || mirrors.contains { $0.isComparing }
     }
 
-    func next(_ state: inout PartitionState, at time: Timestamp, units: Int) -> [PublishCommand] {
+    func next(_ state: inout PartitionState, _ rollCall: RollCall, at time: Timestamp, units: Int) -> [PublishCommand] {
         guard inFlight == 0 else { return [] }
         var commands: [PublishCommand] = []
         if let due = state.nextKeyExpiry, due <= time {
@@ -58,6 +70,10 @@ final class TableKeeper {
         if let room = sweep?.events.room {
             commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
             commands += vacancies?.next(in: state.table(of: room), at: context.now) ?? []
+        }
+        if maySweepClients(rollCall) {
+            commands += clientRows?.next(&state, rollCall, context.settings.hub.keyedRooms) ?? []
+            if clientRows?.isDone == true { clientRows = nil }
         }
         for mirror in mirrors { commands += mirror.next(in: state.table(of: mirror.room)) }
         inFlight = commands.count

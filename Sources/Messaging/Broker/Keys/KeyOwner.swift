@@ -51,8 +51,8 @@ final class KeyOwner: Owner {
     private var staleTurn: Instant?
     /// A command to expire keys is in the log, but not applied yet.
     private var isExpiring = false
-    /// Relays that are to be forgotten by a command that is not applied yet.
-    private var forgotten: [RelayID] = []
+    /// When to look for the blocked commands of ended runs next.
+    private var nextRunCheck = Instant.zero
     /// The nodes whose clients cache keys.
     private var trackers: [NodeID] = []
     /// The effects of the last applied entries.
@@ -128,7 +128,6 @@ final class KeyOwner: Owner {
         context.counters.keyEntriesUnconfirmed += unconfirmed
         if answersEarly { answers = .earlyOnceServing }
         isExpiring = false
-        forgotten = []
         longReplies = LongReplies()
         // Until these nodes know the next owner, nobody tells them what changes.
         historyWasReset()
@@ -206,6 +205,8 @@ final class KeyOwner: Owner {
     override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { command.withUnsafeBytes(KeyBatch.isWellFormed) }
 
     override func take(_ message: PublishStream) {
+        // Below feature level 6, relays do not report their runs.
+        if let node = streams.node(of: message.relay) { note(message.relay.run, of: node) }
         guard levels.admit(message) else { return }
         // While no relay was known, no housekeeping entries were written. The pause must not look like a clock that
         // jumped.
@@ -430,7 +431,7 @@ final class KeyOwner: Owner {
 
     override func hasDeadline(by time: Timestamp) -> Bool { withKeys { $0.isDue(time) } }
 
-    /// Expires keys and blocked commands, and forgets the blocked commands of nodes that are gone.
+    /// Expires keys and blocked commands.
     override func housekeep() {
         reads.timeOutOverdue()
         longReplies.expire(at: now)
@@ -450,13 +451,18 @@ final class KeyOwner: Owner {
         for stream in levels.takeEarly() { take(stream) }
         reads.retryEarly()
         handOverIfOutdated()
-        for peer in context.peers where !peer.isUp && now - peer.lastHeard > context.settings.waiterLease {
-            let gone = withKeys { $0.relays(of: peer.id.rawValue) }
-            if !gone.isEmpty, forgotten != gone {
-                forgotten = gone
-                gather { $0.forget(gone) }
-            }
+        if now >= nextRunCheck { runsEnded() }
+    }
+
+    override var runLease: Interval { context.settings.waiterLease }
+
+    /// Cancels the blocked commands of ended runs, which would pop elements for clients that are gone.
+    override func runsEnded() {
+        nextRunCheck = now + Interval(nanoseconds: runLease.nanoseconds / 16)
+        let ended = withKeys { $0.relaysWithClients { !context.isStranger(NodeID($0)) } }.filter { relay, home in
+            rollCall.hasEnded(relay.run, on: home.map { NodeID($0) })
         }
+        if !ended.isEmpty { gather { $0.forget(ended.map(\.relay)) } }
     }
 
     /// How writes are answered is decided when an ownership begins. After a change, it goes to another node once.
@@ -464,8 +470,7 @@ final class KeyOwner: Owner {
         guard answersEarly != context.shared.answersKeysEarly, now >= nextHandOver else { return }
         nextHandOver = now + context.settings.rebalanceInterval
         guard let target = context.successor(of: replica)?.id else { return }
-        replica.raft.transferLeadership(to: target)
-        replica.mark()
+        replica.transferLeadership(to: target)
     }
 
     private func housekeepRelays() {

@@ -22,8 +22,7 @@ final class KeyRelay: Relay {
     }
 
     private var requests: OwnerRequests<Question>
-    /// Some owner was told which node and shard this stream belongs to.
-    private var hasSaidHello = false
+
     /// The tickets of blocked commands, each with the hub that it came from.
     private var waits: [UInt64: Int] = [:]
     /// Tickets that were cancelled before the relay knew whether the command had blocked.
@@ -38,7 +37,7 @@ final class KeyRelay: Relay {
     private var isTracking: Bool { !trackingHubs.isEmpty || !mirroringShards.isEmpty }
 
     init(partition: PartitionID, context: ShardContext) {
-        let relay = RelayID(rawValue: context.random.next())
+        let relay = context.newRelayID()
         requests = OwnerRequests(of: relay)
         nextPoll = context.now
         super.init(partition: partition, relay: relay, context: context)
@@ -52,8 +51,8 @@ final class KeyRelay: Relay {
             reportTracking()
             notifyTrackingHubs(.everything)
         }
-        // An owner that answers before a majority has the batch may have lost the `hello` batch.
-        if !hasSaidHello || context.settings.keyAck == .owner && context.acceptsWrites { sayHello() }
+        // The partition may have forgotten this relay while its node was away, or lost the batch with an owner.
+        if context.acceptsWrites { sayHello() }
         nextPoll = now
         for token in requests.tokens {
             prepareForNextOwner(token)
@@ -61,8 +60,8 @@ final class KeyRelay: Relay {
         }
     }
 
+    /// Tells the partition which node and shard this stream belongs to.
     private func sayHello() {
-        hasSaidHello = true
         var batch = KeyBatch(kind: .hello)
         batch.node = context.settings.node.rawValue
         batch.shard = UInt32(context.settings.shard)

@@ -19,8 +19,7 @@ enum ReplicationQuery {
             return number(replica.raft.status().peers.count { $0.id != context.settings.node && $0.match >= index })
         case KeyBatch.Kind.handOver.rawValue:
             guard let target = context.successor(of: replica)?.id else { return number(0) }
-            replica.raft.transferLeadership(to: target)
-            replica.mark()
+            replica.transferLeadership(to: target)
             return number(1)
         default: return nil
         }

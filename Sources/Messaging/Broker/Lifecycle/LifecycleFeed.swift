@@ -65,6 +65,8 @@ struct LifecycleFeed {
         self.writesVacated = writesVacated
     }
 
+    var hasUnsaved: Bool { !queue.isEmpty }
+
     /// If the start of a visit is dropped, its end is dropped too.
     mutating func add(_ visit: VisitChange) {
         let key = LifecycleEvents.key(of: visit, at: node)

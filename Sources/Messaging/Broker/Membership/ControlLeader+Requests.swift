@@ -67,7 +67,11 @@ extension ControlLeader {
             return answer(.remove(node))
         case .region(let request): return region.decide(request, change: answer)
         case .write(let change):
-            if !context.acceptsWrites, change.rows.contains(where: { RegionLeader.isCopied($0.name) }) {
+            // A fenced cluster copies nothing and still serves its old data, so an operator must be able to lock a user
+            // out there.
+            if !context.acceptsWrites, control.region?.role != .fenced,
+                change.rows.contains(where: { RegionLeader.isCopied($0.name) })
+            {
                 let address = control.region?.peerAddress ?? ""
                 return .refused(
                     "this cluster is a standby: write to the primary\(address.isEmpty ? "" : " at ")\(address)"

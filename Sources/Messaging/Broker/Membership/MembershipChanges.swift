@@ -48,7 +48,7 @@ final class MembershipChanges {
     /// Takes one step towards the members in the placement table.
     private func follow(_ replica: Replica) {
         guard let partition = replica.group.partition, let table = context.control.placement, replica.isServing,
-            rows[replica.row].placedVersion != table.version, replica.raft.transferringTo == nil
+            rows[replica.row].placedVersion != table.version, !replica.isTransferring
         else { return }
         let target = table.replicas(of: partition).sorted()
         let membership = replica.raft.membership
@@ -95,8 +95,7 @@ final class MembershipChanges {
             // This node leaves the group. A successor that stays takes over first and makes the change, so that no
             // election is needed.
             rows[replica.row].handOvers += 1
-            replica.raft.transferLeadership(to: successor)
-            replica.mark()
+            replica.transferLeadership(to: successor)
             return true
         }
         return propose(.enterJoint(voters: voters, learners: learners), replica)

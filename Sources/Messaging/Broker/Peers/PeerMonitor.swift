@@ -62,7 +62,8 @@ final class PeerMonitor {
         for replica in context.replicas.all {
             replica.owner?.streams.remove(node)
             if replica.isServing {
-                replica.roomOwner?.remove(node)
+                let mayReturn = replica.owner?.noteLostLink(to: node) == true
+                replica.roomOwner?.linkWasLost(to: node, mayReturn: mayReturn)
                 replica.keyOwner?.track(node, false)
             }
             replica.sender.end(to: node, succeeded: false)

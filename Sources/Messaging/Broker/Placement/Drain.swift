@@ -1,8 +1,8 @@
 import Primitives
 
-/// Takes a node out of service and back. A drain first hands the node's leaderships to other nodes, then asks its
-/// clients to reconnect elsewhere, evenly over part of the budget. When the budget is over, the remaining connections
-/// are closed.
+/// Takes a node out of service and back. A drain first hands the node's leaderships to other nodes, and gives load
+/// balancers time to notice that it is not ready. It then asks its clients to reconnect elsewhere, evenly over part of
+/// the budget. When the budget is over, the remaining connections are closed.
 ///
 /// This type only decides the order and the pace, from counts and the time. The node carries out the directives.
 package struct Drain: Sendable {
@@ -19,10 +19,13 @@ package struct Drain: Sendable {
         package var budget: Interval
         /// The time over which the clients are asked to leave, once the leaderships are gone.
         package var spread: Interval
+        /// How long the node still admits clients, within half of the budget. See `BalancerWatch`.
+        package var delay: Interval
 
-        package init(budget: Interval, spread: Interval) {
+        package init(budget: Interval, spread: Interval, delay: Interval = .zero) {
             self.budget = budget
             self.spread = spread
+            self.delay = delay
         }
     }
 
@@ -39,6 +42,8 @@ package struct Drain: Sendable {
     }
 
     package enum Directive: Equatable, Sendable {
+        /// Give up leaderships, and keep no HTTP connection open after its response. `retire` follows.
+        case resign
         /// Give up leaderships, and accept no new clients.
         case retire
         /// Ask this many more clients to leave.
@@ -51,6 +56,9 @@ package struct Drain: Sendable {
 
     /// The least number of clients asked per second, so that a few clients need not take the whole spread.
     package static let slowestPace: UInt64 = 200
+    /// By this time, a request has timed out.
+    private static let exitTimeout = Interval.seconds(5)
+    private static let patienceMax = Interval.seconds(5)
 
     package private(set) var phase = Phase.serving
     package private(set) var plan = Plan(budget: .zero, spread: .zero)
@@ -61,6 +69,12 @@ package struct Drain: Sendable {
     private var movingSince = Instant.zero
     private var clients = 0
     private var asked = 0
+    /// True until the `retire` that follows a delay.
+    private var admitsClients = false
+    /// When the node closed its listeners to exit.
+    private var closedAt: Instant?
+    /// When whoever stops the node runs out of patience.
+    private var exitBy = Instant.distantFuture
 
     package init() {}
 
@@ -69,14 +83,21 @@ package struct Drain: Sendable {
         guard phase == .serving else { return }
         self = Drain()
         self.plan = plan
+        if plan.delay > .zero {
+            // The clients keep the same share of the time that is left after the delay.
+            let share = max(0.5, 1 - Double(plan.delay.nanoseconds) / Double(max(1, plan.budget.nanoseconds)))
+            self.plan.spread = Interval(nanoseconds: UInt64(Double(plan.spread.nanoseconds) * share))
+        }
         began = now
         phase = .handingOver
-        directives.append(.retire)
+        admitsClients = plan.delay > .zero
+        directives.append(admitsClients ? .resign : .retire)
     }
 
     /// Shortens the drain in progress, so that it ends within `budget` from now.
     package mutating func hasten(within budget: Interval, now: Instant) {
         guard let began else { return }
+        exitBy = now + budget
         plan.budget = min(plan.budget, now + budget - began)
         plan.spread = min(plan.spread, plan.budget)
     }
@@ -92,6 +113,12 @@ package struct Drain: Sendable {
     package mutating func step(_ load: Load, now: Instant, into directives: inout [Directive]) {
         guard let began else { return }
         let spent = now - began
+        if admitsClients {
+            guard spent >= plan.delay || spent * 2 >= plan.budget else { return }
+            admitsClients = false
+            // The next call counts the clients that were admitted until now.
+            return directives.append(.retire)
+        }
         if phase == .handingOver, load.leaderships == 0 || spent * 2 >= plan.budget {
             phase = .movingClients
             movingSince = now
@@ -110,6 +137,20 @@ package struct Drain: Sendable {
             directives.append(.move(due - asked))
             asked = due
         }
+    }
+
+    /// How long a busy Redis client that is asked to leave now may look for a good moment.
+    package func patience(at now: Instant) -> Interval {
+        guard let began else { return Drain.patienceMax }
+        return min(Drain.patienceMax, Interval(nanoseconds: (max(now, began + plan.budget) - now).nanoseconds / 2))
+    }
+
+    /// For an empty node that has closed its listeners. It may exit once it has answered its last requests and the
+    /// cluster has everything that it accepted, or when that takes too long.
+    package mutating func mayExit(isBusy: Bool, now: Instant) -> Bool {
+        guard isBusy else { return true }
+        closedAt = closedAt ?? now
+        return now >= exitBy || now - (closedAt ?? now) >= Drain.exitTimeout
     }
 
     /// Returns how many clients should have been asked by now: evenly over the spread, but at least at the slowest

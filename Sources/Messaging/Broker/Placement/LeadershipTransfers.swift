@@ -98,8 +98,7 @@ final class LeadershipTransfers {
 
     private func give(_ replica: Replica, to node: NodeID) {
         rows[replica.row].nextHandOver = context.now + LeadershipTransfers.interval
-        replica.raft.transferLeadership(to: node)
-        replica.mark()
+        replica.transferLeadership(to: node)
     }
 
     /// The condition of the disk has changed. While the disk is unhealthy, the node hands its leaderships to nodes
@@ -179,8 +178,7 @@ final class LeadershipTransfers {
             let backoff = Backoff(first: interval * 4, longest: interval * 256)
             rows[replica.row].nextReturn = context.now + backoff.pause(doubled: rows[replica.row].returnAttempts)
             rows[replica.row].returnAttempts += 1
-            replica.raft.transferLeadership(to: preferred)
-            replica.mark()
+            replica.transferLeadership(to: preferred)
             moves += 1
         }
     }

@@ -38,6 +38,10 @@ package struct RegionState: Equatable, Sendable {
     /// Whether the other cluster may copy from this one.
     var isSource: Bool { role == .primary || role == .handingOver }
 
+    /// True for a new standby until it has its primary's users and revocations. Its only change of revision so far is
+    /// that to the primary's generation.
+    var awaitsFirstRecords: Bool { role == .standby && recordsRevision == nil && revision <= 2 }
+
     func becoming(_ role: Role) -> RegionState {
         var next = self
         next.role = role

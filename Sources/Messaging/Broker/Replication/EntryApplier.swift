@@ -67,6 +67,7 @@ final class EntryApplier {
         replica.keyOwner?.neededForwarder()?.advance()
         if let rooms = replica.roomOwner, !rooms.effects.isEmpty { rooms.effects.removeAll(keepingCapacity: true) }
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
+        owner.advanceHandover()
     }
 
     /// Resumes a partition after a slow command. Quick reads go next, and slow reads alternate with entries, so that a

@@ -104,6 +104,7 @@ final class RaftDriver {
         guard let owner = replica.owner else { return }
         replica.watchReplay()
         ownerships.serveIfTimeIsKnown(replica, owner)
+        if owner.isServing { owner.tickRelays() }
         owner.housekeep()
         if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.mark() }
         if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),

@@ -102,6 +102,17 @@ final class Replica {
         context.agenda.schedule(self)
     }
 
+    /// Gives the leadership to another voter. An owner first empties its links, if all nodes support that.
+    func transferLeadership(to node: NodeID) {
+        guard let owner, owner.isServing, context.featureLevel >= FeatureLevel.rollCalls else {
+            raft.transferLeadership(to: node)
+            return mark()
+        }
+        owner.handOver(to: node)
+    }
+
+    var isTransferring: Bool { raft.transferringTo != nil || owner?.isHandingOver == true }
+
     /// Called with every tick.
     func watchReplay() {
         // A damaged replica applies nothing, and is counted as missing anyway.

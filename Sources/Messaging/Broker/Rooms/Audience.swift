@@ -10,6 +10,8 @@ struct Audience {
     private struct Listeners {
         var node: NodeID
         var subscribers: UInt32
+        /// False from the loss of the node's link until the node registers the room again.
+        var isConfirmed = true
     }
 
     /// Patterns are compared with the names that Redis clients know.
@@ -17,6 +19,10 @@ struct Audience {
     private var rooms: [RoomName: [Listeners]] = [:]
     /// Sorted by node.
     private var patterns: [(node: NodeID, version: UInt64, list: PatternList)] = []
+    /// The nodes that may have unconfirmed registrations.
+    private var distrusted: Set<NodeID> = []
+    /// The nodes that have not sent their patterns again since their links were lost.
+    private var unconfirmedPatterns: Set<NodeID> = []
 
     init(_ names: ChannelNames = ChannelNames()) { self.names = names }
 
@@ -52,8 +58,8 @@ struct Audience {
     mutating func register(_ node: NodeID, in room: RoomName, subscribers: UInt32) {
         var rows = rooms[room] ?? []
         if let row = rows.firstIndex(where: { $0.node == node }) {
-            guard rows[row].subscribers != subscribers else { return }
-            rows[row].subscribers = subscribers
+            guard rows[row].subscribers != subscribers || !rows[row].isConfirmed else { return }
+            rows[row] = Listeners(node: node, subscribers: subscribers)
             rooms[room] = rows
         } else {
             rows.append(Listeners(node: node, subscribers: subscribers))
@@ -76,12 +82,23 @@ struct Audience {
         return rows.isEmpty
     }
 
-    mutating func remove(_ node: NodeID) {
+    /// The node's link is lost. Its subscribers still count, because a link that was only reset is back in a moment.
+    mutating func distrust(_ node: NodeID) {
+        rooms = rooms.mapValues { rows in
+            rows.map { $0.node == node ? Listeners(node: node, subscribers: $0.subscribers, isConfirmed: false) : $0 }
+        }
+        unconfirmedPatterns.insert(node)
+        distrusted.insert(node)
+    }
+
+    /// Removes what the node has not registered again since `distrust`.
+    mutating func removeUnconfirmed(of node: NodeID) {
+        guard distrusted.remove(node) != nil else { return }
         rooms = rooms.compactMapValues { rows in
-            let kept = rows.filter { $0.node != node }
+            let kept = rows.filter { $0.node != node || $0.isConfirmed }
             return kept.isEmpty ? nil : kept
         }
-        patterns.removeAll { $0.node == node }
+        if unconfirmedPatterns.remove(node) != nil { patterns.removeAll { $0.node == node } }
     }
 
     /// Replaces all patterns of the node.
@@ -90,6 +107,7 @@ struct Audience {
     }
 
     private mutating func setPatterns(_ list: PatternList, version: UInt64, of node: NodeID) {
+        unconfirmedPatterns.remove(node)
         patterns.removeAll { $0.node == node }
         guard !list.isEmpty || version > 0 else { return }
         patterns.append((node, version, list))

@@ -25,9 +25,9 @@ final class RoomOwner: Owner {
     private(set) var indexer: RoomIndexer!
     private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
+    private var receipts = CursorReceipts()
     private var deletions = RoomDeletions()
-    private var sweep = SweepSchedule()
-    private var rewrites = RewriteSchedule()
+    private var sweeper: LogSweeper!
     private let releasing = PacedTask(.timers)
     private let tableKeeping = PacedTask(.timers)
     private let expiring = PacedTask(.cleanup)
@@ -44,6 +44,10 @@ final class RoomOwner: Owner {
     private var configured: NamespaceTable?
     /// When to look for expired data next.
     private var nextMaintenance = Instant.zero
+    /// Questions about subscribers that wait for the roll call.
+    private var earlyQueries: [(query: ChannelQuery, token: UInt64, node: NodeID)] = []
+    /// True if `effects` are those of a former owner's entries, whose messages that owner may have sent already.
+    private var hasInheritedEffects = false
     /// The effects of the last applied entries.
     var effects: [PartitionState.Effect] = []
 
@@ -53,6 +57,7 @@ final class RoomOwner: Owner {
         super.init(replica, context)
         histories = HistoryReader(self)
         indexer = RoomIndexer(self)
+        sweeper = LogSweeper(self)
     }
 
     /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
@@ -103,6 +108,7 @@ final class RoomOwner: Owner {
     }
 
     override func began() {
+        hasInheritedEffects = !effects.isEmpty
         deletions.interestWasLost(at: now)
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
         // The feature level may have risen while the first configuration was being written.
@@ -112,7 +118,9 @@ final class RoomOwner: Owner {
     override func ended() {
         writesStopped()
         presence = nil
+        earlyQueries = []
         audience = Audience(context.settings.channelNames)
+        receipts = CursorReceipts()
         reads = ConfirmedReads()
         expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
@@ -121,8 +129,7 @@ final class RoomOwner: Owner {
     override func writesStopped() {
         tables.take()?.end()
         failures = RecentFailures()
-        sweep.finish(isWhole: false)
-        rewrites = RewriteSchedule()
+        sweeper.stop()
         adopting = 0
         configured = nil
         state.forgetReleases()
@@ -146,16 +153,24 @@ final class RoomOwner: Owner {
         }
     }
 
-    /// The node is down, so its subscribers are removed.
-    func remove(_ node: NodeID) {
+    /// - Parameter mayReturn: the node's subscribers count until it registers again, or its run ends.
+    func linkWasLost(to node: NodeID, mayReturn: Bool) {
         deletions.interestWasLost(at: now)
         if !audience.roomNames.isEmpty { expectedReaders.addAll(at: now) }
-        audience.remove(node)
+        audience.distrust(node)
+        if !mayReturn { audience.removeUnconfirmed(of: node) }
         presence?.linkWasLost(to: node)
     }
 
+    override func didRegister(_ node: NodeID) {
+        audience.removeUnconfirmed(of: node)
+        answerEarlyQueries()
+    }
+
+    override func runsEnded() { tables?.runsEnded(before: lastGatheredIndex) }
+
     /// Runs a job within the shard's budget, unless this ownership has ended by then.
-    private func perform(_ share: WorkBudget.Share, _ job: @escaping () -> Int) {
+    func perform(_ share: WorkBudget.Share, _ job: @escaping () -> Int) {
         context.hub.budget.perform(share) { [self, replica, term] _ in
             !replica.isRemoved && isServing && self.term == term ? job() : 0
         }
@@ -226,6 +241,7 @@ final class RoomOwner: Owner {
     /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
     /// per room and interested node.
     override func sendResults() {
+        if !receipts.isEmpty { sendReceipts() }
         var results: [PublishedResults] = []
         var rooms = OutgoingRooms()
         let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
@@ -241,7 +257,7 @@ final class RoomOwner: Owner {
             guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
                 switch effect {
                 case .roomsDeleted: deletions.ended()
-                case .moved(let upTo): continueSweep(from: upTo)
+                case .moved(let upTo): sweeper.continueSweep(from: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
                     _ = spread(publication, in: room, epoch)
@@ -257,6 +273,9 @@ final class RoomOwner: Owner {
             var receivers: UInt32 = 0
             if let publication, case .appended(let position) = outcome {
                 receivers = UInt32(clamping: spread(publication, in: room, position.epoch))
+            } else if case .appended = outcome {
+                // The command was sent again, and this is its first outcome.
+                receivers = UInt32(clamping: audience.listeners(to: room).receivers)
             } else if case .duplicate = outcome {
                 context.counters.duplicates += 1
             } else if case .copied = outcome {
@@ -279,7 +298,8 @@ final class RoomOwner: Owner {
         for result in results {
             if let node = streams.node(of: result.relay) { context.send(.published(result), to: node) }
         }
-        for row in rooms.rows {
+        // Subscribers of rooms get these with their registrations. Those of patterns would get them twice.
+        for row in exchange(&hasInheritedEffects, with: false) ? [] : rooms.rows {
             for node in row.nodes {
                 context.counters.fannedOut += UInt64(row.publications.count)
                 context.send(.publications(partition, row.name, epoch: row.epoch, row.publications), to: node)
@@ -337,6 +357,11 @@ final class RoomOwner: Owner {
     }
 
     func receive(_ counts: [SubscriberCount], token: UInt64, from node: NodeID) {
+        if counts.isEmpty,
+            receipts.hold(token, for: node, unproposed: unproposedEntries, lastIndex: replica.raft.lastIndex)
+        {
+            return sendReceipts()
+        }
         for row in counts { audience.count(node, in: row.room, subscribers: row.count) }
         if token != 0 { context.send(.noted(partition, token: token), to: node) }
     }
@@ -351,9 +376,26 @@ final class RoomOwner: Owner {
         context.send(.noted(partition, token: token), to: node)
     }
 
+    /// Whether the nodes have registered their subscribers, or have had enough time for it. Below feature level 6, they
+    /// do not say when they are done.
+    private var knowsSubscribers: Bool {
+        let settings = context.settings
+        let timeout = context.featureLevel >= FeatureLevel.rollCalls ? settings.degradedAfter : settings.suspectAfter
+        return rollCall.age >= timeout || rollCall.isComplete
+    }
+
+    private func answerEarlyQueries() {
+        guard !earlyQueries.isEmpty, knowsSubscribers else { return }
+        for row in exchange(&earlyQueries, with: []) { receive(row.query, token: row.token, from: row.node) }
+    }
+
     func receive(_ query: ChannelQuery, token: UInt64, from node: NodeID) {
         let reply: ChannelReply
         switch query {
+        case .names where !knowsSubscribers, .counts where !knowsSubscribers, .patterns where !knowsSubscribers:
+            // The relay asks again if it gets no answer.
+            if earlyQueries.count < context.settings.pendingFetches { earlyQueries.append((query, token, node)) }
+            return
         case .names(let glob): reply = .names(audience.rooms(matching: glob))
         case .counts(let rooms): reply = .counts(rooms.map { audience.subscribers(of: $0) })
         case .patterns: reply = .patterns(audience.allPatterns)
@@ -371,12 +413,13 @@ final class RoomOwner: Owner {
 
     private func keepTables() {
         guard let tables else {
-            if context.hub.acceptsOperations { tables = TableKeeper(partition, context) }
+            if context.hub.acceptsOperations { tables = TableKeeper(partition, before: lastGatheredIndex, context) }
             return
         }
-        guard tables.hasOwnTables || withState({ $0.nextKeyExpiry }) ?? .max <= time else { return }
+        guard tables.hasOwnTables || tables.maySweepClients(rollCall) || withState({ $0.nextKeyExpiry }) ?? .max <= time
+        else { return }
         tableKeeping.request(for: self) { [self] units in
-            let commands = self.tables?.next(&state, at: time, units: units) ?? []
+            let commands = self.tables?.next(&state, rollCall, at: time, units: units) ?? []
             for command in commands { gather { $0.change(command) } }
             return commands.reduce(0) { $0 + TableKeeper.cost + deliveryCost(of: $1) }
         }
@@ -412,10 +455,20 @@ final class RoomOwner: Owner {
 
     // MARK: Cursors
 
-    func receive(_ updates: [CursorUpdate]) {
+    /// - Parameter node: that of the relay, which may ask for a receipt.
+    func receive(_ updates: [CursorUpdate], from node: NodeID? = nil) {
         guard acceptsWrites else { return }
         failures.note(updates, at: now)
+        if let node { receipts.noteCursors(from: node) }
         gather { $0.cursors(updates) }
+    }
+
+    override func proposed(_ index: LogIndex, _ data: [UInt8]) { receipts.noteProposed(index) }
+
+    private func sendReceipts() {
+        for (node, token) in receipts.takeDue(applied: withState { $0.applied }) {
+            context.send(.noted(partition, token: token), to: node)
+        }
     }
 
     private func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
@@ -537,10 +590,14 @@ final class RoomOwner: Owner {
 
     override func housekeep() {
         presence?.tick()
+        answerEarlyQueries()
         guard acceptsWrites, context.settings.publishesByItself else { return }
         let time = timeOfEntry()
-        if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
-        keepTables()
+        // The owner's own messages wait for the subscribers like those of relays.
+        if !rollCall.isOpen {
+            if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
+            keepTables()
+        }
         if hasMoreExpired { expiring.request(for: self, step: expire) }
         guard now >= nextMaintenance else { return }
         nextMaintenance = now + context.settings.raftTick
@@ -558,11 +615,7 @@ final class RoomOwner: Owner {
         if mayDeleteRooms(isPressing: isCrowded) {
             ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
         }
-        guard sweep.end == nil, !rewriteForErasures() else { return }
-        let (cleanup, sweepBytes) = (context.settings.cleanup, context.settings.sweepBytes)
-        if sweep.begin(&state, at: now, cleanup: cleanup, sweepBytes: sweepBytes, isDiskFull: context.disk == .full) {
-            continueSweep(from: 0)
-        }
+        sweeper.tick()
     }
 
     /// Proposes to remove what has expired, and returns the units of work.
@@ -617,73 +670,6 @@ final class RoomOwner: Owner {
 
     /// Returns false if the answer must wait, because the room may be about to be deleted.
     private func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, state, audience) }
-
-    // MARK: Sweeping the log
-
-    /// Returns false if an ordinary sweep may begin.
-    private func rewriteForErasures() -> Bool {
-        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
-        switch rewrites.next(&state, at: now, delay: delay, cleanup: cleanup, isDiskFull: context.disk == .full) {
-        case .idle: return false
-        case .wait: break
-        case .sweep:
-            sweep.force(&state, at: now)
-            continueSweep(from: 0)
-        case .report(let erasure): gather { $0.rewritten(after: erasure) }
-        }
-        return true
-    }
-
-    /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
-    private func continueSweep(from upTo: LogIndex) {
-        guard isServing, let end = sweep.end else { return }
-        guard state.logFloor >= upTo, state.logFloor <= end,
-            let next = LogSweep(state, at: max(state.now, context.wall))
-        else { return sweep.finish(isWhole: state.logFloor >= upTo) }
-        read(next, upTo: end)
-    }
-
-    private func read(_ next: LogSweep, upTo end: LogIndex) {
-        context.read(replica, from: next.index, upTo: end, maxBytes: 512 << 10) { [self, tenure] entries in
-            perform(.cleanup) { [self] in self.tenure == tenure ? proceed(next, entries?[...]) : 0 }
-        }
-    }
-
-    /// Limits both the messages that one step of a sweep visits and the rooms that one command moves. It is checked
-    /// between entries.
-    private static let sweepStep = 2048
-
-    /// Returns the units of work.
-    private func proceed(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
-        guard let end = sweep.end else { return 0 }
-        // The log was compacted in the meantime, or the disk failed. A later sweep tries again.
-        guard var entries, entries.first?.index == begun.index else {
-            sweep.finish(isWhole: false)
-            return 0
-        }
-        var (part, bytes) = (begun, 0)
-        var isFull: Bool { part.bytes >= context.settings.moveBytes || part.roomCount >= RoomOwner.sweepStep }
-        do throws(DecodeError) {
-            while !isFull, part.visits - begun.visits < RoomOwner.sweepStep, let entry = entries.popFirst() {
-                try part.consume(entry, state)
-                bytes += entry.data.count
-            }
-        } catch {
-            replica.fail(at: part.index, "log read: \(error)")
-            return 0
-        }
-        // Skipping a message is much cheaper than publishing it.
-        var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
-        if isFull || part.index > end {
-            gather { part.write(into: &$0, state) }
-            units += part.roomCount
-        } else if entries.isEmpty {
-            read(part, upTo: end)
-        } else {
-            perform(.cleanup) { [self, part, entries, tenure] in self.tenure == tenure ? proceed(part, entries) : 0 }
-        }
-        return units
-    }
 }
 
 extension FetchRequest {

@@ -45,7 +45,7 @@ final class RoomRelay: Relay {
         /// Answered when the owner has noted this node's patterns. If the request is repeated, it contains all patterns
         /// at that time.
         case patterns(hub: Int, token: UInt64)
-        case announce(RoomName, ArraySlice<UInt8>, hub: Int, RequestToken)
+        case announce(hub: Int, RequestToken)
         case channels(ChannelQuery, hub: Int, token: UInt64)
         /// Answered when everything sent before it has reached the owner. It travels as an empty list of subscriber
         /// counts, which owners of all versions acknowledge.
@@ -68,8 +68,7 @@ final class RoomRelay: Relay {
     private var isSendingBacklog = false
     private var patterns = NodePatterns()
     private var lastPublish: Instant
-    private var cursors = CursorBatch()
-    private var cursorsDue: Instant?
+    private(set) var cursors: CursorRelay!
     /// Nil until a hub or the owner needs it.
     private var presence: PresenceRelay?
     /// Nil unless the lifecycle room is in this partition.
@@ -78,10 +77,11 @@ final class RoomRelay: Relay {
     private static let ownHub = -1
 
     init(partition: PartitionID, context: ShardContext) {
-        let relay = RelayID(rawValue: context.random.next())
+        let relay = context.newRelayID()
         lastPublish = context.now
         requests = OwnerRequests(of: relay)
         super.init(partition: partition, relay: relay, context: context)
+        cursors = CursorRelay(self)
         let settings = context.settings
         if let room = settings.lifecycleRoom, settings.hub.map.partition(of: room) == partition {
             let name = settings.nodes.first { $0.id == settings.node }?.name ?? ""
@@ -98,33 +98,37 @@ final class RoomRelay: Relay {
     // MARK: Owner
 
     override func ownerFound() {
+        cursors.ownerFound()
         presence?.hangUp()
         for token in requests.tokens where requests[token]?.isRegistration == true { requests.remove(token) }
         // Registrations go first, because the owner only counts subscribers of registered rooms.
         for name in order { register(name) }
         patterns.ownerChanged()
         if !patterns.isEmpty { sendAllPatterns(token: 0) }
+        failUnanswerableMessages()
         for token in requests.tokens {
-            guard let question = requests[token], !question.isRegistration else { continue }
-            if question.isSentOnce, requests.isSent(token) { fail(token, .timeout) } else { send(request: token) }
+            if let question = requests[token], !question.isRegistration, !question.isSentOnce { send(request: token) }
+        }
+    }
+
+    /// Fails the messages that were sent to a former owner. Those that are still held will go to the next one.
+    private func failUnanswerableMessages() {
+        var unsent: Set<UInt64> = []
+        for case .announceCounted(_, let token, _, _) in held { unsent.insert(token) }
+        for token in requests.tokens where requests[token]?.isSentOnce == true && !unsent.contains(token) {
+            fail(token, .timeout)
         }
     }
 
     override func ownerLost() {
-        for case .announce(_, let room, let body) in takeHeld() { _ = deliverHere(room, body) }
         presence?.hangUp()
         patterns.ownerChanged()
         for name in order { rooms[name]?.state = .wanted }
         hasWanted = true
+        failUnanswerableMessages()
         for token in requests.tokens {
-            guard let question = requests[token] else { continue }
-            if question.isRegistration {
-                requests.remove(token)
-            } else if question.isSentOnce, requests.isSent(token) {
-                fail(token, .timeout)
-            } else {
-                requests.noteUnsent(token)
-            }
+            guard let question = requests[token], !question.isSentOnce else { continue }
+            if question.isRegistration { requests.remove(token) } else { requests.noteUnsent(token) }
         }
     }
 
@@ -135,7 +139,16 @@ final class RoomRelay: Relay {
     private func isStored(_ room: RoomName) -> Bool { context.shared.namespaces.deliveryClass(of: room).isLogged }
 
     override func degraded() {
+        for message in takeHeld() {
+            if case .announce(_, let room, let body) = message { _ = deliverHere(room, body) }
+            guard case .announceCounted(_, let token, let room, let body) = message,
+                case .announce(let hub, let request)? = requests[token]
+            else { continue }
+            requests.remove(token)
+            context.notify(.received(request, .success(deliverHere(room, body))), to: hub)
+        }
         presence?.degraded()
+        cursors.releaseWaiters()
         for name in order where rooms[name]?.isStored == false { answerWaiting(name) }
         for token in requests.tokens { fail(token, .noQuorum) }
         failBacklog(.noQuorum, after: .zero)
@@ -152,20 +165,19 @@ final class RoomRelay: Relay {
             failBacklog(.timeout, after: context.settings.requestTimeout)
             sendBacklog()
         }
-        guard !requests.isEmpty || hasWanted || cursorsDue != nil || lifecycle != nil else { return }
+        guard !requests.isEmpty || hasWanted || !cursors.isEmpty || lifecycle != nil else { return }
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
             retryStaleRequests()
             registerWanted()
             for token in requests.tokens where !requests.isSent(token) { send(request: token) }
-            if let due = cursorsDue, due <= now {
-                cursorsDue = nil
-                send(.acknowledge(partition, cursors.take()))
-            }
+            cursors.sendIfDue()
         }
         requests.postpone(until: now + context.settings.requestTimeout)
         for token in requests.tokens where requests.isOverdue(token, at: now) { fail(token, .timeout) }
     }
+
+    override var hasUnsaved: Bool { super.hasUnsaved || !cursors.isEmpty || lifecycle?.hasUnsaved == true }
 
     // MARK: Publishing
 
@@ -186,6 +198,14 @@ final class RoomRelay: Relay {
         // It would never fit into the stream.
         let largest = context.settings.publishWindowBytes
         guard command.bytes.count <= largest else { return fail(command, .messageTooLarge(limit: largest)) }
+        if token == .departure, context.acceptsWrites, !context.hub.backlog.isFull,
+            commandCount < context.settings.publishWindow
+        {
+            // No client could retry it, so it waits for an owner however long that takes.
+            return enqueue(
+                CommandStream.Command(bytes: command.bytes, hub: hub, token: token, deadline: .distantFuture)
+            )
+        }
         if let refusal = refusal(of: command.bytes, isPaced: isCounted) {
             context.counters.publishesRefused += 1
             return fail(command, refusal)
@@ -249,7 +269,7 @@ final class RoomRelay: Relay {
 
     /// Sends a best-effort message, for which there is no answer.
     func announce(_ room: RoomName, _ body: ArraySlice<UInt8>) {
-        guard owner != nil else {
+        guard !isDegraded else {
             _ = deliverHere(room, body)
             return
         }
@@ -257,13 +277,15 @@ final class RoomRelay: Relay {
     }
 
     func announceCounted(_ room: RoomName, _ body: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
-        guard owner != nil else {
+        guard !isDegraded else {
             return context.notify(.received(token, .success(deliverHere(room, body))), to: hub)
         }
-        ask(.announce(room, body, hub: hub, token))
+        let request = requests.add(.announce(hub: hub, token), until: now + context.settings.requestTimeout)
+        requests.noteSent(request, at: now)
+        sendOnce(.announceCounted(partition, token: request, room, body: body))
     }
 
-    /// Without an owner that orders the messages, this node's own subscribers still get them. Returns their number.
+    /// If no owner appears that orders the messages, this node's own subscribers still get them. Returns their number.
     private func deliverHere(_ room: RoomName, _ body: ArraySlice<UInt8>) -> Int {
         let publications = [Publication(offset: 0, timestamp: context.wall, body: body)]
         forward(room, epoch: 0, publications)
@@ -467,7 +489,7 @@ final class RoomRelay: Relay {
             epoch: fetch.epoch,
             from: fetch.from,
             limit: fetch.limit,
-            consumer: known(fetch.consumer)
+            consumer: cursors.known(fetch.consumer)
         )
         (request.author, request.foldOrder) = (fetch.author, fetch.foldOrder)
         ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
@@ -490,9 +512,9 @@ final class RoomRelay: Relay {
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms[name]?.subscribers ?? 0))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
+
         case .patterns: sendAllPatterns(token: token)
-        case .announce(let room, let body, _, _):
-            sendOnce(.announceCounted(partition, token: token, room, body: body))
+        case .announce: assertionFailure("a message is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)
         }
     }
@@ -563,7 +585,7 @@ final class RoomRelay: Relay {
         case .receipt: endReceiptWait()
         case .fetch(_, let hub, let fetch):
             context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
-        case .announce(_, _, let hub, let request): context.notify(.received(request, .failure(error)), to: hub)
+        case .announce(let hub, let request): context.notify(.received(request, .failure(error)), to: hub)
         case .channels(_, RoomRelay.ownHub, _): lifecycle?.read(nil)
         case .channels(_, let hub, let number):
             context.notify(.channelReply(token: number, partition, .failure(error)), to: hub)
@@ -642,12 +664,13 @@ final class RoomRelay: Relay {
         switch (requests[token], answer) {
         case (.counts(_, let hub, let number)?, .noted), (.patterns(let hub, let number)?, .noted):
             context.notify(.counted(token: number), to: hub)
-        case (.announce(_, _, let hub, let request)?, .received(let receivers)):
+        case (.announce(let hub, let request)?, .received(let receivers)):
             context.notify(.received(request, .success(receivers)), to: hub)
         case (.channels(_, RoomRelay.ownHub, _)?, .channels(.table(let page))): lifecycle?.read(page)
         case (.channels(_, let hub, let number)?, .channels(let reply)):
             context.notify(.channelReply(token: number, partition, .success(reply)), to: hub)
         case (.receipt?, .noted): endReceiptWait()
+        case (nil, .noted): return cursors.noteReceipt(token)
         default: return
         }
         requests.remove(token)
@@ -673,21 +696,4 @@ final class RoomRelay: Relay {
         }
     }
 
-    // MARK: Cursors
-
-    /// Notes the position of a named consumer. It is sent to the owner a little later, together with others, unless it
-    /// is urgent.
-    func acknowledge(_ update: CursorUpdate, isUrgent: Bool) {
-        var update = update
-        update.consumer = known(update.consumer)
-        if isUrgent { return send(.acknowledge(partition, [update])) }
-        cursors.note(update)
-        if cursorsDue == nil { cursorsDue = now + context.settings.cursorFlush }
-        if cursors.count >= 4096 { cursorsDue = now }
-    }
-
-    /// Versions below feature level 3 know a consumer by its name only, without its user.
-    private func known(_ consumer: [UInt8]) -> [UInt8] {
-        context.control.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
-    }
 }

@@ -18,6 +18,7 @@ final class MessageRouter {
     private let timekeeper: Timekeeper
     private let controlFollower: ControlFollower
     private let controlAgent: ControlAgent
+    private let controlCatchUp: ControlCatchUp
     private let memberships: MembershipChanges
     private let replicaCount: ReplicaCount
     private let digests: DigestMaker
@@ -33,6 +34,7 @@ final class MessageRouter {
         timekeeper: Timekeeper,
         controlFollower: ControlFollower,
         controlAgent: ControlAgent,
+        controlCatchUp: ControlCatchUp,
         memberships: MembershipChanges,
         replicaCount: ReplicaCount,
         digests: DigestMaker,
@@ -47,6 +49,7 @@ final class MessageRouter {
         self.timekeeper = timekeeper
         self.controlFollower = controlFollower
         self.controlAgent = controlAgent
+        self.controlCatchUp = controlCatchUp
         self.memberships = memberships
         self.replicaCount = replicaCount
         self.digests = digests
@@ -60,7 +63,9 @@ final class MessageRouter {
     func receive(_ message: PeerMessage, from node: NodeID) {
         switch message {
         // For Raft groups.
-        case .raft(let group, let raftMessage): driver.receive(raftMessage, to: group, from: node)
+        case .raft(let group, let raftMessage):
+            if group == .control { controlCatchUp.note(raftMessage) }
+            driver.receive(raftMessage, to: group, from: node)
         case .quiesce(let group, let term, let lastIndex):
             driver.quiescence.receiveRequest(for: group, term: term, lastIndex: lastIndex, from: node)
         case .wake(let group): context.replicas[group].map(driver.quiescence.wakeLocally)
@@ -107,7 +112,8 @@ final class MessageRouter {
             }
         case .uninterested(let partition, let room):
             context.replicas.roomOwner(serving: partition)?.remove(node, from: room)
-        case .acknowledge(let partition, let updates): context.replicas.roomOwner(serving: partition)?.receive(updates)
+        case .acknowledge(let partition, let updates):
+            context.replicas.roomOwner(serving: partition)?.receive(updates, from: node)
         case .subscribers(let partition, let token, let counts):
             context.replicas.roomOwner(serving: partition)?.receive(counts, token: token, from: node)
         case .patterns(let partition, let token, let counts):
@@ -118,6 +124,7 @@ final class MessageRouter {
             context.replicas.roomOwner(serving: partition)?.receive(query, token: token, from: node)
         case .keyRead(let read):
             if let owner = context.replicas.keyOwner(serving: read.partition) {
+                owner.note(read.relay.run, of: node)
                 let requester = KeyOwner.Read.Requester.relay(node, token: read.token)
                 owner.reads.take(KeyOwner.Read(requester: requester, relay: read.relay, batch: read.batch))
             } else {
@@ -152,6 +159,7 @@ final class MessageRouter {
 
         case .copies(let counts): replicaCount.receive(counts)
         case .presence(let partition, let message): receive(message, about: partition, from: node)
+        case .signal(let partition, let signal): receive(signal, about: partition, from: node)
 
         // Between nodes. The node itself handles operators' requests and quotas.
         case .keepalive: peerMonitor.receiveKeepalive(from: node)
@@ -163,6 +171,19 @@ final class MessageRouter {
         case .settings(let shared): controlAgent.controlLeader?.receive(shared, from: node)
         case .controlRequest(let token, let request): controlAgent.receive(request, token: token, from: node)
         case .controlReply(let token, let reply): controlAgent.receive(reply, token: token)
+        case .recordsQuery(let token): controlCatchUp.answerQuery(token, from: node)
+        case .recordsReply(let token, let revision):
+            controlCatchUp.receive(revision: revision, token: token, from: node)
+        }
+    }
+
+    private func receive(_ signal: RelaySignal, about partition: PartitionID, from node: NodeID) {
+        switch signal {
+        case .registered, .paused:
+            guard let owner = context.replicas[GroupID(partition: partition)]?.owner, owner.isServing else { return }
+            owner.receive(signal, from: node)
+        case .pause(let round): context.relays[partition]?.pause(round: round, by: node)
+        case .resume: context.relays[partition]?.resume(by: node)
         }
     }
 
@@ -189,7 +210,7 @@ final class MessageRouter {
     func handle(_ message: ShardMessage) {
         switch message {
         case .request(let request): receive(request)
-        case .hub(let message): context.hub.receive(message)
+        case .hub(let message): context.absence.deliver(message)
         case .fromRedis(let message): context.hub.receiveFromRedis(message)
         case .keyBatch(let hub, let token, let partition, let batch, let deadline):
             context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)
@@ -200,6 +221,9 @@ final class MessageRouter {
         case .mirrorKeys(let shard, let partition, let isOn): context.relays[keys: partition]?.mirror(at: shard, isOn)
         case .keysChanged(let changes): context.mirrors.note(changes)
         case .control(let bytes): controlFollower.adopt(encoded: bytes)
+        case .clusterIsKnown: context.knowsCluster = true
+        case .wasAway: controlCatchUp.beginSurvey()
+        case .recordsAreCurrent(let time): context.absence.recordsAreCurrent(asOf: time)
         case .loads(let shard, let loads, let rooms): load.record(loads, busiest: rooms, of: shard)
         case .liveness(let liveness): peerMonitor.receive(liveness)
         // The pacer has already seen it.
@@ -237,8 +261,10 @@ final class MessageRouter {
     /// Returns the owner of a partition of rooms if it is on this shard and the relay uses it too. A request to it
     /// cannot get lost, so the relay need not keep it.
     private func ownerHere(_ partition: PartitionID) -> RoomOwner? {
-        context.relays[rooms: partition]?.owner == context.settings.node
-            ? context.replicas.roomOwner(serving: partition) : nil
+        guard let relay = context.relays[rooms: partition], relay.owner == context.settings.node, relay.isClear else {
+            return nil
+        }
+        return context.replicas.roomOwner(serving: partition)
     }
 
     /// Like `Hub.publish`, but counts the subscribers that the message is sent to. Returns the count if the room is

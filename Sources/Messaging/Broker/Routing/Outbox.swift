@@ -254,6 +254,11 @@ package enum ShardMessage: Sendable {
     case keysChanged(KeyChanges)
     /// From the control group's shard to the others.
     case control([UInt8])
+    /// The node has learned the state of its cluster. See `ControlCatchUp`.
+    case clusterIsKnown
+    /// To the control group's shard, which answers with `recordsAreCurrent`. See `AbsenceHold`.
+    case wasAway
+    case recordsAreCurrent(asOf: Instant)
     case liveness(PeerLiveness)
     /// To shard 0, once a second: the sender has clients or work. See `TickPacer`.
     case busy

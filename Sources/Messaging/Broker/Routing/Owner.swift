@@ -35,6 +35,12 @@ class Owner {
     private final var queued: Deque<[UInt8]> = []
     final var streams = InboundStreams()
     final var meter = LoadMeter()
+    /// The runs whose clients this ownership serves.
+    final private(set) var rollCall: RollCall
+    /// True once a relay has answered a roll call. It may know the feature level before this shard does.
+    private final var hasReports = false
+    /// Nil unless the ownership is being passed on.
+    private final var handover: OwnerHandover?
     final private(set) var lastHousekeeping: Instant
     /// The entry with this ownership's last housekeeping command, or 0.
     private final var housekeepingIndex: LogIndex = 0
@@ -49,6 +55,7 @@ class Owner {
         partition = replica.group.partition!
         self.context = context
         lastHousekeeping = context.now
+        rollCall = RollCall(lease: .zero, context)
     }
 
     // MARK: Overridden for rooms and for keys
@@ -63,6 +70,13 @@ class Owner {
     func settingsChanged() {}
     func began() {}
     func ended() {}
+
+    /// How long a run keeps what its clients have left here after its node was last heard.
+    var runLease: Interval { context.settings.presenceGrace }
+    /// The node has registered everything that it still has, or its run has ended.
+    func didRegister(_ node: NodeID) {}
+    /// Removes what the clients of ended runs have left. Called when `rollCall` may have ended more of them.
+    func runsEnded() {}
 
     var copy: CopyState { CopyState() }
     /// Whether acknowledged writes may be missing. Below feature level 5, the log does not record the doubt, so only
@@ -130,7 +144,9 @@ class Owner {
         isServing = true
         acceptsWrites = isOwnLog && context.acceptsWrites
         (lastHousekeeping, housekeepingIndex) = (now, 0)
+        rollCall = RollCall(lease: runLease, context)
         began()
+        runsEnded()
         return true
     }
 
@@ -143,7 +159,69 @@ class Owner {
         _ = takeOpenEntry()
         streams = InboundStreams()
         meter = LoadMeter()
+        handover = nil
         ended()
+    }
+
+    // MARK: Roll calls and handovers
+
+    final func signal(_ signal: RelaySignal, to node: NodeID) { context.send(.signal(partition, signal), to: node) }
+
+    final func receive(_ signal: RelaySignal, from node: NodeID) {
+        switch signal {
+        case .registered(let run):
+            hasReports = true
+            note(run, of: node)
+            didRegister(node)
+            if rollCall.isOpen { closeRollCallIfDone() } else if handover == nil { self.signal(.resume, to: node) }
+        case .paused(let round):
+            handover?.notePaused(node, round: round)
+            // This node's relay answers within the call that asks it.
+            if node != context.settings.node { advanceHandover() }
+        case .pause, .resume: assertionFailure("this signal is for a relay")
+        }
+    }
+
+    final func note(_ run: RunID, of node: NodeID) {
+        if rollCall.note(run, of: node) { runsEnded() }
+    }
+
+    /// The link to the node has failed. Returns false if the node has reported no run, which could return.
+    final func noteLostLink(to node: NodeID) -> Bool { rollCall.noteLostLink(to: node) }
+
+    final func tickRelays() {
+        closeRollCallIfDone()
+        let expired = rollCall.expire()
+        for node in expired { didRegister(node) }
+        if !expired.isEmpty { runsEnded() }
+        advanceHandover()
+    }
+
+    private final func closeRollCallIfDone() {
+        guard rollCall.closeIfDone() else { return }
+        runsEnded()
+        if handover == nil { resumeRelays() }
+    }
+
+    private final func resumeRelays() {
+        guard hasReports || context.featureLevel >= FeatureLevel.rollCalls else { return }
+        for node in rollCall.present { signal(.resume, to: node) }
+    }
+
+    final var isHandingOver: Bool { handover != nil }
+
+    final func handOver(to node: NodeID) {
+        if let handover { return handover.target = node }
+        handover = OwnerHandover(of: self, to: node)
+        handover?.beginRound()
+        advanceHandover()
+    }
+
+    final func advanceHandover() {
+        guard handover?.advance() == false, replica.raft.role == .leader else { return }
+        handover = nil
+        replica.mark()
+        resumeRelays()
     }
 
     // MARK: Regions
@@ -160,6 +238,7 @@ class Owner {
         acceptsWrites = true
         resumptions += 1
         settingsChanged()
+        runsEnded()
         for (relay, attempt, node) in streams.broken {
             let refusal = PublishRefusal(
                 partition: partition,
@@ -195,7 +274,9 @@ class Owner {
     final func enqueue(_ entry: [UInt8]) { queued.append(entry) }
     final var hasQueued: Bool { !queued.isEmpty }
     /// The entry that will contain the last command gathered so far, unless Raft writes entries of its own first.
-    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(queued.count + (hasOpenEntry ? 1 : 0)) }
+    final var lastGatheredIndex: LogIndex { replica.raft.lastIndex + LogIndex(unproposedEntries) }
+
+    final var unproposedEntries: Int { queued.count + (hasOpenEntry ? 1 : 0) }
 
     /// Call it before a command is gathered. An entry has the time of its first command, so it only takes further ones
     /// for a moment. Otherwise a message from the end of a disk's stall of 1 s would expire 1 s too early.
@@ -210,7 +291,8 @@ class Owner {
     /// This is group commit at the level of the log: while enough entries are in flight, commands gather for the next
     /// one. A busy partition therefore writes a few large entries, and an idle one writes each command immediately.
     final func propose() {
-        guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused else { return }
+        guard hasOpenEntry || !queued.isEmpty, !context.hold.isActive, !isPaused, handover?.stopsProposals != true
+        else { return }
         // A configuration left from a former term is outdated: the partition may have become a copy since.
         if !isServing, term != replica.raft.term { return queued.removeAll() }
         if queued.isEmpty, entriesInFlight >= context.settings.entriesInFlight { return }

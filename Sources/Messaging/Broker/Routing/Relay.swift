@@ -33,8 +33,8 @@ class Relay {
     private final var lastProgress: Instant
     /// Since when the owner has left the stream unanswered, if that was for so long that it is being sent again.
     private final var stalledAt: Instant?
-    /// Messages outside of the stream that wait for capacity on the link, and their size.
-    private final var held: Deque<PeerMessage> = []
+    /// Messages outside of the stream that wait for an owner or for capacity on its link, and their size.
+    final private(set) var held: Deque<PeerMessage> = []
     private final var heldBytes = 0
     /// The number of urgent messages, which are at the front of `held`.
     private final var urgentHeld = 0
@@ -42,6 +42,10 @@ class Relay {
     private final var awaitsReceipt = false
     /// This relay's part of the node's backlog.
     private final var charged = Backlog.Amount()
+    /// Until then, the owner wants no commands or messages, unless it says otherwise first. See `RelaySignal`.
+    private final var pausedUntil: Instant?
+    /// True if the owner knows this run.
+    private final var hasReported = false
     /// True if the relay is on this turn's agenda.
     private final var isMarked = false
 
@@ -71,6 +75,8 @@ class Relay {
     func isUrgent(_ command: ArraySlice<UInt8>) -> Bool { false }
     /// Sends the owner a request without effect, and calls `endReceiptWait` when it is answered or has failed.
     func requestReceipt() {}
+    /// True if something would be lost if the node exited now.
+    var hasUnsaved: Bool { !stream.isEmpty || !held.isEmpty }
     /// Does periodic work. Called about every 10 ms.
     func tick() { tickOwner() }
 
@@ -103,14 +109,40 @@ class Relay {
             context.outbox.events.append(.restored(partition))
         }
         restartStream()
+        hasReported = false
+        pausedUntil = context.featureLevel >= FeatureLevel.rollCalls ? now + context.settings.degradedAfter : nil
         ownerFound()
+        report()
     }
+
+    /// Answers the owner's roll call.
+    private final func report() {
+        guard let owner, context.featureLevel >= FeatureLevel.rollCalls else { return }
+        hasReported = true
+        context.send(.signal(partition, .registered(context.run)), to: owner)
+    }
+
+    final func pause(round: UInt64, by node: NodeID) {
+        guard owner == node else { return }
+        pausedUntil = now + context.settings.degradedAfter
+        context.send(.signal(partition, .paused(round: round)), to: node)
+    }
+
+    final func resume(by node: NodeID) {
+        guard owner == node else { return }
+        pausedUntil = nil
+        if hasUnsent { mark() }
+    }
+
+    /// True if a command or message may go to the owner now, and would overtake no held message.
+    final var isClear: Bool { pausedUntil == nil && held.isEmpty }
 
     /// The owner is unreachable, or says that it is not the owner. `since` is when it was last heard.
     final func loseOwner(since: Instant? = nil) {
         guard owner != nil else { return }
         owner = nil
         ownerTerm = 0
+        pausedUntil = nil
         lostAt = since ?? now
         // The term is dropped too, because the same owner may return on a new link.
         if claimant != context.settings.node { claim = nil }
@@ -133,6 +165,9 @@ class Relay {
             context.outbox.events.append(.degraded(partition))
             degraded()
         }
+        if let pausedUntil, pausedUntil <= now { self.pausedUntil = nil }
+        // The feature level may have risen since the owner was found.
+        if !hasReported { report() }
         guard !stream.isEmpty || !held.isEmpty else { return }
         if owner != nil {
             // The commands may have been lost with the owner's former term, or on the link. They are sent again, and
@@ -152,8 +187,9 @@ class Relay {
     /// The stream's name in the partition's state.
     final var id: RelayID { stream.relay }
     final var isStreamEmpty: Bool { stream.isEmpty }
+    final var commandCount: Int { stream.count }
     /// See `CommandStream.nextIfEmpty`.
-    final var nextIfEmpty: UInt64? { stream.nextIfEmpty }
+    final var nextIfEmpty: UInt64? { pausedUntil == nil ? stream.nextIfEmpty : nil }
     final func skipDecided() { stream.skipDecided() }
 
     /// True if the owner is heard, but has not answered any command for as long as clients wait.
@@ -200,13 +236,13 @@ class Relay {
         mark()
     }
 
-    final func renameStream() { stream.rename(RelayID(rawValue: context.random.next())) }
+    final func renameStream() { stream.rename(context.newRelayID()) }
 
     /// Starts a new stream, because the partition may continue from the other region's state. Commands of clients are
     /// given up, or they would run whenever this cluster next becomes the primary.
     func primaryChanged() {
         let open = stream.undecided.filter { !$0.isAnswered }
-        stream = CommandStream(relay: RelayID(rawValue: context.random.next()))
+        stream = CommandStream(relay: context.newRelayID())
         _ = takeHeld()
         noteProgress()
         for command in open {
@@ -237,9 +273,9 @@ class Relay {
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
-        while hasUnsent, context.acceptsWrites, let owner {
+        while hasUnsent, pausedUntil == nil, let owner {
             guard !isLinkFull else { return trickle(to: owner) }
-            let commands = stream.next(for: partition, window: window)
+            let commands = context.acceptsWrites ? stream.next(for: partition, window: window) : nil
             if let commands { context.send(.publish(commands), to: owner) }
             guard !held.isEmpty else { if commands == nil { return } else { continue } }
             sendFirstHeld(to: owner)
@@ -259,7 +295,8 @@ class Relay {
         context.agenda.waitForLink(self)
         trickleHeld(to: owner)
         let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
-        guard stalledAt == nil, context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
+        guard context.acceptsWrites, stalledAt == nil,
+            context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
             let commands = stream.next(for: partition, window: window)
         else { return }
         context.send(.publish(commands), to: owner)
@@ -287,9 +324,9 @@ class Relay {
         if !held.isEmpty { mark() }
     }
 
-    /// Sends the owner a message that is never repeated, as soon as the link has capacity.
+    /// Sends the owner a message that is never repeated, as soon as there is one and its link has capacity.
     final func sendOnce(_ message: PeerMessage, isUrgent: @autoclosure () -> Bool = false) {
-        if let owner, held.isEmpty, !isLinkFull { return context.send(message, to: owner) }
+        if let owner, isClear, !isLinkFull { return context.send(message, to: owner) }
         if isUrgent() {
             held.insert(message, at: urgentHeld)
             urgentHeld += 1

@@ -62,7 +62,9 @@ final class Relays {
             self[rooms: partition]?.ask(query, hub: hub, token: token)
         case .fetch(let hub, let fetch): self[rooms: fetch.partition]?.fetch(fetch, hub: hub)
         case .acknowledge(let partition, let update, let isUrgent):
-            self[rooms: partition]?.acknowledge(update, isUrgent: isUrgent)
+            self[rooms: partition]?.cursors.note(update, isUrgent: isUrgent)
+        case .saveCursors(let hub, let partition, _, let token):
+            self[rooms: partition]?.cursors.save(hub: hub, token: token)
         case .presence(let partition, let request): self[rooms: partition]?.neededPresence.receive(request)
         case .lifecycle(let partition, let visit): self[rooms: partition]?.report(visit)
         }

@@ -7,6 +7,9 @@ final class ConsumerAcknowledgements {
     private let registry: SessionRegistry
     private let router: RequestRouter
     private let catchUp: CatchUpReads
+    /// The sessions that wait for their cursors to be stored, with the numbers of the unanswered requests.
+    private var saving: [SessionID: Set<UInt64>] = [:]
+    private var sessionsByRequest: [UInt64: SessionID] = [:]
 
     init(context: HubContext, registry: SessionRegistry, router: RequestRouter, catchUp: CatchUpReads) {
         self.context = context
@@ -22,6 +25,7 @@ final class ConsumerAcknowledgements {
         guard subscription.ackWindow != nil else { throw .notSubscribed }
         guard position.epoch == registry[room].epoch, position.offset < subscription.next else { throw .badPosition }
         guard position.offset > subscription.acknowledged else { return 0 }
+        if !saving.isEmpty { saving[session] = nil }
         registry[session.slot, row].acknowledged = position.offset
         registry[session.slot, row].settled = max(subscription.settled, position.offset)
         sendCursor(of: registry[session.slot, row])
@@ -30,6 +34,30 @@ final class ConsumerAcknowledgements {
         catchUp.advance(session.slot, row: row)
         return position.offset - min(position.offset, subscription.settled)
     }
+
+    /// See `Hub.saveCursors`.
+    func saveCursors(of session: SessionID) -> Bool {
+        if let requests = saving[session] { return requests.isEmpty }
+        var requests: Set<UInt64> = []
+        for row in 0..<registry.subscriptionCount(of: session.slot) where registry[session.slot, row].consumer != nil {
+            let room = registry[registry[session.slot, row].room]
+            let number = context.nextNumber()
+            requests.insert(number)
+            sessionsByRequest[number] = session
+            router.send(
+                .saveCursors(hub: context.settings.shard, room.partition, room.name, token: number),
+                to: room.partition
+            )
+        }
+        if !requests.isEmpty { saving[session] = requests }
+        return requests.isEmpty
+    }
+
+    func noteSaved(_ number: UInt64) {
+        if let session = sessionsByRequest.removeValue(forKey: number) { saving[session]?.remove(number) }
+    }
+
+    func forget(_ session: SessionID) { if !saving.isEmpty { saving[session] = nil } }
 
     /// See `Hub.storeCursor`.
     func record(_ failures: FailedAttempts, of session: SessionID, in room: HubRoomID) -> Bool {

@@ -6,14 +6,27 @@ package struct KeyedRooms: Sendable {
     /// Nil if no namespace is keyed.
     private let index: PrefixIndex?
     private let isKeyed: [Bool]
+    /// By namespace: whether each connection has a row of its own, whose key is its id.
+    private let isKeyedByClient: [Bool]
 
-    package init(names: Set<RoomName> = [], namespaces: [(prefix: [UInt8], isKeyed: Bool)] = []) {
+    package init(
+        names: Set<RoomName> = [],
+        namespaces: [(prefix: [UInt8], isKeyed: Bool)] = [],
+        byClient: [[UInt8]] = []
+    ) {
         self.names = names
         isKeyed = namespaces.map(\.isKeyed)
+        isKeyedByClient = namespaces.map { $0.isKeyed && byClient.contains($0.prefix) }
         index = isKeyed.contains(true) ? PrefixIndex(namespaces.map(\.prefix)) : nil
     }
 
     package func contains(_ room: RoomName) -> Bool {
         names.contains(room) || index?.longestMatch(of: room.bytes).map { isKeyed[$0] } == true
+    }
+
+    package var hasClientRows: Bool { isKeyedByClient.contains(true) }
+
+    package func hasClientRows(in room: RoomName) -> Bool {
+        index?.longestMatch(of: room.bytes).map { isKeyedByClient[$0] } == true
     }
 }

@@ -30,6 +30,11 @@ final class Departures {
     func remove(_ slot: UInt32, from room: HubRoomID) {
         guard let row = registry.row(slot, room) else { return }
         presence.leave(slot, room: room)
+        if registry[slot, row].consumer != nil {
+            // The consumer may continue on another node at once.
+            let (partition, name) = (registry[room].partition, registry[room].name)
+            router.send(.saveCursors(hub: context.settings.shard, partition, name, token: 0), to: partition)
+        }
         let wasLast = registry.unsubscribe(slot, row)
         if wasLast { router.unregister(room) } else { counts.markChanged(room) }
     }

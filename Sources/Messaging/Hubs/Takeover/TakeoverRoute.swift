@@ -73,6 +73,7 @@ struct TakeoverRoute {
             if route == .redis { return .toRedis(request) }
             cursors.note(update)
             return nil
+        case .saveCursors where route == .redis: return .toRedis(request)
         case .register, .unregister: preconditionFailure("registrations go through updateRegistration")
         default: return .toRelay(request, partition)
         }

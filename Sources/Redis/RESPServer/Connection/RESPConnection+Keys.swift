@@ -243,6 +243,7 @@ extension RESPConnection {
     private func handle(_ served: CommandPipeline.Served) {
         guard case .reply(let reply, let row, let ticket) = served else { return closeInDoubt() }
         shard.endTicket(ticket)
+        if leaves(insteadOf: reply) { return }
         shard.metrics.count(row, microseconds: 0, reply: reply)
         answer(reply, commands: 1)
         forgetAwaitedReads()

@@ -42,8 +42,10 @@ final class RESPConnection: ByteStreamHandler {
     /// The number of command handlers on the stack. If a handler gets its answer while it runs, `run` finishes the
     /// command.
     private var handlersRunning = 0
-    /// True once this client is asked to leave. No more commands are accepted, except those of an open transaction.
-    private(set) var isLeaving = false
+    /// Nil unless this client is to leave.
+    private var departure: Departure?
+    /// True once it has had its time for that. No more commands are accepted, except those of an open transaction.
+    private var isOverdue = false
 
     init(
         shard: RESPEdge,
@@ -60,6 +62,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     var isOpen: Bool { phase == .open }
+    var isLeaving: Bool { departure != nil }
     var id: UInt64 { client.id }
     var settings: RESPSettings { shard.settings }
     var registry: CommandRegistry { shard.registry }
@@ -109,7 +112,7 @@ final class RESPConnection: ByteStreamHandler {
     }
 
     private var mayTakeCommand: Bool {
-        pipeline.takesCommands && mixedTransaction == nil && (!isLeaving || transaction.isOpen) && !isBackedUp
+        pipeline.takesCommands && mixedTransaction == nil && (!isOverdue || transaction.isOpen) && !isBackedUp
     }
 
     /// Parses one command and runs, queues or sends it.
@@ -352,28 +355,47 @@ final class RESPConnection: ByteStreamHandler {
 
     // MARK: Drain
 
-    func beginLeaving() {
-        isLeaving = true
-        // A blocked client could wait forever. Its wait ends with the error that Redis sends when an instance changes
-        // its role. The owner decides whether a push or this error came first, so nothing that was popped is lost.
-        guard let ticket = pipeline.ticket else { return }
+    /// Ends a wait for a key, and is never sent: Celery and RQ exit after an error, but reconnect after a disconnect.
+    private static let drainError = "UNBLOCKED this node is draining"
+
+    /// Closes the connection instead of passing the reply on, if the drain has ended the wait.
+    func leaves(insteadOf reply: [UInt8]) -> Bool {
+        guard isLeaving, reply.elementsEqual("-\(RESPConnection.drainError)\r\n".utf8) else { return false }
+        shard.metrics.moved += 1
+        finish()
+        return true
+    }
+
+    var isWaitingForWork: Bool { isSubscriber || pipeline.ticket != nil }
+
+    func beginLeaving(within timeout: Interval) { departure = departure ?? Departure(at: shard.now, within: timeout) }
+
+    /// A blocked client could wait forever, so its wait is ended. The owner decides whether a push or this came first,
+    /// so nothing that was popped is lost.
+    private func endWait() {
+        guard let ticket = pipeline.ticket, departure?.endsWait(ticket.number) == true else { return }
         shard.broker.unblock(
             // Request 0 does not exist, so the answer is ignored.
             token(0),
             ticket: ticket.number,
             keyPartition: ticket.partition,
-            error: Array("UNBLOCKED force unblock from blocking operation, this node is draining".utf8)
+            error: Array(RESPConnection.drainError.utf8)
         )
         shard.calledBroker()
     }
 
-    /// Closes the connection if all its commands are answered and the kernel has the replies. Returns true if it is
-    /// closed.
+    /// Closes the connection if all its commands are answered, the kernel has the replies, and its `Departure` allows
+    /// it. Returns true if it is closed.
     func leaveWhenIdle() -> Bool {
         guard isOpen else { return true }
-        guard pipeline.isIdle || pipeline.isSuspended, !pipeline.isGathering, !transaction.isOpen,
-            mixedTransaction == nil, !hasUnsentOutput
-        else { return false }
+        endWait()
+        let now = shard.now
+        isOverdue = departure?.isOverdue(at: now) == true
+        let isIdle =
+            (pipeline.isIdle || pipeline.isSuspended) && !pipeline.isGathering && !transaction.isOpen
+            && mixedTransaction == nil && !hasUnsentOutput
+        departure?.noteBusy(at: isIdle ? client.lastActivity : now)
+        guard isIdle, isOverdue || isSubscriber || departure?.isSilent(at: now) == true else { return false }
         shard.metrics.moved += 1
         finish()
         return true
@@ -384,7 +406,7 @@ final class RESPConnection: ByteStreamHandler {
     /// True if a client that has closed its sending side still waits for replies. As in Redis, it gets the replies to
     /// all its commands. The exception is a command that waits for a key or for replicas, because that may take
     /// forever.
-    var owesAnswer: Bool { isOpen && (pipeline.owesReply || hasUnsentOutput || pipeline.isHoldingBack && !isLeaving) }
+    var owesAnswer: Bool { isOpen && (pipeline.owesReply || hasUnsentOutput || pipeline.isHoldingBack && !isOverdue) }
 
     func finishIfEnded() {
         if stream.hasEnded, !owesAnswer { finish() }

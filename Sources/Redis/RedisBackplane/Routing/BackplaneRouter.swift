@@ -120,6 +120,7 @@ package final class BackplaneRouter {
             (room.map(holder) ?? table.anyServer).core.receive(request)
         case .register(_, _, let room, _), .unregister(_, _, let room, _): holder(of: room).core.receive(request)
         case .fetch(_, let fetch): table.home(of: fetch.room).core.receive(request)
+        case .saveCursors(_, _, let room, _): table.home(of: room).core.receive(request)
         case .acknowledge(_, let update, _): table.home(of: update.room).core.receive(request)
         case .subscriberCount, .patterns, .announceCounted, .channelQuery, .presence, .lifecycle: break
         }

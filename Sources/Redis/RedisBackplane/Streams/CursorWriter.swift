@@ -22,6 +22,8 @@ final class CursorWriter {
     /// The writes of the transactions in flight, by their first room. Empty until the stored cursors have been read.
     private var inFlight: [RoomName: [RESPCommand]] = [:]
     private var nextFlush = Instant.zero
+    /// Hubs that wait for `pending`, and for `batch`.
+    private var waiters: (pending: [(hub: Int, token: UInt64)], batch: [(hub: Int, token: UInt64)]) = ([], [])
 
     init(_ context: BackplaneContext) { self.context = context }
 
@@ -37,6 +39,19 @@ final class CursorWriter {
         if knownEpoch <= update.position.epoch { pending.note(update) }
     }
 
+    /// See `RoomRequest.saveCursors`.
+    func save(hub: Int, token: UInt64) {
+        if token != 0 { waiters.pending.append((hub, token)) }
+        flush()
+    }
+
+    private func notifyWaiters() {
+        guard batch.isEmpty || !context.isUp else { return }
+        var done = exchange(&waiters.batch, with: [])
+        if pending.isEmpty || !context.isUp { done += exchange(&waiters.pending, with: []) }
+        for (hub, token) in done { context.notify(hub, .cursorsSaved(token: token)) }
+    }
+
     /// Writes the pending updates as soon as the link is up and the previous batch is done.
     func flush() {
         nextFlush = context.now
@@ -44,10 +59,14 @@ final class CursorWriter {
     }
 
     func flushIfDue() {
+        if !waiters.pending.isEmpty || !waiters.batch.isEmpty { notifyWaiters() }
         guard context.isUp, batch.isEmpty, context.now >= nextFlush, !pending.isEmpty else { return }
         let all = pending.take()
         for update in all.dropFirst(Self.batchSize) { pending.note(update) }
-        if pending.isEmpty { nextFlush = context.now + .seconds(1) }
+        if pending.isEmpty {
+            nextFlush = context.now + .seconds(1)
+            waiters.batch = exchange(&waiters.pending, with: [])
+        }
         batch = Dictionary(grouping: all.prefix(Self.batchSize), by: \.room)
         let rooms = batch.keys.sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
         unstarted = context.isCluster ? rooms.map { [$0] } : [rooms]
@@ -61,6 +80,7 @@ final class CursorWriter {
     }
 
     private func postpone(_ rooms: [RoomName]) {
+        waiters.pending += exchange(&waiters.batch, with: [])
         for update in rooms.flatMap({ batch.removeValue(forKey: $0) ?? [] }) { merge(update) }
     }
 

@@ -70,6 +70,7 @@ extension ClusterConfiguration {
     /// `[drain]`: how a node hands over its work after SIGTERM or `vencejo drain`.
     package struct Drain: Sendable, Equatable {
         package var budget = Interval.seconds(30)
+        package var delay = Interval.seconds(5)
         package var spread = 0.4
         package var movesAllWhenCutOff = false
 
@@ -375,6 +376,17 @@ extension ClusterConfiguration.Drain {
             Time limit for a whole drain. Transferring leaderships may take half of it, and clients that remain at the \
             end are disconnected. Whatever kills the process must wait longer (`terminationGracePeriodSeconds`, \
             `TimeoutStopSec`).
+            """
+        ),
+        .duration(
+            "delay",
+            \.delay,
+            .milliseconds(100)...(.seconds(1800)),
+            zero: "none",
+            """
+            How long a node keeps admitting clients after it has turned unready, so that load balancers notice first. \
+            It only waits if its readiness was checked regularly and it had clients in the last minute, and for at \
+            most half of the budget.
             """
         ),
         .number(

@@ -9,6 +9,7 @@ import Logging
 import PeerProtocol
 import Primitives
 import RESPServer
+import Synchronization
 
 /// The cluster's records on this node: distributes them to the components that use them, saves them for the node's next
 /// start, and writes changes.
@@ -16,11 +17,14 @@ import RESPServer
 /// A node that starts knows the records from its disk, before it has found the others. Otherwise a user whose password
 /// was changed could log in with the old one for a moment.
 ///
-/// Confined to shard 0's loop, except for `change`, `revoke`, `revocations` and `backups`.
+/// Confined to shard 0's loop, except for `change`, `revoke`, `awaitOtherNodes`, `revocations`, `areKnown`
+/// and `backups`.
 final class NodeRecords: @unchecked Sendable {
     static let file = "records"
     /// How long a change may take before it fails.
     private static let timeout = Interval.seconds(5)
+    /// How long to wait for the other nodes. One that is silent for so long counts itself as having been away.
+    private static let spreadTimeout = Interval.seconds(2)
 
     enum Outcome: Sendable {
         case done
@@ -47,6 +51,8 @@ final class NodeRecords: @unchecked Sendable {
     private var nextSave = Instant.zero
     private var pending: [UInt64: Pending] = [:]
     private var lastNumber: UInt64 = 0
+    /// Changes that wait for the other nodes to apply them.
+    private var spreading: [(revision: UInt64, deadline: Instant, done: @Sendable ([String]) -> Void)] = []
     private let writer: LogWriter
     private let events: EventLog
     private let logger: Logger
@@ -54,6 +60,8 @@ final class NodeRecords: @unchecked Sendable {
     private var redis: RESPNode?
     /// May be read by any thread.
     let revocations = RankedLock(.registry, Revocations())
+    /// See `Broker.knowsCluster`.
+    let areKnown = Atomic(false)
     let backups = RankedLock(.registry, BackupHistory(ClusterRecords()))
 
     init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ events: EventLog, _ logger: Logger) {
@@ -207,6 +215,35 @@ final class NodeRecords: @unchecked Sendable {
         )
     }
 
+    /// Waits until all members have the records that this node has, and returns the names of those that have not
+    /// confirmed it. Called on any thread.
+    func awaitOtherNodes() async -> [String] {
+        await withCheckedContinuation { continuation in
+            inboxes.post(
+                .call { [self] runtime in
+                    let now = MonotonicClock.now()
+                    spreading.append(
+                        (known.revision, now + NodeRecords.spreadTimeout, { continuation.resume(returning: $0) })
+                    )
+                    checkSpreading(at: now, runtime.broker)
+                },
+                to: 0
+            )
+        }
+    }
+
+    private func checkSpreading(at now: Instant, _ broker: Broker) {
+        spreading.removeAll { revision, deadline, done in
+            let lacking = broker.members(lackingRecords: revision)
+            // A node without a link may be down for long, and must not delay every revocation.
+            let peers = broker.peerStatus
+            let isAwaited = lacking.contains { node in peers.contains { $0.id == node.id && $0.isUp } }
+            guard !isAwaited || now >= deadline else { return false }
+            done(lacking.map(\.name).sorted())
+            return true
+        }
+    }
+
     /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
     private func setRevocation(
         of user: [UInt8],
@@ -287,6 +324,8 @@ final class NodeRecords: @unchecked Sendable {
     /// Called at every tick of shard 0.
     func tick(_ now: Instant, _ runtime: ShardRuntime) {
         save(at: now)
+        areKnown.store(runtime.broker.knowsCluster, ordering: .releasing)
+        checkSpreading(at: now, runtime.broker)
         for (number, row) in pending {
             if row.deadline <= now {
                 let reason =

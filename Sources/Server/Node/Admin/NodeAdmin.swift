@@ -62,7 +62,9 @@ struct NodeAdmin: Sendable {
             live: { report.live() },
             ready: { policy in
                 if let copy = await backplane.region?.readiness(), !copy.isHealthy { return copy }
-                return await monitor.readiness(policy)
+                let health = await monitor.readiness(policy)
+                if health.isHealthy { await drain.notePassedCheck() }
+                return health
             },
             cluster: {
                 let status = await currentStatus()
@@ -103,7 +105,7 @@ struct NodeAdmin: Sendable {
     private static func open(
         _ setup: NodeSetup,
         _ routes: AdminRoutes,
-        revocations: @escaping @Sendable () -> Revocations
+        revocations: @escaping @Sendable () -> Revocations?
     ) async throws -> AdminService? {
         let (host, port) = (setup.configuration.admin.host, setup.own.adminPort)
         guard port != 0 else { return nil }

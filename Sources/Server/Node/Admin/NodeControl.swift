@@ -41,7 +41,7 @@ struct NodeControl: Sendable {
             records.revoke(request.user, for: request.period) { continuation.resume(returning: $0) }
         }
         return switch outcome {
-        case .done: .done(#"{"state":"done"}"#)
+        case .done: .done(RevocationReport(unreached: await records.awaitOtherNodes()).json())
         case .outdated: .refused("another change came first: try again")
         case .failed(let reason): .unavailable(reason)
         }

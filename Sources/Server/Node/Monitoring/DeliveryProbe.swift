@@ -48,7 +48,8 @@ final class DeliveryProbe {
         let rooms = roomsByOwner(owners)
         guard !rooms.isEmpty else { return done(Problem(text: "no partition has an owner", isLost: true)) }
         guard let session = broker.hub.openSession() else {
-            return done(Problem(text: "the node has reached its session limit", isLost: false))
+            let text = broker.knowsCluster ? "has reached its session limit" : "is waiting for the state of its cluster"
+            return done(Problem(text: "the node \(text)", isLost: false))
         }
         run = Run(session: session, deadline: now + DeliveryProbe.timeout, pending: [:], waiters: [done])
         for (command, (owner, room)) in rooms.enumerated() {

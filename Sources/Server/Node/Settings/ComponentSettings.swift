@@ -92,7 +92,8 @@ extension HubSettings {
         channelNames = ChannelNames(configuration)
         keyedRooms = KeyedRooms(
             names: Set(configuration.roomsOfNodes.map { RoomName($0) }),
-            namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) }
+            namespaces: configuration.namespaces.map { ($0.prefixBytes, $0.isKeyed) },
+            byClient: configuration.namespaces.filter { $0.clientKey == .clientID }.map(\.prefixBytes)
         )
         historyLimit = configuration.limits.historyPage
         movesAllWhenCutOff = configuration.drain.movesAllWhenCutOff
@@ -180,6 +181,7 @@ extension GatewayConfiguration {
         let limits = configuration.limits
         nodeName = setup.own.id
         self.node = node
+        run = setup.run
         self.shard = shard
         version = "vencejo \(NodeReport.version)"
         maxConnections = limits.maxConnections

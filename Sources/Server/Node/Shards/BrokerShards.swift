@@ -4,6 +4,7 @@ import EventLoops
 import Hubs
 import LogStorage
 import NIOCore
+import Primitives
 
 /// The shards of a node that has brokers. They live as long as their loops.
 struct BrokerShards: Sendable {
@@ -20,6 +21,7 @@ struct BrokerShards: Sendable {
                 shard: shard.index,
                 shards: loops.count
             )
+            settings.run = node.setup.run
             settings.region = RegionSettings(node.configuration.region)
             settings.nodeSyncs = node.setup.usage.syncs
             settings.nodeComparers = node.setup.usage.comparers
@@ -46,6 +48,19 @@ struct BrokerShards: Sendable {
         for runtime in runtimes { try await runtime.shard.loop.submit { runtime.start() }.get() }
     }
 
+    /// A new cluster agrees on its first state within moments, and its first clients should not be refused meanwhile.
+    /// A new standby may wait much longer for its primary.
+    func awaitCluster() async {
+        let deadline = MonotonicClock.now() + .seconds(runtimes[0].broker.settings.region.startsAsStandby ? 1 : 5)
+        for runtime in runtimes {
+            while (try? await runtime.shard.loop.submit { runtime.broker.knowsCluster }.get()) == false,
+                MonotonicClock.now() < deadline
+            {
+                try? await Task.sleep(for: .milliseconds(5))
+            }
+        }
+    }
+
     /// The client connections of the shards.
     var edges: [NodeDrain.Edge] {
         runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway, resp: $0.resp) }
@@ -62,7 +77,15 @@ struct BrokerShards: Sendable {
                 return left
             },
             resign: { for runtime in runtimes { runtime.post(.call { $0.broker.resign() }) } },
-            standAgain: { for runtime in runtimes { runtime.post(.call { $0.broker.standAgain() }) } }
+            standAgain: { for runtime in runtimes { runtime.post(.call { $0.broker.standAgain() }) } },
+            hasUnsaved: {
+                for runtime in runtimes {
+                    if (try? await runtime.shard.loop.submit { runtime.broker.hasUnsaved }.get()) == true {
+                        return true
+                    }
+                }
+                return false
+            }
         )
     }
 }

@@ -333,8 +333,14 @@ package struct KeyPartition: Sendable {
         homes.removeAll { $0.relay == relay }
     }
 
-    /// The relays of a node.
-    package func relays(of node: UInt64) -> [RelayID] { homes.filter { $0.node == node }.map(\.relay) }
+    /// The relays that have blocked commands or replies to them here, and those of former members, each with its node.
+    /// A relay has none if it was forgotten, and has blocked a command before its next `hello`.
+    package func relaysWithClients(isMember: (UInt64) -> Bool) -> [(relay: RelayID, node: UInt64?)] {
+        var relays = Set(homes.filter { !isMember($0.node) }.map(\.relay.rawValue))
+        for id in keyspace.waiters.waiters.keys { relays.insert(id.relay) }
+        for id in served.keys { relays.insert(id.relay) }
+        return relays.sorted().map { (RelayID(rawValue: $0), node(of: RelayID(rawValue: $0))) }
+    }
 
     /// The node of a relay.
     package func node(of relay: RelayID) -> UInt64? { homes.first { $0.relay == relay }?.node }

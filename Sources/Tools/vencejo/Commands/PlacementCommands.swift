@@ -92,8 +92,14 @@ struct RevokeCommand: AsyncParsableCommand {
             throw ValidationError("--for must be a duration such as 24h or 30m")
         }
         let query = "user=\(AdminClient.escaped(user))&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
-        _ = try await AnyNode.post("/revoke?" + query, configurationOptions)
-        Output.line(undo ? "the tokens of \(user) are accepted again" : "\(user) needs a new token on all nodes")
+        let answer = try await AnyNode.post("/revoke?" + query, configurationOptions)
+        let unreached = try RevocationReport(json: answer).unreached?.joined(separator: ", ")
+        let nodes = unreached.map { "all nodes except \($0), which could not be reached and will catch up on return" }
+        if undo {
+            Output.line("the tokens of \(user) are accepted again" + (nodes.map { " on \($0)" } ?? ""))
+        } else {
+            Output.line("\(user) needs a new token on \(nodes ?? "all nodes")")
+        }
     }
 }
 

@@ -149,7 +149,7 @@ struct ClientAdmission {
         if let claims = proxiedClaims { return done(.success(client(claims))) }
         // SDKs send more details, and possibly a token, in their connect command.
         if !tokenMayFollow || edge.configuration.needsTokenAtUpgrade, let authorizer = edge.authorizer {
-            return ask(authorizer, as: id ?? edge.clientIDs.nextUUID(), done)
+            return ask(authorizer, as: id ?? edge.clientIDs.nextConnectionID(), done)
         }
         guard !(leavesGuestsToRooms ? edge.configuration.needsTokenAtUpgrade : needsToken) else {
             return refuse(.unauthorized, "a token is needed: clients without one are not allowed")

@@ -102,7 +102,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
 
     private var connects: UInt8 = 0
     private let randomID: (high: UInt64, low: UInt64)
-    override var connectionID: [UInt8] { extras.assignedID ?? ClientIDs.uuid(randomID.high, randomID.low) }
+    override var connectionID: [UInt8] { extras.assignedID ?? edge.clientIDs.connectionID(randomID.high, randomID.low) }
     /// The secret with which the client of an HTTP stream sends its commands. Nil for a WebSocket.
     var emulationKey: [UInt8]? { occasional?.emulationKey }
     /// Nil while it is blank.

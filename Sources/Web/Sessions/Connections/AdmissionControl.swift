@@ -5,13 +5,20 @@ import Primitives
 
 /// Decides whether a new connection is served, redirected or refused, and counts connections against the node's limits.
 final class AdmissionControl {
+    enum Phase {
+        case serving
+        /// A drain waits for load balancers. Clients are admitted, but HTTP connections are not kept open.
+        case unready
+        /// New clients are refused or sent to other nodes, except for single requests.
+        case draining
+    }
+
     /// The maximum number of connections of the node that are kept open only to tell their clients why they are
     /// refused.
     private static let refusedMax = 256
 
     private let context: EdgeContext
-    /// The node is being drained, so new clients are refused or sent to other nodes.
-    private(set) var isDraining = false
+    var phase = Phase.serving
     /// The node is stopping, so there are no new connections.
     private var isStopping = false
     /// The other nodes with spare capacity, as far as this node knows.
@@ -20,6 +27,8 @@ final class AdmissionControl {
     private var refused: ShardCount
     /// The number of all other connections.
     private var admitted: ShardCount
+    /// Those of them that were accepted during a drain.
+    private(set) var passing = 0
     /// The state of the upgrade rate limit, if it is not shared with other shards.
     private var upgradesFullAt: UInt64 = 0
 
@@ -32,6 +41,12 @@ final class AdmissionControl {
     var admittedOnShard: Int { admitted.ofShard }
     var isFull: Bool { admitted.ofNode >= context.configuration.maxConnections }
 
+    /// Why the node takes no new clients at the moment, although it has capacity.
+    var unavailability: String? {
+        if isDraining { return "the node is draining" }
+        return context.broker.knowsCluster ? nil : "the node is waiting for the state of its cluster"
+    }
+
     /// Returns false if the node's remaining connections are reserved for other roles.
     func hasCapacity(for identity: Identity) -> Bool {
         let reserved = context.configuration.reservedConnections
@@ -39,8 +54,7 @@ final class AdmissionControl {
             || identity.limitedRoles.contains { context.configuration.reservedRoles.contains($0) }
     }
 
-    func startDraining() { isDraining = true }
-    func stopDraining() { isDraining = false }
+    var isDraining: Bool { phase == .draining }
     func stop() { isStopping = true }
 
     /// Counts a new connection until `release`. Returns nil, and counts nothing, if it must be closed without a
@@ -51,7 +65,7 @@ final class AdmissionControl {
         // Refused clients get an answer with the reason, up to a limit of such connections.
         if admission == .refused, isLast || !refused.increment(upTo: AdmissionControl.refusedMax) {
             context.metrics.refusedByStatus[HTTPStatus.serviceUnavailable.rawValue, default: 0] += 1
-            if !isDraining {
+            if unavailability == nil {
                 context.recordRefusal(
                     .limit,
                     "the node has no capacity for more connections",
@@ -65,8 +79,13 @@ final class AdmissionControl {
 
     /// Counts a new connection as admitted, unless it is refused.
     private func decide(isShort: Bool) -> ClientConnection.Admission {
-        guard !isDraining, !isShort, admitted.increment(upTo: context.configuration.maxConnections) else {
+        guard context.broker.knowsCluster, !isShort, admitted.increment(upTo: context.configuration.maxConnections)
+        else {
             return .refused
+        }
+        if isDraining {
+            passing += 1
+            return .passing
         }
         let isCrowded = context.configuration.redirectAbove > 0 && admitted.ofNode > context.configuration.redirectAbove
         return isCrowded && !redirectTargets.isEmpty ? .redirected : .open
@@ -74,6 +93,7 @@ final class AdmissionControl {
 
     func release(_ admission: ClientConnection.Admission) {
         if admission == .refused { refused.decrement() } else { admitted.decrement() }
+        if admission == .passing { passing -= 1 }
     }
 
     /// Returns another node for a client that this one refuses.

@@ -25,6 +25,7 @@ final class ClientDrain {
         var asked = 0
         while asked < count, nextToLeave < connections.slots.count {
             if let connection = connections.slots[nextToLeave], connection.admission != .refused,
+                connection.admission != .passing,
                 let session = connection.beginLeaving()
             {
                 asked += 1
@@ -34,6 +35,11 @@ final class ClientDrain {
         }
         closeFinished()
         return asked
+    }
+
+    /// Lets all HTTP connections end. Returns how many still may have a request to answer.
+    func finishRequests() -> Int {
+        connections.slots.count { $0?.admission == .passing && $0?.finishRequest() == true }
     }
 
     /// Asks a session to leave because the node is cut off from one of its stored rooms.
@@ -56,7 +62,9 @@ final class ClientDrain {
     /// Returns how many clients were interrupted.
     func cut() -> Int {
         var count = 0
-        for case let connection? in connections.slots where connection.cutOff() { count += 1 }
+        for case let connection? in connections.slots where connection.admission != .passing && connection.cutOff() {
+            count += 1
+        }
         leaving = []
         return count
     }

@@ -40,6 +40,8 @@ struct StreamEndpoint {
             return identify(holdsConnection: false, then: write)
         }
         let query = try StreamQuery(request, isStrict: edge.configuration.hasStrictStreams)
+        // The reader would ask again at once, and has to be sent elsewhere.
+        if query.isLive, request.connection.admission == .passing { return request.refuseAdmission() }
         // During a drain, a live read gets what is there and does not wait.
         identify(holdsConnection: query.isLive && !edge.isDraining) { read(query, for: $0) }
     }

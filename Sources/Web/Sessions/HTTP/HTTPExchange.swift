@@ -72,6 +72,22 @@ final class HTTPExchange: APICaller {
         holder.take()?.released()
     }
 
+    /// The node is draining. A request that was started is answered, and the connection is closed afterwards. An idle
+    /// one that was just opened or used gets a moment, because its next request may be on the way.
+    func windUp() {
+        guard isIdle, case .head(let isFirst, _) = phase else { return holder?.windUp() ?? () }
+        deadline = min(deadline, connection.lastHeard + .milliseconds(isFirst ? 1000 : 250))
+        if deadline > edge.now { edge.timers.arm(connection, at: deadline) } else { closeIdle() }
+    }
+
+    private func closeIdle() {
+        if connection.stream.queuedBytes > 0 {
+            connection.endAfterResponse()
+        } else {
+            connection.end(waitsForPeer: false)
+        }
+    }
+
     func hold(by handler: any HeldRequest) {
         holder = handler
         connection.updateReading()
@@ -84,7 +100,7 @@ final class HTTPExchange: APICaller {
         if deadline > edge.now { return deadline }
         // A client that has sent nothing (a browser's spare connection, or a load balancer's probe) gets no response.
         // It would take that for the answer to its first request.
-        if isIdle { connection.end(waitsForPeer: false) } else { refuse(.requestTimeout, "the request took too long") }
+        if isIdle { closeIdle() } else { refuse(.requestTimeout, "the request took too long") }
         return .distantFuture
     }
 
@@ -111,7 +127,7 @@ final class HTTPExchange: APICaller {
             guard raw.count > 1 else { return nil }
             if raw[1] == UInt8(ascii: "\n") { return 2 }
         }
-        if case .head(_, isResting: true) = phase {
+        if case .head(let isFirst, let isResting) = phase, isResting || isFirst && edge.isDraining {
             deadline = edge.now + edge.configuration.handshakeTimeout
             edge.timers.arm(connection, at: deadline)
         }
@@ -212,8 +228,8 @@ final class HTTPExchange: APICaller {
         let head = request?.head
         // After a body that was not read, the rest of the connection could not be parsed.
         let keepAlive =
-            !closes && head?.isKeepAlive == true && !isBodyUnread && !edge.isDraining && !connection.stream.hasEnded
-            && connection.admission != .refused
+            !closes && head?.isKeepAlive == true && !isBodyUnread && edge.admission.phase == .serving
+            && !connection.stream.hasEnded && connection.admission != .refused && connection.admission != .passing
         var all = request?.commonHeaders ?? [("Date", edge.date.text(at: edge.wall / 1000))]
         if !body.isEmpty { all.append(("Content-Type", type)) }
         if keepAlive, head?.minorVersion == 0 { all.append(("Connection", "keep-alive")) }

@@ -188,10 +188,9 @@ final class HTTPRequest {
     func refuseAdmission() {
         refuse(
             .serviceUnavailable,
-            edge.isDraining
-                ? "the node is draining" : "the node is at its limit of connections, or of new ones per second",
+            edge.admission.unavailability ?? "the node is at its limit of connections, or of new ones per second",
             headers: [("Retry-After", String(edge.admission.retryAfter()))],
-            as: edge.isDraining ? nil : .limit
+            as: edge.admission.unavailability == nil ? .limit : nil
         )
     }
 

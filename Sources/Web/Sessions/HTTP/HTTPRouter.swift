@@ -46,8 +46,12 @@ struct HTTPRouter {
             request.refuseSurplus("this address connects too often")
             return false
         }
-        // During a drain, connections that were accepted earlier may still publish.
-        let isRefused = admission == .refused || opensSession && (edge.isDraining || !edge.admission.takeUpgrade())
+        if route != nil, request.head.method != .options { edge.lastRequestAt = edge.now }
+        // A draining node still answers requests, which a balancer may not repeat. `OPTIONS /` is a health check.
+        let isTurnedAway =
+            opensSession && edge.isDraining
+            || admission == .passing && (opensSession || route == nil || request.head.isPath("/"))
+        let isRefused = admission == .refused || isTurnedAway || opensSession && !edge.admission.takeUpgrade()
         guard isRefused || admission == .redirected else { return true }
         var sendAway: HTTPRoute.Handler?
         if case .sessionWithoutRedirects(let handler) = route?.kind { sendAway = handler }

@@ -39,6 +39,6 @@ package final class ReadinessCheck {
     }
 
     private func respond(to request: HTTPRequest) {
-        request.respond(isReady && !request.edge.isDraining ? .noContent : .serviceUnavailable)
+        request.respond(isReady && request.edge.admission.phase == .serving ? .noContent : .serviceUnavailable)
     }
 }

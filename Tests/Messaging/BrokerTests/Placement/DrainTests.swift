@@ -37,7 +37,7 @@ import Testing
                     left -= gone
                     perSecond[time / 1000, default: 0] += gone
                 case .cut: left = 0
-                case .retire, .serve: break
+                case .resign, .retire, .serve: break
                 }
             }
         }
@@ -117,6 +117,42 @@ import Testing
         #expect(directives.count == count)
         drain.begin(Self.plan, now: Self.at(40), into: &directives)
         #expect(drain.phase == .handingOver && directives.last == .retire)
+    }
+
+    @Test(arguments: [(5000, 5000), (60_000, 15_000)] as [(UInt64, UInt64)])
+    func `clients are admitted during the delay, for at most half of the budget`(delay: UInt64, expected: UInt64) {
+        var plan = DrainTests.plan
+        plan.delay = .milliseconds(delay)
+        let log = DrainTests.run(plan, clients: 1).log
+        #expect(log.prefix(2).map(\.1) == [.resign, .retire])
+        #expect(log[1].0 == expected && log[2].0 > expected)
+    }
+
+    @Test func `an empty node exits when nothing is left to send, or after a timeout`() {
+        var drain = DrainTests.run(DrainTests.plan, clients: 0).drain
+        let steps: [(isBusy: Bool, time: UInt64)] = [(false, 0), (true, 100), (true, 5099), (true, 5100)]
+        #expect(
+            steps.map { drain.mayExit(isBusy: $0.isBusy, now: DrainTests.at($0.time)) } == [true, false, false, true]
+        )
+    }
+
+    @Test func `a node that was drained long ago still waits for its last requests`() {
+        var drain = DrainTests.run(DrainTests.plan, clients: 0).drain
+        drain.hasten(within: .seconds(1), now: DrainTests.at(600_000))
+        #expect([600_000, 601_000].map { drain.mayExit(isBusy: true, now: DrainTests.at($0)) } == [false, true])
+    }
+
+    @Test func `a drain waits only for a balancer that keeps checking a node with clients`() {
+        func waits(checks: [UInt64], lastUse: UInt64?) -> Bool {
+            var watch = BalancerWatch()
+            for time in checks { watch.notePassedCheck(at: DrainTests.at(time)) }
+            return watch.expectsClients(lastUse: lastUse.map(DrainTests.at), at: DrainTests.at(100_000))
+        }
+        #expect(waits(checks: [60_000, 90_000], lastUse: 50_000))
+        #expect(!waits(checks: [60_000, 90_000], lastUse: 30_000))
+        #expect(!waits(checks: [60_000, 90_000], lastUse: nil))
+        #expect(!waits(checks: [10_000, 99_000, 99_100], lastUse: 99_000))
+        #expect(!waits(checks: [10_000, 20_000], lastUse: 99_000))
     }
 }
 

@@ -30,7 +30,10 @@ import Testing
                 )
                 return try Broker(settings: settings, restored: [], now: .zero, wall: 0)
             }
-            for shard in shards { shard.onPeerUp(peer) }
+            for shard in shards {
+                shard.onPeerUp(peer)
+                shard.onShardMessage(.clusterIsKnown)
+            }
         }
 
         func run(for duration: Int, isPeerAlive: Bool) {

@@ -28,7 +28,9 @@ import Testing
         audience.setPatterns([pattern("*", 4), pattern("a*", 8)], of: one)
         audience.setPatterns([pattern("*", 16), pattern("b*", 32)], of: two)
         #expect(figures() == [2, 30, 2, 1, 3])
-        audience.remove(one)
+        audience.distrust(one)
+        #expect(figures() == [2, 30, 2, 1, 3])
+        audience.removeUnconfirmed(of: one)
         audience.count(one, in: room, subscribers: 2)
         #expect(figures() == [1, 16, 0, 0, 2])
     }

@@ -84,9 +84,8 @@ import Testing
         scene.wait(milliseconds: 9999)
         scene.answerRead(cursor: isStored ? 5 : nil)
         scene.wait(milliseconds: 1)
-        scene.expect(
-            "urgent cursor 5; look up with quorum; \(isStored ? "started after 5 []" : "noQuorum; unregister")"
-        )
+        let end = isStored ? "started after 5 []" : "noQuorum; saveCursors(hub: 0, p0, a, token: 0); unregister"
+        scene.expect("urgent cursor 5; look up with quorum; \(end)")
     }
 
     @Test("acknowledgements open the window and go to each new owner, and a failed read is retried")

@@ -124,7 +124,7 @@ import Testing
         scene.hub.subscribe(scene.token, room: scene.room, options: consumer)
         scene.hub.publish(scene.token, room: bestEffort, body: body)
         scene.hub.publishCounted(scene.token, room: bestEffort, body: body)
-        scene.expect("look up with quorum; 4 × shed; unregister")
+        scene.expect("look up with quorum; 4 × shed; saveCursors(hub: 0, p0, a, token: 0); unregister")
     }
 
     @Test("a history is cut to the limit, and fails if its epoch changes again while it is read")

@@ -339,6 +339,8 @@ final class ProcessCluster: Sendable {
     func awaitReady(_ indices: [Int]? = nil, within seconds: Double = 60) async throws {
         let seconds = seconds * Executable.slowdown
         var reason = ""
+        // Regular checks of a ready node would look like a load balancer's, and delay its drain.
+        var ready: Set<Int> = []
         let isReady = try await eventually(within: seconds) {
             let awaited = indices ?? Array(nodes.indices)
             for index in awaited {
@@ -348,8 +350,11 @@ final class ProcessCluster: Sendable {
                 }
             }
             // A status is expensive, so nobody is asked for one until all are ready.
-            for index in awaited {
-                guard let text = await admin(index).unreadiness() else { continue }
+            for index in awaited where !ready.contains(index) {
+                guard let text = await admin(index).unreadiness() else {
+                    ready.insert(index)
+                    continue
+                }
                 reason = "\(nodes[index].id): \(text)"
                 return false
             }

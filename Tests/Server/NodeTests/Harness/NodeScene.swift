@@ -54,13 +54,22 @@ struct NodeScene {
     }
 
     /// The same with a running broker, whose loop then owns most parts of the node.
-    func serve(_ setup: NodeSetup, hasBroker: Bool = true, _ body: (NodeReport) async throws -> Void) async throws {
+    func serve(
+        _ setup: NodeSetup,
+        hasBroker: Bool = true,
+        awaitsCluster: Bool = false,
+        _ body: (NodeReport) async throws -> Void
+    ) async throws {
         let (storage, recovery) = try NodeStorage.open(setup) { _ in }
         let (cluster, events) = (try await KnownCluster.find(setup, storage, nil), EventLog(setup))
         let members = ClusterMembers(cluster.members, setup, storage, nil, events) {}
         let loops = Shards(count: 1, uring: .never, pollsIfBusy: false)
         let node = try NodeRuntime(setup, storage, ShardInboxes(loops, setup.logger), nil, members, events)
-        if hasBroker { try await BrokerShards(on: loops, node, cluster, recovery).start() }
+        if hasBroker {
+            let shards = try BrokerShards(on: loops, node, cluster, recovery)
+            try await shards.start()
+            if awaitsCluster { await shards.awaitCluster() }
+        }
         // A broker that outlived its directory would end the process.
         var failure: (any Error)?
         do { try await body(NodeReport(node: node, shards: loops, redis: nil)) } catch { failure = error }

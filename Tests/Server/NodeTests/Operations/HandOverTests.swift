@@ -69,7 +69,8 @@ import Testing
         (broker.seed, broker.digests) = (0, [:])
         let live = LiveSettings(configuration)
         let setup = try NodeSetup(configuration, own: own, addresses: OwnAddresses(own), live: live, logger: logger)
-        let gateway = GatewayConfiguration(setup, node: id, shard: 0)
+        var gateway = GatewayConfiguration(setup, node: id, shard: 0)
+        gateway.run = RunID(0)
         return
             "\(broker) \(gateway) \(LogSettings(configuration)) \(NodeRESPServer.settings(configuration, own: own, id))"
     }

@@ -112,9 +112,11 @@ import Tokens
             leadership: NodeDrain.Leadership(
                 left: { 0 },
                 resign: { leads.change { $0.append(false) } },
-                standAgain: { leads.change { $0.append(true) } }
+                standAgain: { leads.change { $0.append(true) } },
+                hasUnsaved: { false }
             ),
             settings: setup.configuration.drain,
+            isAlone: false,
             name: "n1",
             events: EventLog(setup),
             logger: setup.logger,
@@ -130,7 +132,7 @@ import Tokens
             return await drain.begin(budget: parameters["budget"])
         }
         let readiness = await drain.readiness { .healthy }
-        await drain.finish()
+        await drain.finish {}
         let (report, outcome) = (await drain.report(), await drain.cancel())
         let budget: UInt64 = report?.budgetMilliseconds ?? .max
         #expect(budget < 3_600_000)
@@ -171,7 +173,8 @@ import Tokens
 
     @Test func `a probe is given up after two seconds, and a change of the records after five`() async throws {
         let (scene, ended) = (try NodeScene(), Shared<[String]>([]))
-        try await scene.serve(scene.setup("cluster = { mode = 'standalone', partitions = 1 }")) { report in
+        try await scene.serve(scene.setup("cluster = { mode = 'standalone', partitions = 1 }"), awaitsCluster: true) {
+            report in
             let node = report.node
             // No answer can arrive within this one call.
             let call = ShardRuntime.Message.call { (runtime: ShardRuntime) in

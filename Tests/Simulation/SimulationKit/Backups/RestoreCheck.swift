@@ -103,6 +103,7 @@ final class RestoreCheck {
             case .keys(var keys):
                 keys.skip(to: end)
                 try expect(keys.encodeSnapshot() == model.keys?.encodeSnapshot(), else: "the keys of \(id) differ")
+                if until == nil, keys.keyspace.waiterCount > 0, keys.copy.mode == .active { try pushJobs(to: keys) }
             case .rooms(let rooms):
                 try expect(rooms.encodeSnapshot() == model.state?.encodeSnapshot(), else: "the rooms of \(id) differ")
                 // The restore reports this.
@@ -112,6 +113,14 @@ final class RestoreCheck {
         }
         cluster.sometimes.note(.backupRestored)
         if until != nil { cluster.sometimes.note(.momentRestored) }
+    }
+
+    /// The workers that waited when the backup was taken are gone.
+    private func pushJobs(to keys: KeyPartition) throws {
+        var node = try RestoredKeys(keys, of: cluster)
+        let lengths = node.pushJobs()
+        try expect(lengths.count == 2 && lengths[0] == lengths[1], else: "a push and the list's length are \(lengths)")
+        cluster.sometimes.note(.restoredWithWorkers)
     }
 
     private func replay(_ group: Int, upTo end: Int) throws -> Oracle.Reference {

@@ -46,6 +46,10 @@ final class Connection {
         guard !isClosed else { return }
         node.cluster.trace.note(8, node.cluster.now.nanoseconds, UInt64(number))
         let broker = node.brokers[shard]
+        guard session != nil || broker.knowsCluster else {
+            node.cluster.sometimes.note(.refusedAsUnknown)
+            return breakOff()
+        }
         guard let session = session ?? broker.hub.openSession() else {
             return node.cluster.fail("no session left on node \(node.id)")
         }
@@ -85,7 +89,10 @@ class Client {
     func connect(to cluster: SimulatedCluster? = nil) -> Connection? {
         let candidates = (cluster ?? simulation.chooseCluster()).nodes.filter { $0.isRunning && !$0.isAbandoned }
         guard !candidates.isEmpty else { return nil }
-        return connect(to: simulation.clientRandom.pick(candidates))
+        // A node is new or draining only for a moment, so clients are drawn to it.
+        let changing = candidates.filter { $0.isDraining || $0.brokers[0].placement == nil }
+        let isDrawn = !changing.isEmpty && simulation.isFaultPhase && simulation.clientRandom.chance(1, in: 2)
+        return connect(to: simulation.clientRandom.pick(isDrawn ? changing : candidates))
     }
 
     func connect(to node: SimulatedNode) -> Connection {

@@ -14,9 +14,8 @@ class RESPClient: Client, StreamClient {
     }
 
     /// Prefixes of errors that guarantee that the command did not run: no reachable owner or a drain, full disks, a
-    /// blocked command interrupted by a drain, a transaction with a rejected command, a command that some nodes do not
-    /// support yet, and a standby.
-    private static let refusals = ["LOADING", "MISCONF", "UNBLOCKED", "EXECABORT", "TRYAGAIN", "READONLY"]
+    /// transaction with a rejected command, a command that some nodes do not support yet, and a standby.
+    private static let refusals = ["LOADING", "MISCONF", "EXECABORT", "TRYAGAIN", "READONLY"]
 
     private var stream: SimulatedStream?
     private var parser = RESPReplyParser()
@@ -108,7 +107,9 @@ class RESPClient: Client, StreamClient {
     }
 
     private func take(_ reply: RESPValue) {
-        if case .push(let message) = reply, message.first?.text != "subscribe" { return take(push: message) }
+        if case .push(let message) = reply, message.first?.text?.hasSuffix("subscribe") != true {
+            return take(push: message)
+        }
         // A node that is being drained says so before it closes a new connection.
         guard var waiting = request else {
             if reply.errorText?.hasPrefix("LOADING") != true {

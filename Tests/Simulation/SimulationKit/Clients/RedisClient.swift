@@ -61,7 +61,7 @@ final class RedisClient: RESPClient {
     private func drain(_ connection: Connection) {
         connection.atEdge(after: .zero) {
             $0.redis.retire()
-            _ = $0.redis.move(.max)
+            _ = $0.redis.move(.max, within: .seconds(2))
         }
         connection.atEdge(after: random.milliseconds(5...100)) { $0.redis.serve() }
     }

@@ -63,10 +63,21 @@ final class TokenUser: CentrifugoClient {
         case .reply(id: 1, .success):
             isAdmitted = true
             if applied.allSatisfy(isCovered) { fail("was admitted") }
+            if isCovered(by: revocation(in: connection?.node.recordsAtJoin)), !simulation.mayHaveLostWrites {
+                fail("was admitted by a node that joined after its revocation")
+            }
+            say(#"{"id":3,"subscribe":{"channel":"room-0"}}"#)
         case .reply(id: 1, .failure(let error)):
             if error.code == ClientError.tokenExpired.code, !applied.contains(where: isCovered) { fail("was refused") }
             moveAway()
+        case .reply(id: 3, _): break
         case .reply: fail("is still served")
+        case .push(_, .publication(let publication)):
+            guard let absence = connection?.node.absence, absence.isBinding,
+                isCovered(by: revocation(in: absence.records)),
+                messageNumber(json: publication.data) >= absence.firstMessage
+            else { return }
+            fail("got a message that was published while its node was away")
         case .ping, .push: break
         }
     }
@@ -74,6 +85,7 @@ final class TokenUser: CentrifugoClient {
     /// A new revocation ends open connections, whenever their tokens were issued.
     override func wasExpelled() {
         simulation.sometimes.note(.revokedUserClosed)
+        if connection?.node.absence?.isBinding == true { simulation.sometimes.note(.revokedWhileAway) }
         if applied.dropFirst().allSatisfy({ $0 == 0 }) { fail("was closed") }
     }
 

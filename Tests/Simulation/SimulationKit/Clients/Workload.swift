@@ -17,6 +17,7 @@ enum Workload {
         if swarm.keyPartitions > 0, swarm.keepsTime {
             clients += (0..<2).map { _ in KeyClient(simulation, isLeaser: true) }
         }
+        if swarm.spares > 0, swarm.keepsTime { clients.append(Retrier(simulation)) }
         return clients
     }
 
@@ -28,7 +29,9 @@ enum Workload {
         switch feature {
         case .subscribers:
             return times(swarm.subscribers) { Subscriber(simulation, room: room(), isConsumer: false) }
-                + times(2) { Browser(simulation, room: room()) } + times(2) { ChannelListener(simulation) }
+                + times(2) { Browser(simulation, room: room()) } + times(2) { ChannelListener(simulation) } + [
+                    PatternListener(simulation)
+                ]
         case .consumers: return times(2) { Subscriber(simulation, room: lastingRoom(), isConsumer: true) }
         case .readers: return times(2) { Reader(simulation, rooms: swarm.rooms) }
         case .bestEffort:
@@ -47,7 +50,7 @@ enum Workload {
             return users + [Revoker(simulation, users: ["ann", "bob"])]
         case .keys:
             let roles = RedisClient.Role.allCases.filter { _ in simulation.redisRandom.chance(1, in: 2) }
-            return times(swarm.subscribers + 1) { KeyClient(simulation) }
+            return times(swarm.subscribers + 1) { KeyClient(simulation) } + times(2) { IdleWorker(simulation) }
                 + roles.flatMap { role in times(2) { RedisClient(simulation, role) } }
         case .scripts:
             return [.pipeline, .pipeline, .transaction].map { RedisClient(simulation, $0, usesScripts: true) }

@@ -142,10 +142,29 @@ extension SimulatedCluster {
         case .leave: leave()
         case .rearrange: rearrange()
         case .resign: resign(someNode())
+        case .drain: SimulatedDrain(of: someNode()).begin()
+        case .longPause: pauseBeyondLeases(someNode())
         case .restoredDisk: rollBack()
         case .clonedDisk: cloneDisk()
         case .regionLink, .forcedPromotion, .restoredMajority, .permanent, .changedLog:
             preconditionFailure("\(fault) is not repeated")
+        }
+    }
+
+    private func pauseBeyondLeases(_ node: SimulatedNode) {
+        guard node.isRunning, !nodes.contains(where: \.isPaused) else { return }
+        pause(node)
+        let life = node.life
+        // The mesh resets a silent link.
+        after(swarm.broker.degradedAfter * 2) { [unowned self] in
+            guard node.life == life, node.isPaused else { return }
+            for peer in nodes where peer !== node { reset(node.index, peer.index) }
+        }
+        let length = swarm.broker.presenceGrace + faultRandom.milliseconds(100...500)
+        until(length) { [unowned self] in resume(node) }
+        guard faultRandom.chance(1, in: 2) else { return }
+        after(length + faultRandom.milliseconds(100...1500)) { [unowned self] in
+            if simulation.isFaultPhase, node.life == life { die(node, .kill) }
         }
     }
 

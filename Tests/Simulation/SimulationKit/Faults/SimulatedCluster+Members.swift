@@ -48,6 +48,7 @@ extension SimulatedCluster {
     func join() {
         guard let node = nodes.first(where: { $0.isOutside && !$0.hasBelonged && !$0.isRunning }) else { return }
         node.isOutside = false
+        node.recordsAtJoin = latestControl?.records ?? ClusterRecords()
         start(node)
     }
 

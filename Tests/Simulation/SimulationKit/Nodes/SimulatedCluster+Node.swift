@@ -63,6 +63,7 @@ extension SimulatedCluster {
         for shard in 0..<shards {
             var settings = swarm.broker
             settings.node = node.id
+            settings.run = node.run
             settings.hub.shard = shard
             settings.hub.map = PartitionMap(partitions: swarm.partitions, shards: shards, hasMesh: true)
             settings.seed = SplitMix64.mix(seed &+ UInt64(node.index) << 40 &+ UInt64(node.life) << 8 &+ UInt64(shard))
@@ -122,6 +123,7 @@ extension SimulatedCluster {
     private func openGateway(_ node: SimulatedNode) {
         var configuration = GatewayConfiguration()
         configuration.node = node.id
+        configuration.run = node.run
         configuration.broadcastRoom = ""
         // Small enough that slow browsers are behind all the time.
         configuration.writeLimit = 4096
@@ -236,11 +238,13 @@ extension SimulatedCluster {
         guard node.isRunning, !node.isPaused else { return }
         log { "node \(node.id) paused" }
         node.isPaused = true
+        node.pausedAt = (now, simulation.nextMessage)
     }
 
     func resume(_ node: SimulatedNode) {
         guard node.isPaused else { return }
         node.isPaused = false
+        node.absence = Absence(endingAt: node)
         log { "node \(node.id) resumed with \(node.deferred.count) events" }
         releaseFrames(ofDetours: detours(through: node.index))
         if oracle.leadsStaleGroup(node) { sometimes.note(.staleLeaderResumed) }

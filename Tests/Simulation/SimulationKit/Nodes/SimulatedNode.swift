@@ -37,6 +37,13 @@ final class SimulatedNode {
     /// What the process keeps of its log for backups.
     var logHold = LogHold(lifetime: .max)
     var isPaused = false
+    /// When the pause began, and the number of the first message since.
+    var pausedAt = (time: Instant.zero, message: UInt64(0))
+    /// The last pause of this process after which it has to hold back its clients' messages.
+    var absence: Absence?
+    var isDraining = false
+    /// What the cluster had agreed on when the node asked to join.
+    var recordsAtJoin = ClusterRecords()
     /// What arrived during the pause.
     var deferred: [NodeEvent] = []
     /// The number of starts, as stored on the node's disk.
@@ -143,6 +150,7 @@ final class SimulatedNode {
     var trueWall: Timestamp { 1_700_000_000_000 + cluster.now.nanoseconds / 1_000_000 }
     var wall: Timestamp { UInt64(Int64(trueWall) + wallOffset) }
 
+    var run: RunID { RunID(SplitMix64.mix(cluster.seed &+ UInt64(index) << 40 &+ UInt64(life))) }
     var process: DuplicateCheck.Process {
         DuplicateCheck.Process(name: name, node: id, incarnation: starts << 32 | UInt64(life))
     }
@@ -190,6 +198,8 @@ final class SimulatedNode {
         store = nil
         logHold = LogHold(lifetime: .max)
         isPaused = false
+        absence = nil
+        isDraining = false
         deferred = []
         appends = []
         writing = []

@@ -169,7 +169,7 @@ import Testing
             polls.append(poll())
         }
         #expect(polls == [.replied(bytes("\0\u{7}$1\r\nx\r\n\u{1}")), .replied([2, 1]), .replied([2, 2])])
-        #expect(pair.owner.relays(of: 0).map(\.rawValue) == [2, 3])
+        #expect(pair.owner.relaysWithClients { $0 == 5 }.map(\.relay.rawValue) == [2, 3])
         #expect(pair.owner.node(of: RelayID(rawValue: 4)) == 5)
     }
 

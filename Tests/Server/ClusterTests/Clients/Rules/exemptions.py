@@ -63,6 +63,7 @@ EXEMPT = [
         "Reads of a stream are not extended: they end, and the next request is authorized again",
         "refresh_hook_extends_connection sub_refresh_hook_extends_subscription",
     ),
+    (BACKENDS, "A draining node still answers requests", "drain_refuses_new_clients"),
     (
         [DurableStream],
         "A read of a stream is a request, and does not count as a new connection",

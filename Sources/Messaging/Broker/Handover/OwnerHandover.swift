@@ -1,0 +1,69 @@
+import PeerProtocol
+import Primitives
+import Raft
+
+/// Passes an ownership on without losing a message that is in flight.
+///
+/// Raft and the relays' streams keep everything that is stored. Best-effort messages and the messages for pattern
+/// subscribers are sent only once, so the links to and from the owner have to be empty before another one takes over.
+/// If that takes too long, the leadership is transferred anyway.
+final class OwnerHandover {
+    private enum Phase {
+        /// The relays are being paused. Once they have answered, the owner has all that they have sent.
+        case pausing
+        /// The owner commits and sends out what it has accepted.
+        case applying
+        /// The relays are asked once more. Once they have answered, they have all that the owner has sent.
+        case flushing
+        case transferring
+    }
+
+    var target: NodeID
+    private unowned let owner: Owner
+    private let context: ShardContext
+    private let deadline: Instant
+    private var phase = Phase.pausing
+    private var round: UInt64 = 0
+    /// The nodes that have not answered this round.
+    private var awaited: [NodeID] = []
+
+    init(of owner: Owner, to target: NodeID) {
+        self.owner = owner
+        self.target = target
+        context = owner.context
+        // Relays resume by themselves after twice this time.
+        deadline = context.now + Interval(nanoseconds: context.settings.degradedAfter.nanoseconds / 2)
+    }
+
+    /// An entry that the owner proposed now could be applied by its successor, and reach no pattern subscriber.
+    var stopsProposals: Bool { phase == .flushing }
+
+    func beginRound() {
+        round = context.random.next()
+        awaited = owner.rollCall.present
+        for node in awaited { owner.signal(.pause(round: round), to: node) }
+    }
+
+    func notePaused(_ node: NodeID, round: UInt64) {
+        if round == self.round { awaited.removeAll { $0 == node } }
+    }
+
+    /// Takes the steps that are possible. Returns false if the transfer has failed.
+    func advance() -> Bool {
+        guard phase != .transferring else { return owner.replica.raft.transferringTo != nil }
+        awaited.removeAll { node in
+            node != context.settings.node && context.peers[node].map { !$0.isUp || $0.isSuspected } != false
+        }
+        if phase == .pausing, awaited.isEmpty { phase = .applying }
+        if phase == .applying, !owner.hasOpenEntry, !owner.hasQueued, owner.hasAppliedAll {
+            phase = .flushing
+            beginRound()
+        }
+        if phase == .flushing && awaited.isEmpty || context.now >= deadline || context.disk != .well {
+            phase = .transferring
+            owner.replica.raft.transferLeadership(to: target)
+            owner.replica.mark()
+        }
+        return true
+    }
+}

@@ -1,0 +1,94 @@
+import PeerProtocol
+import Primitives
+
+/// The runs of nodes that an owner serves. It decides for everything that clients leave in the partition whether it
+/// still has a client: blocked commands, subscriptions, and the rows of connections.
+///
+/// Each ownership begins with an empty roll. A run joins it when its relay has registered with the owner. It ends when
+/// its node reports another run, or has had no link for the length of the lease. Runs from before a restore, a recovery
+/// or a promotion never report, so they need no rule of their own.
+struct RollCall {
+    private struct Row {
+        let node: NodeID
+        let run: RunID
+        /// When the node was last heard, if its link has failed since it reported.
+        var lostAt: Instant?
+    }
+
+    private let context: ShardContext
+    private let lease: Interval
+    private let begunAt: Instant
+    private var rows: [Row]
+    /// True until every member that is alive has reported, or the wait has timed out. Relays are paused meanwhile,
+    /// because a message would miss the subscribers that are not registered yet.
+    private(set) var isOpen = true
+
+    init(lease: Interval, _ context: ShardContext) {
+        self.context = context
+        self.lease = lease
+        begunAt = context.now
+        rows = [Row(node: context.settings.node, run: context.run)]
+    }
+
+    /// The nodes that have reported over their current links.
+    var present: [NodeID] { rows.filter { $0.lostAt == nil }.map(\.node) }
+
+    var age: Interval { context.now - begunAt }
+
+    /// Whether every member that is alive has reported.
+    var isComplete: Bool {
+        context.peers.allSatisfy { peer in
+            !peer.isUp || peer.isSuspected || hasRow(for: peer.id) || context.isStranger(peer.id)
+        }
+    }
+
+    private func hasRow(for node: NodeID) -> Bool { rows.contains { $0.node == node } }
+
+    /// Returns true if this ends an earlier run of the node.
+    mutating func note(_ run: RunID, of node: NodeID) -> Bool {
+        guard let row = rows.firstIndex(where: { $0.node == node }) else {
+            rows.append(Row(node: node, run: run))
+            return false
+        }
+        defer { rows[row] = Row(node: node, run: run) }
+        return rows[row].run != run
+    }
+
+    /// Begins the lease of the node's run. Returns false if the node has not reported one.
+    mutating func noteLostLink(to node: NodeID) -> Bool {
+        guard let row = rows.firstIndex(where: { $0.node == node }) else { return false }
+        rows[row].lostAt = rows[row].lostAt ?? context.peers[node]?.lastHeard ?? context.now
+        return true
+    }
+
+    /// Ends the runs whose leases have expired, and returns their nodes.
+    mutating func expire() -> [NodeID] {
+        guard rows.contains(where: { $0.lostAt != nil }) else { return [] }
+        let expired = rows.filter { context.now - ($0.lostAt ?? context.now) > lease }.map(\.node)
+        rows.removeAll { expired.contains($0.node) }
+        return expired
+    }
+
+    /// Returns true if the roll call has closed just now.
+    mutating func closeIfDone() -> Bool {
+        guard isOpen, isComplete || age >= context.settings.suspectAfter else { return false }
+        isOpen = false
+        return true
+    }
+
+    func contains(_ run: RunID) -> Bool { rows.contains { $0.run == run } }
+
+    /// - Parameter home: the node of the run, if the partition has recorded it.
+    func hasEnded(_ run: RunID, on home: NodeID?) -> Bool {
+        if contains(run) { return false }
+        guard let home else { return !isOpen }
+        guard !hasRow(for: home), let peer = context.peers[home] else { return true }
+        if peer.isUp { return age > lease }
+        return peer.lastHeard == .zero || context.now - peer.lastHeard > lease
+    }
+
+    /// Whether the roll has every run that may still have clients. A missing member may return with all of its own.
+    var isExhaustive: Bool {
+        !context.control.members.isEmpty && context.control.members.allSatisfy { hasRow(for: $0.id) }
+    }
+}

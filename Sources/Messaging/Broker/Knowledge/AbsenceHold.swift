@@ -1,0 +1,85 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Holds back a shard's messages for its clients after the node has been away: paused, cut off or down. A user may have
+/// been revoked meanwhile, and must not get what was published after that.
+///
+/// The hold ends when the node has the cluster's newest records (`ControlCatchUp`). A node that cannot get them in time
+/// goes on with those that it has, as it does without a quorum.
+final class AbsenceHold {
+    /// Far more than the links deliver before the other nodes' answers.
+    private static let bytesMax = 256 << 20
+
+    private unowned(unsafe) let context: ShardContext
+    /// A later turn means that the process was paused.
+    private var awakeUntil: Instant
+    /// After this time, the node has been out of touch with a majority for too long.
+    private var inTouchUntil = Instant.zero
+    /// Nil unless messages are held.
+    private var heldSince: Instant?
+    private var messages: [HubMessage] = []
+    private var bytes = 0
+    /// How many peers were heard when that was last counted.
+    private var heard = 0
+
+    init(_ context: ShardContext) {
+        self.context = context
+        awakeUntil = context.now + context.settings.degradedAfter
+    }
+
+    /// True if the shard may have clients that the cluster has locked out.
+    var isBehind: Bool { context.now > inTouchUntil }
+
+    @inline(__always)
+    func deliver(_ message: consuming HubMessage) {
+        if isBehind { deliverAfterAbsence(message) } else { context.hub.receive(message) }
+    }
+
+    private func deliverAfterAbsence(_ message: HubMessage) {
+        beginIfBack()
+        guard heldSince != nil else { return context.hub.receive(message) }
+        messages.append(message)
+        bytes += 128
+        switch message {
+        case .publications(_, _, let publications), .patternPublications(_, let publications):
+            for publication in publications { bytes += publication.body.count }
+        default: break
+        }
+        if bytes >= AbsenceHold.bytesMax { release() }
+    }
+
+    /// - Parameter pause: the time until the shard's next tick, if it is idle.
+    func tick(beforePausing pause: Interval) {
+        beginIfBack()
+        if let heldSince, context.now - heldSince > context.settings.catchUpTimeout { release() }
+        awakeUntil = context.now + pause + context.settings.degradedAfter
+        if heldSince == nil, isInTouch { inTouchUntil = awakeUntil }
+    }
+
+    func recordsAreCurrent(asOf time: Instant) {
+        beginIfBack()
+        if let heldSince, heldSince <= time { release() }
+    }
+
+    private var isInTouch: Bool { context.control.isFounded && (heard + 1) * 2 > context.control.members.count }
+
+    /// Links return one at a time, and the first may already bring messages. A pause begins the hold again, because the
+    /// answers from before it are outdated.
+    private func beginIfBack() {
+        let before = exchange(&heard, with: context.peers.count { $0.isUp && !$0.isSuspected })
+        guard isBehind, context.control.members.count > 1,
+            context.now > awakeUntil || heldSince == nil && (isInTouch || heard > before)
+        else { return }
+        heldSince = context.now
+        awakeUntil = context.now + context.settings.degradedAfter
+        context.post(.wasAway, to: 0)
+    }
+
+    private func release() {
+        (heldSince, bytes) = (nil, 0)
+        awakeUntil = context.now + context.settings.degradedAfter
+        if isInTouch { inTouchUntil = awakeUntil }
+        for message in exchange(&messages, with: []) { context.hub.receive(message) }
+    }
+}

@@ -1,0 +1,130 @@
+import PeerProtocol
+import Primitives
+import Raft
+
+/// Finds out whether this node knows what its cluster has agreed on, and tells all shards. It runs on shard 0.
+///
+/// It decides at ticks only. The node has then passed the records of earlier turns on to its clients' edges, so the
+/// shards hear of a revocation before they hear that they may go on.
+final class ControlCatchUp {
+    /// Asks all nodes for their revisions of the records. Those of a majority include every confirmed change.
+    private struct Survey {
+        let token: UInt64
+        let begunAt: Instant
+        var answered: Set<NodeID> = []
+        var newest: UInt64 = 0
+    }
+
+    private static let askInterval = Interval.milliseconds(20)
+
+    private let context: ShardContext
+    /// True once the shards were told that they may admit clients.
+    private var isKnown: Bool
+    /// The commit index in the control leader's last append.
+    private var leaderCommit: LogIndex = 0
+    private var survey: Survey?
+    /// The revision that each node last reported.
+    private var revisions: [NodeID: UInt64] = [:]
+    private var nextAsk = Instant.zero
+
+    init(_ context: ShardContext) {
+        self.context = context
+        isKnown = context.settings.knowsCluster
+    }
+
+    func tick() {
+        guard let replica = context.replicas.control else { return }
+        if !isKnown, hasLearnedCluster(replica) {
+            isKnown = true
+            tellShards(.clusterIsKnown)
+        }
+        guard let survey else { return }
+        if isAnswered(survey, replica) {
+            self.survey = nil
+            tellShards(.recordsAreCurrent(asOf: survey.begunAt))
+        } else if context.now - survey.begunAt > context.settings.catchUpTimeout {
+            self.survey = nil
+        } else {
+            ask(context.peers.map(\.id).filter { !survey.answered.contains($0) })
+        }
+    }
+
+    private func tellShards(_ message: ShardMessage) {
+        for shard in 0..<context.settings.shards { context.post(message, to: shard) }
+    }
+
+    // MARK: The first state
+
+    func note(_ message: RaftMessage) {
+        if case .append(let request) = message.body { leaderCommit = request.commit }
+    }
+
+    /// A member's own log is enough. Any other node needs the leader's, and a new standby the primary's records too.
+    private func hasLearnedCluster(_ replica: Replica) -> Bool {
+        guard context.control.isFounded, context.control.region?.awaitsFirstRecords != true else { return false }
+        if context.settings.isEstablished {
+            return replica.isFaulty || replica.raft.appliedIndex == replica.raft.commitIndex
+        }
+        return hasLeadersLog(replica)
+    }
+
+    private func hasLeadersLog(_ replica: Replica) -> Bool {
+        replica.withRaft { raft in
+            !raft.isFaulty && raft.leader != nil && raft.appliedIndex >= max(raft.commitIndex, leaderCommit)
+                && (raft.role != .leader || raft.hasCommittedInTerm)
+        }
+    }
+
+    // MARK: After an absence
+
+    /// A shard has been away, and holds back what it has for clients.
+    func beginSurvey() {
+        survey = Survey(token: context.random.next(), begunAt: context.now)
+        nextAsk = context.now
+        ask(context.peers.map(\.id))
+    }
+
+    private func isAnswered(_ survey: Survey, _ replica: Replica) -> Bool {
+        guard context.featureLevel >= FeatureLevel.recordQueries else {
+            // Nobody can be asked, so the leader gets time to send what this node has missed.
+            return context.now - survey.begunAt >= context.settings.suspectAfter && hasLeadersLog(replica)
+        }
+        let members = context.control.members
+        let answers = members.count { $0.id == context.settings.node || survey.answered.contains($0.id) }
+        return answers > members.count / 2 && context.control.records.revision >= survey.newest
+    }
+
+    // MARK: Other nodes
+
+    /// Returns the members that are not known to have applied this revision of the records, and asks them. Below
+    /// feature level 6 they cannot be asked, so those that are alive count as informed.
+    func members(lacking revision: UInt64) -> [ClusterNode] {
+        let others = context.control.members.filter { $0.id != context.settings.node }
+        guard context.featureLevel >= FeatureLevel.recordQueries else {
+            return others.filter { context.peers[$0.id].map { !$0.isUp || $0.isSuspected } != false }
+        }
+        let lacking = others.filter { revisions[$0.id] ?? 0 < revision }
+        ask(lacking.map(\.id))
+        return lacking
+    }
+
+    private func ask(_ nodes: [NodeID]) {
+        guard context.now >= nextAsk, context.featureLevel >= FeatureLevel.recordQueries else { return }
+        nextAsk = context.now + ControlCatchUp.askInterval
+        for node in nodes where context.isReachable(node) {
+            context.send(.recordsQuery(token: survey?.token ?? 0), to: node)
+        }
+    }
+
+    func answerQuery(_ token: UInt64, from node: NodeID) {
+        context.send(.recordsReply(token: token, revision: context.control.records.revision), to: node)
+    }
+
+    func receive(revision: UInt64, token: UInt64, from node: NodeID) {
+        revisions[node] = revision
+        guard var survey, survey.token == token else { return }
+        survey.answered.insert(node)
+        survey.newest = max(survey.newest, revision)
+        self.survey = survey
+    }
+}

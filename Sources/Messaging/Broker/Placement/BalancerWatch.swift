@@ -1,0 +1,25 @@
+import Primitives
+
+/// Decides whether a drain has to wait for a load balancer. A balancer keeps asking a node that is ready, whereas a
+/// script that waits for the node stops at the first good answer.
+package struct BalancerWatch: Sendable {
+    /// Twice the longest interval that balancers use by default.
+    private static let memory = Interval.seconds(60)
+
+    /// The first and the last of the latest series of passed checks.
+    private var checks: (first: Instant, last: Instant)?
+
+    package init() {}
+
+    /// The node has answered that it is ready.
+    package mutating func notePassedCheck(at now: Instant) {
+        let first = checks.flatMap { now - $0.last <= BalancerWatch.memory ? $0.first : nil }
+        checks = (first ?? now, now)
+    }
+
+    /// - Parameter lastUse: when the node last had a client or a request. An idle node expects none.
+    package func expectsClients(lastUse: Instant?, at now: Instant) -> Bool {
+        guard let checks, let lastUse, checks.last - checks.first >= .milliseconds(500) else { return false }
+        return now - checks.last <= BalancerWatch.memory && now - lastUse <= BalancerWatch.memory
+    }
+}

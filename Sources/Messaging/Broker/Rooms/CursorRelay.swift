@@ -1,0 +1,102 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Keeps the acknowledgements of this node's named consumers until the partition's log has them. They are sent in
+/// batches, one at a time. Each is followed by a request for a receipt, and is repeated until an owner gives one.
+final class CursorRelay {
+    private typealias Waiter = (hub: Int, token: UInt64)
+
+    private struct Batch {
+        let updates: [CursorUpdate]
+        let token: UInt64
+        /// Nobody waits for the receipt any longer than this.
+        let deadline: Instant
+        var waiters: [Waiter]
+        var sendAt = Instant.zero
+    }
+
+    /// The relay owns this.
+    private unowned let relay: Relay
+    private let context: ShardContext
+    private var next = CursorBatch()
+    private var nextDueAt: Instant?
+    private var nextWaiters: [Waiter] = []
+    /// The batch that no owner has confirmed.
+    private var current: Batch?
+
+    init(_ relay: Relay) {
+        self.relay = relay
+        context = relay.context
+    }
+
+    var isEmpty: Bool { nextDueAt == nil && current == nil }
+
+    /// Notes the position of a named consumer. It is sent to the owner a little later, together with others, unless it
+    /// is urgent.
+    func note(_ update: CursorUpdate, isUrgent: Bool) {
+        var update = update
+        update.consumer = known(update.consumer)
+        guard !isUrgent else {
+            if let owner = relay.owner { context.send(.acknowledge(relay.partition, [update]), to: owner) }
+            return
+        }
+        next.note(update)
+        nextDueAt = next.count >= 4096 ? context.now : nextDueAt ?? context.now + context.settings.cursorFlush
+    }
+
+    /// Versions below feature level 3 know a consumer by its name only, without its user.
+    func known(_ consumer: [UInt8]) -> [UInt8] {
+        context.featureLevel < FeatureLevel.userCursors ? ConsumerName.withoutUser(consumer) : consumer
+    }
+
+    /// See `RoomRequest.saveCursors`.
+    func save(hub: Int, token: UInt64) {
+        if nextDueAt != nil { nextDueAt = context.now }
+        if token != 0 {
+            if isEmpty || relay.isDegraded {
+                notify([(hub, token)])
+            } else if nextDueAt == nil {
+                current?.waiters.append((hub, token))
+            } else {
+                nextWaiters.append((hub, token))
+            }
+        }
+        sendIfDue()
+    }
+
+    func sendIfDue() {
+        if let current, current.deadline <= context.now { releaseWaiters() }
+        guard let owner = relay.owner else { return }
+        if current == nil, let due = nextDueAt, due <= context.now {
+            current = Batch(
+                updates: next.take(),
+                token: context.random.next() | 1,
+                deadline: context.now + context.settings.requestTimeout,
+                waiters: exchange(&nextWaiters, with: [])
+            )
+            nextDueAt = nil
+        }
+        guard let batch = current, batch.sendAt <= context.now else { return }
+        current?.sendAt = context.now + context.settings.resendAfter
+        context.send(.acknowledge(relay.partition, batch.updates), to: owner)
+        context.send(.subscribers(relay.partition, token: batch.token, []), to: owner)
+    }
+
+    func ownerFound() { current?.sendAt = .zero }
+
+    func noteReceipt(_ token: UInt64) {
+        if current?.token == token { notify(current.take()?.waiters ?? []) }
+    }
+
+    /// Nobody waits for a partition that cannot commit. The acknowledgements stay until it can.
+    func releaseWaiters() {
+        notify((current?.waiters ?? []) + exchange(&nextWaiters, with: []))
+        current?.waiters = []
+    }
+
+    private func notify(_ waiters: [Waiter]) {
+        for (hub, token) in waiters { context.notify(.cursorsSaved(token: token), to: hub) }
+    }
+}

@@ -1,0 +1,114 @@
+import Hubs
+import Primitives
+import Raft
+import Rooms
+
+/// Moves the retained messages of a partition to the end of its log, so that the rest of the log can be dropped. It
+/// does so when most of the log has expired, and for erasures.
+final class LogSweeper {
+    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    private var sweep = SweepSchedule()
+    private var rewrites = RewriteSchedule()
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    /// Begins a sweep if one is due.
+    func tick() {
+        guard sweep.end == nil, !rewriteForErasures() else { return }
+        let (cleanup, sweepBytes) = (context.settings.cleanup, context.settings.sweepBytes)
+        if sweep.begin(
+            &owner.state,
+            at: context.now,
+            cleanup: cleanup,
+            sweepBytes: sweepBytes,
+            isDiskFull: context.disk == .full
+        ) {
+            continueSweep(from: 0)
+        }
+    }
+
+    /// The owner no longer accepts writes.
+    func stop() {
+        sweep.finish(isWhole: false)
+        rewrites = RewriteSchedule()
+    }
+
+    /// Returns false if an ordinary sweep may begin.
+    private func rewriteForErasures() -> Bool {
+        let (delay, cleanup) = (context.settings.erasureDelay, context.settings.cleanup)
+        switch rewrites.next(
+            &owner.state,
+            at: context.now,
+            delay: delay,
+            cleanup: cleanup,
+            isDiskFull: context.disk == .full
+        ) {
+        case .idle: return false
+        case .wait: break
+        case .sweep:
+            sweep.force(&owner.state, at: context.now)
+            continueSweep(from: 0)
+        case .report(let erasure): owner.gather { $0.rewritten(after: erasure) }
+        }
+        return true
+    }
+
+    /// Continues the sweep with the next part of the log. The messages below `upTo` have just been moved.
+    func continueSweep(from upTo: LogIndex) {
+        guard owner.isServing, let end = sweep.end else { return }
+        guard owner.state.logFloor >= upTo, owner.state.logFloor <= end,
+            let next = LogSweep(owner.state, at: max(owner.state.now, context.wall))
+        else { return sweep.finish(isWhole: owner.state.logFloor >= upTo) }
+        read(next, upTo: end)
+    }
+
+    private func read(_ next: LogSweep, upTo end: LogIndex) {
+        context.read(owner.replica, from: next.index, upTo: end, maxBytes: 512 << 10) {
+            [self, tenure = owner.tenure] entries in
+            owner.perform(.cleanup) { [self] in owner.tenure == tenure ? proceed(next, entries?[...]) : 0 }
+        }
+    }
+
+    /// Limits both the messages that one step of a sweep visits and the rooms that one command moves. It is checked
+    /// between entries.
+    private static let sweepStep = 2048
+
+    /// Returns the units of work.
+    private func proceed(_ begun: LogSweep, _ entries: ArraySlice<Entry>?) -> Int {
+        guard let end = sweep.end else { return 0 }
+        // The log was compacted in the meantime, or the disk failed. A later sweep tries again.
+        guard var entries, entries.first?.index == begun.index else {
+            sweep.finish(isWhole: false)
+            return 0
+        }
+        var (part, bytes) = (begun, 0)
+        var isFull: Bool { part.bytes >= context.settings.moveBytes || part.roomCount >= LogSweeper.sweepStep }
+        do throws(DecodeError) {
+            while !isFull, part.visits - begun.visits < LogSweeper.sweepStep, let entry = entries.popFirst() {
+                try part.consume(entry, owner.state)
+                bytes += entry.data.count
+            }
+        } catch {
+            owner.replica.fail(at: part.index, "log read: \(error)")
+            return 0
+        }
+        // Skipping a message is much cheaper than publishing it.
+        var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
+        if isFull || part.index > end {
+            owner.gather { part.write(into: &$0, owner.state) }
+            units += part.roomCount
+        } else if entries.isEmpty {
+            read(part, upTo: end)
+        } else {
+            owner.perform(.cleanup) { [self, part, entries, tenure = owner.tenure] in
+                owner.tenure == tenure ? proceed(part, entries) : 0
+            }
+        }
+        return units
+    }
+}

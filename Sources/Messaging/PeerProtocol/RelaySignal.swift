@@ -1,0 +1,31 @@
+import Primitives
+
+/// Keeps a relay and an owner in step while the ownership begins or is handed over. Since feature level 6.
+package enum RelaySignal: Equatable, Sendable {
+    /// To the owner: everything that this run has to register with a new owner was sent before this signal.
+    case registered(RunID)
+    /// To a relay: send no commands or messages until `resume`, and answer with `paused`.
+    case pause(round: UInt64)
+    /// To the owner: the relay has received everything that was sent before the `pause`.
+    case paused(round: UInt64)
+    case resume
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .registered(let run): writer.writeVarints(0, UInt64(run.rawValue))
+        case .pause(let round): writer.writeVarints(1, round)
+        case .paused(let round): writer.writeVarints(2, round)
+        case .resume: writer.writeVarint(3)
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        switch try reader.readVarint() {
+        case 0: self = .registered(RunID(UInt64(try reader.readCount(limit: Int(UInt32.max), "run"))))
+        case 1: self = .pause(round: try reader.readVarint())
+        case 2: self = .paused(round: try reader.readVarint())
+        case 3: self = .resume
+        case let other: throw .unknown(field: "relay signal", value: other)
+        }
+    }
+}

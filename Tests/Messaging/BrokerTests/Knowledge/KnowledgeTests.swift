@@ -1,0 +1,153 @@
+import Broker
+import Hubs
+import Keys
+import PeerProtocol
+import Primitives
+import Rooms
+import Testing
+
+/// A node serves only what it knows.
+@Suite struct KnowledgeTests {
+    private static let ann = Array("ann".utf8)
+
+    @discardableResult
+    private func revoke(at cluster: MiniCluster, _ number: Int) -> ControlReply? {
+        let revision = cluster.broker(number).control.records.revision
+        let row = ClusterRecords.Change.Row.revocation(of: KnowledgeTests.ann, RevocationRecord(since: 1, until: .max))
+        return cluster.request(number, .write(ClusterRecords.Change(revision: revision, rows: [row])))
+    }
+
+    private func knowsRevocation(_ broker: Broker) -> Bool {
+        broker.control.records.revocation(of: KnowledgeTests.ann) != nil
+    }
+
+    @Test(arguments: [FeatureLevel.newest, FeatureLevel.edits])
+    func `a joining node opens no session before it has the records and the feature level`(level: UInt16) throws {
+        let cluster = try MiniCluster.three(level: level)
+        revoke(at: cluster, 1)
+        try cluster.join(4)
+        let broker = cluster.broker(4)
+        var waited = 0
+        while broker.openSession() == nil, waited < 5000 {
+            cluster.run(milliseconds: 10)
+            waited += 10
+        }
+        #expect((10..<5000).contains(waited))
+        #expect(knowsRevocation(broker))
+        #expect(broker.hub.tracksAuthorsAndAttempts && broker.hub.supportsEdits)
+    }
+
+    @Test(arguments: [FeatureLevel.newest, FeatureLevel.initial])
+    func `a member admits clients when it restarts without a quorum`(level: UInt16) throws {
+        let cluster = try MiniCluster.three(level: level)
+        let disk = cluster.disk(1)
+        for number in 1...3 { cluster.kill(number) }
+        try cluster.revive(1, disk)
+        #expect(cluster.broker(1).openSession() != nil)
+    }
+
+    @Test func `a new standby opens no session before it has the primary's records`() throws {
+        let standby = try MiniCluster(nodes: 1, partitions: 1) { $0.region.startsAsStandby = true }
+        standby.run(milliseconds: 3000)
+        #expect(standby.broker(1).placement != nil && standby.broker(1).openSession() == nil)
+
+        let pair = try RegionPair(westNodes: 1)
+        #expect(pair.west.broker(1).openSession() != nil)
+        pair.cut()
+        try pair.west.revive(1, pair.west.disk(1))
+        pair.run(100)
+        #expect(pair.west.broker(1).openSession() != nil)
+    }
+
+    /// Returns a subscriber whose node has missed a revocation and a message, and is back.
+    private func returning(to cluster: MiniCluster) throws -> MiniClient {
+        let leaders = [cluster.owner(of: "room"), cluster.controlLeader]
+        let away: Int = try #require((1...3).first { !leaders.contains($0) })
+        let subscriber = MiniClient(cluster, on: away)
+        subscriber.subscribe("room")
+        cluster.run(milliseconds: 100)
+        cluster.pause(away)
+        cluster.run(milliseconds: 2000)
+        let other = cluster.others(than: away).0
+        revoke(at: cluster, other)
+        MiniClient(cluster, on: other).publish("room", "later")
+        cluster.run(milliseconds: 100)
+        cluster.isLost = { _, to, message in message.appendGroup == .control && to == NodeID(UInt64(away)) }
+        cluster.resume(away)
+        cluster.reconnect(away)
+        return subscriber
+    }
+
+    @Test func `a node that was away delivers nothing before it has the newest records`() throws {
+        let cluster = try MiniCluster.three()
+        let subscriber = try returning(to: cluster)
+        cluster.run(milliseconds: 1000)
+        MiniClient.deliver(cluster, [subscriber])
+        #expect(subscriber.received["room"] == nil)
+        cluster.heal()
+        cluster.run(milliseconds: 500)
+        MiniClient.deliver(cluster, [subscriber])
+        #expect(knowsRevocation(cluster.broker(subscriber.number)))
+        #expect(subscriber.received["room"]?.map(\.text) == ["later"])
+    }
+
+    @Test func `a node whose first link returns delivers nothing before a majority has answered`() throws {
+        let cluster = try MiniCluster(nodes: 5, partitions: 1)
+        cluster.run(milliseconds: 3000)
+        let owner = try #require(cluster.owner(of: "room"))
+        let away: Int = try #require((1...5).first { $0 != owner && $0 != cluster.controlLeader })
+        let subscriber = MiniClient(cluster, on: away)
+        subscriber.subscribe("room")
+        cluster.run(milliseconds: 100)
+        let (id, ownerID) = (NodeID(UInt64(away)), NodeID(UInt64(owner)))
+        cluster.isLost = { from, to, _ in from == id || to == id }
+        cluster.run(milliseconds: 3000)
+        revoke(at: cluster, owner)
+        MiniClient(cluster, on: owner).publish("room", "later")
+        cluster.run(milliseconds: 100)
+        cluster.isLost = { from, to, _ in (from == id || to == id) && from != ownerID && to != ownerID }
+        cluster.run(milliseconds: 2000)
+        MiniClient.deliver(cluster, [subscriber])
+        #expect(subscriber.received["room"] == nil)
+        cluster.heal()
+        cluster.run(milliseconds: 1500)
+        MiniClient.deliver(cluster, [subscriber])
+        #expect(subscriber.received["room"]?.map(\.text) == ["later"])
+    }
+
+    @Test func `a node that cannot get the records goes on after a timeout`() throws {
+        let cluster = try MiniCluster.three()
+        let subscriber = try returning(to: cluster)
+        cluster.run(milliseconds: 3200)
+        MiniClient.deliver(cluster, [subscriber])
+        #expect(subscriber.received["room"]?.map(\.text) == ["later"])
+    }
+
+    @Test func `a member lacks a change until it has confirmed it`() throws {
+        let cluster = try MiniCluster.three()
+        let leader = try #require(cluster.controlLeader)
+        let late = cluster.others(than: leader).0
+        cluster.isLost = { _, to, message in message.appendGroup == .control && to == NodeID(UInt64(late)) }
+        revoke(at: cluster, leader)
+        func lacking() -> [String] {
+            let broker = cluster.broker(leader)
+            cluster.run(milliseconds: 200)
+            _ = broker.members(lackingRecords: broker.control.records.revision)
+            cluster.settle()
+            return broker.members(lackingRecords: broker.control.records.revision).map(\.name)
+        }
+        #expect(lacking() == ["n\(late)"])
+        cluster.heal()
+        #expect(lacking() == [])
+    }
+
+    @Test func `a user can be revoked at a fenced cluster, but not at a standby`() throws {
+        let pair = try RegionPair()
+        #expect(revoke(at: pair.west, 1) != .accepted)
+        #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
+        pair.run(3000)
+        #expect(pair.roles == [.fenced, .primary])
+        #expect(revoke(at: pair.east, 1) == .accepted)
+        #expect(knowsRevocation(pair.east.broker(1)))
+    }
+}
