@@ -5,7 +5,7 @@ import Testing
 @testable import vencejo
 
 /// The system's HAProxy, or the one that `scripts/test` has unpacked.
-private let haproxyProgram = ["/usr/sbin/haproxy", Checkout.root + "/.build/haproxy/usr/sbin/haproxy"].first {
+let haproxyProgram = ["/usr/sbin/haproxy", Checkout.root + "/.build/haproxy/usr/sbin/haproxy"].first {
     succeeds($0, ["-v"])
 }
 
