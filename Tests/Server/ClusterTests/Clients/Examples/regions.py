@@ -63,7 +63,7 @@ class Region(Starter):
         return {f"region.tls_{name}": f"{self.folder}/region.{ending}" for name, ending in files.items()}
 
     def add_standby(self, size=1):
-        standby = self.enter_context(Region())
+        standby = self.enter_context(type(self)())
         standby.size, standby.settings["region.initial_role"] = size, "standby"
         files = self.certificate()
         for one, other in [(self, standby), (standby, self)]:
