@@ -96,6 +96,20 @@ struct DrainTests {
         await server.stop()
     }
 
+    @Test("A worker with a full queue is disconnected at its next blocking command, which pops nothing")
+    func busyWorker() async throws {
+        let server = try await LocalRESPServer.start()
+        let worker = try RESPClient(server)
+        #expect(worker("RPUSH jobs a") == ":1")
+        #expect(worker("MULTI") == "OK")
+        try await begin(server)
+        worker.raw("EXEC\r\nBLPOP jobs 0\r\n")
+        #expect([worker.reply(), worker.reply()] == ["[]", "end"])
+        _ = try await server.onLoop { _, edge in edge.serve() }
+        #expect(try RESPClient(server)("LLEN jobs") == ":1")
+        await server.stop()
+    }
+
     @Test("A client that never pauses is disconnected between two commands")
     func busy() async throws {
         let server = try await LocalRESPServer.start()

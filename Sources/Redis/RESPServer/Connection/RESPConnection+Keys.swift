@@ -32,6 +32,7 @@ extension RESPConnection {
         }
         let mayBlock = row.isBlocking && asksToBlock(command)
         if mayBlock || home != pipeline.partition, !settle() { return false }
+        if mayBlock, leavesBeforeBlocking() { return false }
         if pipeline.isGathering, output.skipsReply || pipeline.isBatchFull(for: command, shard.budget) {
             sendBatch()
             guard pipeline.admitBatch() else { return false }

@@ -370,6 +370,13 @@ final class RESPConnection: ByteStreamHandler {
 
     func beginLeaving(within timeout: Interval) { departure = departure ?? Departure(at: shard.now, within: timeout) }
 
+    /// A worker with a full queue never blocks or pauses, but expects each of its blocking commands to be cut off.
+    func leavesBeforeBlocking() -> Bool {
+        departure?.end(at: shard.now)
+        isOverdue = isLeaving
+        return isOverdue
+    }
+
     /// A blocked client could wait forever, so its wait is ended. The owner decides whether a push or this came first,
     /// so nothing that was popped is lost.
     private func endWait() {
