@@ -588,6 +588,7 @@ package final class Broker {
 extension Broker: RESPBroker {
     package var featureLevel: UInt16 { context.featureLevel }
     package var knowsCluster: Bool { hub.knowsCluster }
+    package var defersInputAfter: Instant { hub.defersInputAfter }
     package var keyPartitions: Int { settings.keyPartitions }
 
     package func execute(_ token: RequestToken, keyPartition: Int, batch: [UInt8], isReadOnly: Bool) {

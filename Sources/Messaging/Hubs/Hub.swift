@@ -23,6 +23,9 @@ package final class Hub {
     /// False while a new node waits for the state of its cluster. No session can be opened then: it would be served
     /// without the cluster's users, revocations, feature level and namespaces.
     package var knowsCluster = true
+    /// After this time, the node may have missed changes of users and revocations. Edges then leave their clients'
+    /// input unread until it has caught up, which moves the time.
+    package var defersInputAfter = Instant.distantFuture
     /// Whether the rooms' owners support `RoomOperation`s and tables.
     package var supportsOperations = false
     package var supportsEpochConditions = false

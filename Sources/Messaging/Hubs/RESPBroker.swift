@@ -8,6 +8,8 @@ import Rooms
 package protocol RESPBroker: AnyObject {
     /// See `Hub.knowsCluster`.
     var knowsCluster: Bool { get }
+    /// See `Hub.defersInputAfter`.
+    var defersInputAfter: Instant { get }
     /// Returns nil if the shard has reached its session limit.
     func openSession() -> SessionID?
     /// Closes the session and removes its subscriptions. Answers to its pending requests are dropped.

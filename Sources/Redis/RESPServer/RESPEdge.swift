@@ -45,6 +45,7 @@ package final class RESPEdge: @unchecked Sendable {
     private var tickets: [UInt64: RESPConnection] = [:]
     /// Connections that wait for replicas (WAIT).
     var waitingForReplicas: [RESPConnection] = []
+    private var hasDeferredInput = false
     /// Connections that wait for the end of CLIENT PAUSE.
     private var paused: [RESPConnection] = []
     private(set) var pause: RESPNode.Pause?
@@ -214,6 +215,10 @@ package final class RESPEdge: @unchecked Sendable {
         self.now = now
         self.wall = wall
         if let pause, pause.until <= now { pauseChanged(nil) }
+        if hasDeferredInput, now <= broker.defersInputAfter {
+            hasDeferredInput = false
+            for connection in orderedClients { connection.proceed() }
+        }
         for connection in waitingForReplicas { connection.checkReplicas() }
         if case .tick(let step) = awaitingTick.popFirst()?.pipeline.awaited { step() }
         if !bursting.isEmpty { releaseOverdueReplies() }
@@ -250,6 +255,13 @@ package final class RESPEdge: @unchecked Sendable {
     func endTicket(_ ticket: UInt64) {
         tickets[ticket] = nil
         metrics.blocked -= 1
+    }
+
+    /// Returns true if input must wait (see `Hub.defersInputAfter`). The connections are then told when to proceed.
+    func defersInput() -> Bool {
+        guard now > broker.defersInputAfter else { return false }
+        hasDeferredInput = true
+        return true
     }
 
     // MARK: CLIENT PAUSE

@@ -56,6 +56,8 @@ package final class ClientConnection: ByteStreamHandler {
     let entry: TimerWheel.Entry
     let admission: Admission
     private(set) var isReadingPaused = false
+    /// See `Hub.defersInputAfter`.
+    private var isDeferred = false
     /// As last reported by the stream.
     private(set) var isWritable = true
 
@@ -136,6 +138,11 @@ package final class ClientConnection: ByteStreamHandler {
     package func received(_ bytes: UnsafeMutableRawBufferPointer) -> Int {
         edge.readClocks()
         lastHeard = edge.now
+        if edge.defersInput() {
+            isDeferred = true
+            updateReading()
+            if isReadingPaused { return 0 }
+        }
         var consumed = 0
         taking: while true {
             let rest = UnsafeMutableRawBufferPointer(rebasing: bytes[consumed...])
@@ -157,6 +164,12 @@ package final class ClientConnection: ByteStreamHandler {
         return consumed
     }
 
+    func endDeferral() {
+        guard isDeferred else { return }
+        (isDeferred, lastHeard) = (false, edge.now)
+        updateReading()
+    }
+
     /// A request was answered, or a message has arrived on another connection. The idle time starts again.
     func rest() { lastHeard = edge.now }
 
@@ -171,9 +184,9 @@ package final class ClientConnection: ByteStreamHandler {
         let mustPause: Bool
         switch state {
         // A client that does not read its responses gets no more of them.
-        case .http(let exchange): mustPause = exchange.isAnswering || !isWritable
+        case .http(let exchange): mustPause = exchange.isAnswering || !isWritable || isDeferred
         case .session(let session):
-            mustPause = session.mustPauseReading
+            mustPause = session.mustPauseReading || isDeferred
             if mustPause, !isReadingPaused, session.asksTooMuch { edge.metrics.readPauses += 1 }
         case .closing, .closed: mustPause = false
         }
@@ -195,7 +208,9 @@ package final class ClientConnection: ByteStreamHandler {
     }
 
     /// A client that has closed its sending side still gets the answer to its request.
-    package var owesAnswer: Bool { if case .http(let exchange) = state { exchange.isAnswering } else { false } }
+    package var owesAnswer: Bool {
+        if case .http(let exchange) = state { exchange.isAnswering || isDeferred } else { false }
+    }
 
     // MARK: Time
 

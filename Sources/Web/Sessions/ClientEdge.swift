@@ -60,6 +60,7 @@ package final class ClientEdge {
     var pages = EncodedPages()
     var date = HTTPDate()
     var lastRequestAt: Instant?
+    private var hasDeferredInput = false
 
     /// The keys of the server API. Without any, it only serves loopback.
     package var apiKeys: [BackendKey]
@@ -257,7 +258,13 @@ package final class ClientEdge {
 
     package func tick(now: Instant, wall: Timestamp) {
         context.setClocks(now: now, wall: wall)
-        timers.fireDue()
+        if !hasDeferredInput {
+            timers.fireDue()
+        } else if now <= broker.defersInputAfter {
+            // Timers wait for another tick, because the input may have the pongs and requests that they are about.
+            hasDeferredInput = false
+            for connection in connections.slots { connection?.endDeferral() }
+        }
         throttle.tick(deferred)
         dispatcher.announceShedMessages()
         deferred.runResumes()
@@ -270,6 +277,13 @@ package final class ClientEdge {
         streams.tick()
         drain.closeFinished()
         finishInput()
+    }
+
+    /// Returns true if input must wait. `ClientConnection.endDeferral` is then called when it may be read.
+    func defersInput() -> Bool {
+        guard now > broker.defersInputAfter else { return false }
+        hasDeferredInput = true
+        return true
     }
 
     /// Called after any input. Schedules its output for the end of the turn.

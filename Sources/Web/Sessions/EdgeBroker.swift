@@ -1,4 +1,5 @@
 import Hubs
+import Primitives
 import Rooms
 
 /// The calls to a shard's hub that need no permission, because they only concern sessions and the rooms they are in.
@@ -8,6 +9,8 @@ import Rooms
 package protocol SessionBroker: AnyObject {
     /// See `Hub.knowsCluster`.
     var knowsCluster: Bool { get }
+    /// See `Hub.defersInputAfter`.
+    var defersInputAfter: Instant { get }
     /// Returns nil at the shard's limit.
     func openSession() -> SessionID?
     func closeSession(_ session: SessionID)

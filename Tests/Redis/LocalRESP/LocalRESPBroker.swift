@@ -93,6 +93,7 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
     // MARK: Sessions
 
     package var knowsCluster: Bool { true }
+    package var defersInputAfter = Instant.distantFuture
 
     package func openSession() -> SessionID? {
         if let slot = freeSlots.popLast() {

@@ -110,6 +110,19 @@ struct DrainTests {
         await server.stop()
     }
 
+    @Test("A command waits while the node catches up with its cluster, and is then run")
+    func deferred() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        _ = try await server.onLoop { broker, _ in broker.defersInputAfter = .zero }
+        client.raw("INCR a\r\n")
+        try await Task.sleep(for: .milliseconds(100))
+        #expect(try await server.onLoop { _, edge in edge.metrics.commandsTotal } == 0)
+        _ = try await server.onLoop { broker, _ in broker.defersInputAfter = .distantFuture }
+        #expect(client.reply() == ":1")
+        await server.stop()
+    }
+
     @Test("A client that never pauses is disconnected between two commands")
     func busy() async throws {
         let server = try await LocalRESPServer.start()

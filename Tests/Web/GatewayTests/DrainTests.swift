@@ -256,6 +256,19 @@ struct DrainTests {
         await node.stop()
     }
 
+    @Test("a request waits while the node catches up with its cluster, and is then answered")
+    func deferred() async throws {
+        let node = try await TestNode.start()
+        await node.onLoop { broker, _ in broker.defersInputAfter = .zero }
+        let (client, body) = (try RawClient(port: node.port), #"{"channel":"a","data":1}"#)
+        client.send("POST /api/publish HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)")
+        try await Task.sleep(for: .milliseconds(100))
+        #expect(await node.onLoop { _, edge in edge.metrics.bytesIn } == 0)
+        await node.onLoop { broker, _ in broker.defersInputAfter = .distantFuture }
+        #expect(client.response().status == 200)
+        await node.stop()
+    }
+
     // MARK: Redirection
 
     private static let targets = RedirectTargets([

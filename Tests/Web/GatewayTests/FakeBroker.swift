@@ -70,6 +70,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     func isBackedUp(for priority: RoomPriority) -> Bool { isBackedUp }
 
     var knowsCluster = true
+    var defersInputAfter = Instant.distantFuture
     var savesCursors = true
 
     func saveCursors(of session: SessionID) -> Bool { savesCursors }

@@ -2,8 +2,8 @@ import Hubs
 import Primitives
 import Rooms
 
-/// Holds back a shard's messages for its clients after the node has been away: paused, cut off or down. A user may have
-/// been revoked meanwhile, and must not get what was published after that.
+/// Holds back a shard's messages for its clients, and their input, after the node has been away: paused, cut off or
+/// down. A user may have been locked out meanwhile, and must neither write nor get what was published after that.
 ///
 /// The hold ends when the node has the cluster's newest records (`ControlCatchUp`). A node that cannot get them in time
 /// goes on with those that it has, as it does without a quorum.
@@ -16,6 +16,8 @@ final class AbsenceHold {
     private var awakeUntil: Instant
     /// After this time, the node has been out of touch with a majority for too long.
     private var inTouchUntil = Instant.zero
+    /// Until then, a member that has restarted waits for its first links, which begin a hold.
+    private let linksDueAt: Instant
     /// Nil unless messages are held.
     private var heldSince: Instant?
     private var messages: [HubMessage] = []
@@ -26,6 +28,8 @@ final class AbsenceHold {
     init(_ context: ShardContext) {
         self.context = context
         awakeUntil = context.now + context.settings.degradedAfter
+        linksDueAt = context.settings.isEstablished && context.settings.nodes.count > 1 ? awakeUntil : .zero
+        updateHub()
     }
 
     /// True if the shard may have clients that the cluster has locked out.
@@ -55,6 +59,7 @@ final class AbsenceHold {
         if let heldSince, context.now - heldSince > context.settings.catchUpTimeout { release() }
         awakeUntil = context.now + pause + context.settings.degradedAfter
         if heldSince == nil, isInTouch { inTouchUntil = awakeUntil }
+        updateHub()
     }
 
     func recordsAreCurrent(asOf time: Instant) {
@@ -73,13 +78,21 @@ final class AbsenceHold {
         else { return }
         heldSince = context.now
         awakeUntil = context.now + context.settings.degradedAfter
+        updateHub()
         context.post(.wasAway, to: 0)
+    }
+
+    private func updateHub() {
+        let isHolding = heldSince != nil || inTouchUntil == .zero && context.now < linksDueAt
+        context.hub.defersInputAfter =
+            isHolding ? .zero : context.control.members.count > 1 ? awakeUntil : .distantFuture
     }
 
     private func release() {
         (heldSince, bytes) = (nil, 0)
         awakeUntil = context.now + context.settings.degradedAfter
         if isInTouch { inTouchUntil = awakeUntil }
+        updateHub()
         for message in exchange(&messages, with: []) { context.hub.receive(message) }
     }
 }

@@ -80,15 +80,13 @@ final class RESPConnection: ByteStreamHandler {
         client.recordActivity(at: shard.now)
         shard.metrics.largestInput = max(shard.metrics.largestInput, bytes.count)
         var consumed = 0
-        var isHeldBack = false
+        var isHeldBack = shard.defersInput()
         isTakingInput = true
-        taking: while isOpen, consumed < bytes.count {
+        taking: while !isHeldBack, isOpen, consumed < bytes.count {
             switch takeCommand(UnsafeRawBufferPointer(rebasing: bytes[consumed...])) {
             case .taken(let used): consumed += used
             case .incomplete: break taking
-            case .heldBack:
-                isHeldBack = true
-                break taking
+            case .heldBack: isHeldBack = true
             }
         }
         sendBatch()

@@ -189,8 +189,17 @@ final class NodeRecords: @unchecked Sendable {
         let rows = users.map { ClusterRecords.Change.Row(name: RecordPrefix.users + $0.name, value: $0.rules) }
         inboxes.post(
             .call { [self] runtime in
-                change(rows, revision: revision, by: runtime) { outcome in
+                // A node that has not heard of a new user admits nobody by mistake.
+                let mayLockOut = rows.contains {
+                    known[$0.name] != nil || $0.name == RecordPrefix.users + "default".utf8
+                }
+                change(rows, revision: revision, by: runtime) { [self] outcome in
                     switch outcome {
+                    case .done where mayLockOut:
+                        Task {
+                            _ = await awaitOtherNodes()
+                            done(.done)
+                        }
                     case .done: done(.done)
                     case .outdated: done(.outdated)
                     case .failed(let reason): done(.failed(reason))

@@ -1,10 +1,11 @@
-import Broker
 import Hubs
 import Keys
 import PeerProtocol
 import Primitives
 import Rooms
 import Testing
+
+@testable import Broker
 
 /// A node serves only what it knows.
 @Suite struct KnowledgeTests {
@@ -44,6 +45,8 @@ import Testing
         for number in 1...3 { cluster.kill(number) }
         try cluster.revive(1, disk)
         #expect(cluster.broker(1).openSession() != nil)
+        cluster.run(milliseconds: 1600)
+        #expect(cluster.broker(1).defersInputAfter > cluster.broker(1).context.now)
     }
 
     @Test func `a new standby opens no session before it has the primary's records`() throws {
@@ -84,8 +87,10 @@ import Testing
         cluster.run(milliseconds: 1000)
         MiniClient.deliver(cluster, [subscriber])
         #expect(subscriber.received["room"] == nil)
+        #expect(cluster.broker(subscriber.number).defersInputAfter < cluster.broker(subscriber.number).context.now)
         cluster.heal()
         cluster.run(milliseconds: 500)
+        #expect(cluster.broker(subscriber.number).defersInputAfter > cluster.broker(subscriber.number).context.now)
         MiniClient.deliver(cluster, [subscriber])
         #expect(knowsRevocation(cluster.broker(subscriber.number)))
         #expect(subscriber.received["room"]?.map(\.text) == ["later"])

@@ -41,6 +41,9 @@ extension RealProcesses {
         @Test("a user who is revoked while her node is frozen gets no later message, and the command names that node")
         func frozenNode() async throws { try await run("revoked_while_frozen") }
 
+        @Test("a Redis user who was disabled while a node was frozen or stopped cannot log in there")
+        func awayNode() async throws { try await run("locked_out_while_away") }
+
         @Test("an operator can lock a user out of a fenced cluster")
         func fencedPrimary() async throws { try await run("revoked_at_fenced_primary") }
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from http.client import HTTPException
-from threading import Event, Thread
+from threading import Event, Thread, Timer
 
 import jwt
 import redis
@@ -395,6 +395,41 @@ def revoked_while_frozen(cluster):
     assert not faults, faults
 
 
+def locked_out_while_away(cluster):
+    def send(*commands):
+        connection = cluster.enter_context(socket.create_connection((cluster.host, port(REDIS, 2)), PATIENCE))
+        connection.sendall("".join(f"{command}\r\n" for command in commands).encode())
+        return connection
+
+    def try_to_send(*commands):
+        with suppress(ConnectionError):
+            return send(*commands)
+
+    cluster.size = 3
+    cluster.start(TOKENS)
+    cluster.await_status()
+    admin = keys(cluster)
+    for user in ("frozen", "briefly", "stopped"):
+        admin.execute_command("ACL", "SETUSER", user, "on", ">p", "~*", "+@all")
+    answers = {}
+    for user, pause in (("frozen", 3), ("briefly", 0.5)):
+        cluster.nodes[2].send_signal(signal.SIGSTOP)
+        thaw = Timer(pause, cluster.nodes[2].send_signal, [signal.SIGCONT])
+        thaw.start()
+        admin.execute_command("ACL", "SETUSER", user, "off")
+        answers[user] = send(f"AUTH {user} p").recv(100)
+        thaw.join()
+        cluster.await_status()
+    cluster.nodes[2].terminate()
+    cluster.nodes[2].wait()
+    admin.execute_command("ACL", "SETUSER", "stopped", "off")
+    starting = Thread(target=cluster.start_node, args=[2])
+    starting.start()
+    answers["stopped"] = until(lambda: try_to_send("AUTH stopped p"), "the node to listen").recv(100)
+    starting.join()
+    assert all(answer.startswith(b"-WRONGPASS") for answer in answers.values()), answers
+
+
 def revoked_at_fenced_primary(east):
     west = east.add_standby()
     for region in (east, west):
@@ -480,6 +515,6 @@ def row_without_quorum(cluster):
 if __name__ == "__main__":
     SCENARIOS = [joiner_locks_out, new_standby_locks_out, retries_at_joiner, workers_after_pause, workers_after_restore]
     SCENARIOS += [workers_right_after_restore, workers_in_earlier_backup, workers_restored_earlier]
-    SCENARIOS += [workers_after_recovery, revoked_while_frozen, revoked_at_fenced_primary]
+    SCENARIOS += [workers_after_recovery, revoked_while_frozen, locked_out_while_away, revoked_at_fenced_primary]
     SCENARIOS += [row_after_switch_over, row_without_quorum]
     main({scenario.__name__: (scenario, Cluster) for scenario in SCENARIOS})
