@@ -179,17 +179,23 @@ final class RegionLeader {
         }
         let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
         let removed = copiedRows.filter { !names.contains($0.name) }
-        let rows =
+        var rows =
             removed.map { ClusterRecords.Change.Row(name: $0.name, value: nil) }
             + source.rows.filter { RegionLeader.isCopied($0.name) && records[$0.name] != $0.value }
         if rows.isEmpty, next.recordsRevision == source.revision { return comparedTerm = term }
-        // A new leader may have started on older disks, which the partitions take a moment to find out.
-        guard next.recordsRevision == nil || peer.hasSteadyLeader else { return }
+        // A new leader may have started on older disks, which the partitions take a moment to find out. Only its newer
+        // revocations are taken until then.
+        let isTrusted = next.recordsRevision == nil || peer.hasSteadyLeader
+        func since(_ value: [UInt8]?) -> Timestamp { value.flatMap { RevocationRecord(decoding: $0)?.since } ?? 0 }
+        if !isTrusted {
+            rows.removeAll { !$0.name.starts(with: RecordPrefix.revoked) || since($0.value) <= since(records[$0.name]) }
+        }
         if !rows.isEmpty {
             let change = ClusterRecords.Change(revision: records.revision, rows: rows)
             guard records.accepts(change), case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
             else { return }
         }
+        guard isTrusted else { return }
         (next.recordsRevision, comparedTerm) = (source.revision, term)
         propose(.setRegion(next))
     }

@@ -62,6 +62,17 @@ import Testing
         #expect(pair.west.broker(1).openSession() != nil)
     }
 
+    @Test func `a standby that restarts copies a new revocation without waiting for a steady leader`() throws {
+        let pair = try RegionPair(westNodes: 1)
+        let disk = pair.west.disk(1)
+        pair.cut()
+        #expect(revoke(at: pair.east, 1) == .accepted)
+        try pair.west.revive(1, disk)
+        pair.heal()
+        pair.run(1500)
+        #expect(knowsRevocation(pair.west.broker(1)))
+    }
+
     /// Returns a subscriber whose node has missed a revocation and a message, and is back.
     private func returning(to cluster: MiniCluster) throws -> MiniClient {
         let leaders = [cluster.owner(of: "room"), cluster.controlLeader]
