@@ -26,7 +26,6 @@ struct ClientListeners: Sendable {
             edges: backplane.edges,
             leadership: backplane.leadership,
             settings: setup.configuration.drain,
-            isAlone: setup.configuration.mode == .standalone,
             name: setup.own.id,
             events: backplane.events,
             logger: setup.logger,

@@ -28,6 +28,8 @@ actor NodeDrain {
         var standAgain: @Sendable () -> Void
         /// See `Broker.hasUnsaved`.
         var hasUnsaved: @Sendable () async -> Bool
+        /// A load balancer has no other member to turn to.
+        var isAlone: @Sendable () async -> Bool
     }
 
     private static let interval = Duration.milliseconds(20)
@@ -35,8 +37,6 @@ actor NodeDrain {
     private let edges: [Edge]
     private let leadership: Leadership?
     private var settings: ClusterConfiguration.Drain
-    /// A load balancer has no other node to turn to.
-    private let isAlone: Bool
     private let name: String
     private let events: EventLog
     private let logger: Logger
@@ -58,7 +58,6 @@ actor NodeDrain {
         edges: [Edge],
         leadership: Leadership?,
         settings: ClusterConfiguration.Drain,
-        isAlone: Bool,
         name: String,
         events: EventLog,
         logger: Logger,
@@ -67,7 +66,6 @@ actor NodeDrain {
         self.edges = edges
         self.leadership = leadership
         self.settings = settings
-        self.isAlone = isAlone
         self.name = name
         self.events = events
         self.logger = logger
@@ -120,7 +118,7 @@ actor NodeDrain {
                 balancers.expectsClients(lastUse: $0, at: now)
             }
         }
-        return used > 0 && !isAlone
+        return used > 0 ? await leadership?.isAlone() != true : false
     }
 
     /// Puts the node back into service.

@@ -85,6 +85,10 @@ struct BrokerShards: Sendable {
                     }
                 }
                 return false
+            },
+            isAlone: {
+                let first = runtimes[0]
+                return (try? await first.shard.loop.submit { first.broker.control.members.count }.get()) == 1
             }
         )
     }

@@ -113,10 +113,10 @@ import Tokens
                 left: { 0 },
                 resign: { leads.change { $0.append(false) } },
                 standAgain: { leads.change { $0.append(true) } },
-                hasUnsaved: { false }
+                hasUnsaved: { false },
+                isAlone: { false }
             ),
             settings: setup.configuration.drain,
-            isAlone: false,
             name: "n1",
             events: EventLog(setup),
             logger: setup.logger,
