@@ -294,7 +294,8 @@ extension RealProcesses {
                 let other = try #require(cluster.nodes.firstIndex { !row.replicas.contains($0.id) })
                 let survivor = try #require(cluster.nodes.indices.first { $0 != owner && $0 != other })
                 let received = Shared<[Int: [UInt64]]>([:])
-                let closed = Shared(0)
+                // A client may reach a dying node again, and be disconnected twice.
+                let closed = Shared<Set<Int>>([])
                 let back = Shared<[Double]>([])
                 let killed = Shared<ContinuousClock.Instant?>(nil)
                 var clients: [VencejoClient] = []
@@ -307,7 +308,7 @@ extension RealProcesses {
                             switch event {
                             case .message(let message):
                                 received.change { $0[number, default: []].append(message.offset) }
-                            case .disconnected: closed.change { $0 += 1 }
+                            case .disconnected: closed.change { _ = $0.insert(number) }
                             case .subscribed:
                                 guard let began = killed.value else { continue }
                                 let seconds = (ContinuousClock.now - began) / .seconds(1)
@@ -338,7 +339,7 @@ extension RealProcesses {
                 #expect(isComplete, "\(received.value.mapValues(\.count))")
                 let orders = received.value.values
                 #expect(orders.allSatisfy { $0 == (1...150).map { UInt64($0) } }, "each once and in order")
-                #expect(closed.value == 24, "only the clients of the killed nodes: \(closed.value)")
+                #expect(closed.value.count == 24, "only the clients of the killed nodes: \(closed.value)")
                 let times = back.value.sorted()
                 #expect(times.count == 24 && (times.last ?? 99) < 10, "\(times)")
                 let peak = times.map { time in times.count { $0 >= time && $0 < time + 0.1 } }.max() ?? 0
