@@ -239,8 +239,8 @@ final class StartPositions {
             chooseStart(for: request, row: row, cursor: reply.cursor, ofFormerEpoch: reply.isCursorOfFormerEpoch)
         case (.readMessages(let start), .success(let reply)): messagesRead(reply, for: request, row: row, from: start)
         case (.verifyCursor(var start), .success(let reply)):
-            // The cursor may still be on its way through the log.
-            start.hasCursor = reply.cursor != nil
+            // The cursor may still be on its way through the log, even behind that of an abandoned attempt.
+            start.hasCursor = reply.cursor.map { $0 >= start.acknowledged || reply.isCursorOfFormerEpoch } ?? false
             if start.hasCursor {
                 finish(request, row: row, at: start)
             } else {

@@ -75,6 +75,17 @@ import Testing
         }
     }
 
+    @Test func `a new consumer waits for its own cursor, if an abandoned attempt has stored an earlier one`() {
+        let scene = HubScene()
+        scene.subscribe(consumer)
+        scene.answerRead()
+        scene.answerRead(cursor: 3)
+        scene.expect("look up with quorum; urgent cursor 5; look up with quorum")
+        scene.wait(milliseconds: 10)
+        scene.answerRead(cursor: 5)
+        scene.expect("urgent cursor 5; look up with quorum; started after 5 []")
+    }
+
     @Test("a new cursor is sent again until it is stored or the subscription times out", arguments: [true, false])
     func newCursor(isStored: Bool) {
         let scene = HubScene()
