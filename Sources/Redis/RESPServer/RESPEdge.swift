@@ -25,7 +25,6 @@ package final class RESPEdge: @unchecked Sendable {
     package private(set) var isDraining = false
     /// True if no connections are accepted because the node is stopping.
     package private(set) var isStopping = false
-    /// When a client last disconnected.
     /// `workDone` when it was last seen to have changed.
     private var lastWork: (count: UInt64, time: Instant)?
     package internal(set) var settings: RESPSettings
