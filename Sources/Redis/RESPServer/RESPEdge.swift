@@ -418,7 +418,7 @@ package final class RESPEdge: @unchecked Sendable {
         return selected
     }
 
-    private func askToLeave(_ connection: RESPConnection, within timeout: Interval = Departure.timeout) {
+    private func askToLeave(_ connection: RESPConnection, within timeout: Interval = Departure.timeoutMax) {
         connection.beginLeaving(within: timeout)
         leaving.append(connection)
     }

@@ -25,6 +25,7 @@ struct ClientListeners: Sendable {
         let drain = NodeDrain(
             edges: backplane.edges,
             leadership: backplane.leadership,
+            hasUnsaved: backplane.hasUnsaved,
             settings: setup.configuration.drain,
             name: setup.own.id,
             events: backplane.events,

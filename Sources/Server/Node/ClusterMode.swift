@@ -93,6 +93,7 @@ extension NodeService {
                 cluster.isJoining && !node.records.areKnown.load(ordering: .acquiring)
                     ? nil : node.records.revocations.withLock { $0 }
             },
+            hasUnsaved: { await shards.hasUnsaved() },
             command: { $0 == "bootstrap" ? await founding.answer($1) : await control.run($0, $1) },
             identity: storage.identity,
             log: node.writer,

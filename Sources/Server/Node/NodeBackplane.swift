@@ -17,6 +17,8 @@ struct NodeBackplane: Sendable {
     let sessions: ClusterSessions
     /// Nil until a joining node knows them.
     let revocations: @Sendable () -> Revocations?
+    /// True while the node still has to pass on what it has accepted from clients, and can expect to.
+    let hasUnsaved: @Sendable () async -> Bool
     /// Carries out one of the `ControlCommands`.
     let command: @Sendable (String, _ parameters: [String: String]) async -> CommandOutcome
 

@@ -26,8 +26,6 @@ actor NodeDrain {
         var left: @Sendable () async -> Int
         var resign: @Sendable () -> Void
         var standAgain: @Sendable () -> Void
-        /// See `Broker.hasUnsaved`.
-        var hasUnsaved: @Sendable () async -> Bool
         /// A load balancer has no other member to turn to.
         var isAlone: @Sendable () async -> Bool
     }
@@ -36,6 +34,8 @@ actor NodeDrain {
 
     private let edges: [Edge]
     private let leadership: Leadership?
+    /// See `NodeBackplane.hasUnsaved`.
+    private let hasUnsaved: @Sendable () async -> Bool
     private var settings: ClusterConfiguration.Drain
     private let name: String
     private let events: EventLog
@@ -57,6 +57,7 @@ actor NodeDrain {
     init(
         edges: [Edge],
         leadership: Leadership?,
+        hasUnsaved: @escaping @Sendable () async -> Bool,
         settings: ClusterConfiguration.Drain,
         name: String,
         events: EventLog,
@@ -65,6 +66,7 @@ actor NodeDrain {
     ) {
         self.edges = edges
         self.leadership = leadership
+        self.hasUnsaved = hasUnsaved
         self.settings = settings
         self.name = name
         self.events = events
@@ -112,13 +114,17 @@ actor NodeDrain {
     }
 
     private func expectsClients() async -> Bool {
-        let (balancers, now) = (balancers, MonotonicClock.now())
-        let used = await each { edge in
-            [edge.gateway.edge.lastUse, edge.resp?.edge.lastUse].count {
-                balancers.expectsClients(lastUse: $0, at: now)
-            }
+        var uses: [Instant?] = []
+        for edge in edges {
+            let query = edge.shard.loop.submit { [edge.gateway.edge.lastUse, edge.resp?.edge.lastUse] }
+            uses += (try? await query.get()) ?? []
         }
-        return used > 0 ? await leadership?.isAlone() != true : false
+        let isAlone = await leadership?.isAlone() ?? false
+        return balancers.expectsClients(
+            lastUse: uses.compactMap { $0 }.max(),
+            isAlone: isAlone,
+            at: MonotonicClock.now()
+        )
     }
 
     /// Puts the node back into service.
@@ -144,7 +150,7 @@ actor NodeDrain {
         await closeListeners()
         while true {
             let requests = await each { $0.gateway.edge.finishRequests() }
-            let hasUnsaved = await leadership?.hasUnsaved() ?? false
+            let hasUnsaved = await hasUnsaved()
             if core.mayExit(isBusy: requests > 0 || hasUnsaved, now: MonotonicClock.now()) { return }
             // A cancelled task would not sleep.
             await Task { try? await Task.sleep(for: NodeDrain.interval) }.value

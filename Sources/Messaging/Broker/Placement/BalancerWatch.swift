@@ -17,9 +17,11 @@ package struct BalancerWatch: Sendable {
         checks = (first ?? now, now)
     }
 
-    /// - Parameter lastUse: when the node last had a client or a request. An idle node expects none.
-    package func expectsClients(lastUse: Instant?, at now: Instant) -> Bool {
-        guard let checks, let lastUse, checks.last - checks.first >= .milliseconds(500) else { return false }
+    /// An idle node expects no clients, and the balancer of a single member has no other node to turn to.
+    ///
+    /// - Parameter lastUse: when the node last had a client or a request.
+    package func expectsClients(lastUse: Instant?, isAlone: Bool, at now: Instant) -> Bool {
+        guard !isAlone, let checks, let lastUse, checks.last - checks.first >= .milliseconds(500) else { return false }
         return now - checks.last <= BalancerWatch.memory && now - lastUse <= BalancerWatch.memory
     }
 }

@@ -58,7 +58,6 @@ package struct Drain: Sendable {
     package static let slowestPace: UInt64 = 200
     /// By this time, a request has timed out.
     private static let exitTimeout = Interval.seconds(5)
-    private static let patienceMax = Interval.seconds(5)
 
     package private(set) var phase = Phase.serving
     package private(set) var plan = Plan(budget: .zero, spread: .zero)
@@ -139,10 +138,10 @@ package struct Drain: Sendable {
         }
     }
 
-    /// How long a busy Redis client that is asked to leave now may look for a good moment.
+    /// How much of the budget a busy Redis client that is asked to leave now may take to find a good moment.
     package func patience(at now: Instant) -> Interval {
-        guard let began else { return Drain.patienceMax }
-        return min(Drain.patienceMax, Interval(nanoseconds: (max(now, began + plan.budget) - now).nanoseconds / 2))
+        guard let began else { return Interval(nanoseconds: .max) }
+        return Interval(nanoseconds: (max(now, began + plan.budget) - now).nanoseconds / 2)
     }
 
     /// For an empty node that has closed its listeners. It may exit once it has answered its last requests and the

@@ -11,8 +11,6 @@ final class CursorRelay {
     private struct Batch {
         let updates: [CursorUpdate]
         let token: UInt64
-        /// Nobody waits for the receipt any longer than this.
-        let deadline: Instant
         var waiters: [Waiter]
         var sendAt = Instant.zero
     }
@@ -67,13 +65,11 @@ final class CursorRelay {
     }
 
     func sendIfDue() {
-        if let current, current.deadline <= context.now { releaseWaiters() }
         guard let owner = relay.owner else { return }
         if current == nil, let due = nextDueAt, due <= context.now {
             current = Batch(
                 updates: next.take(),
                 token: context.random.next() | 1,
-                deadline: context.now + context.settings.requestTimeout,
                 waiters: exchange(&nextWaiters, with: [])
             )
             nextDueAt = nil
@@ -90,7 +86,7 @@ final class CursorRelay {
         if current?.token == token { notify(current.take()?.waiters ?? []) }
     }
 
-    /// Nobody waits for a partition that cannot commit. The acknowledgements stay until it can.
+    /// Nobody waits for a partition without a quorum. The acknowledgements stay until it has one.
     func releaseWaiters() {
         notify((current?.waiters ?? []) + exchange(&nextWaiters, with: []))
         current?.waiters = []

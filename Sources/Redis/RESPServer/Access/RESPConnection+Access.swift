@@ -43,14 +43,7 @@ extension RESPConnection {
     /// The owner decides whether a push or the error came first, so nothing that was popped is lost.
     func endDeniedWait() {
         guard let wait = deniedWait, let error = permissionError(wait.row, wait.arguments) else { return }
-        // Request 0 does not exist, so the answer is ignored.
-        shard.broker.unblock(
-            token(0),
-            ticket: wait.ticket.number,
-            keyPartition: wait.ticket.partition,
-            error: Array(error.utf8)
-        )
-        shard.calledBroker()
+        unblock(wait.ticket, error: error)
     }
 
     // MARK: Changing users

@@ -6,14 +6,15 @@ import Primitives
 /// to be cut off. A command that is on its way when the connection closes fails, and RQ exits after that. The
 /// connection is therefore served until it sends a blocking command or falls silent.
 struct Departure {
-    static let timeout = Interval.seconds(5)
+    /// Together with the default `drain.delay`, this is less than the 10 s after which Docker kills a container.
+    static let timeoutMax = Interval.seconds(4)
 
     /// After this time, a busy connection is closed between two commands.
     private var deadline: Instant
     private var lastBusy = Instant.zero
     private var endedTicket: UInt64?
 
-    init(at now: Instant, within timeout: Interval) { deadline = now + timeout }
+    init(at now: Instant, within timeout: Interval) { deadline = now + min(timeout, Departure.timeoutMax) }
 
     mutating func end(at now: Instant) { deadline = now }
 
@@ -23,7 +24,7 @@ struct Departure {
 
     /// A second at first, which outlasts most jobs. Ever shorter pauses count as the deadline nears, so that a busy
     /// client leaves in one of its longest.
-    func isSilent(at now: Instant) -> Bool { (now - lastBusy) * 5 >= max(now, deadline) - now }
+    func isSilent(at now: Instant) -> Bool { (now - lastBusy) * 4 >= max(now, deadline) - now }
 
     /// Returns true the first time for each blocked command.
     mutating func endsWait(_ ticket: UInt64) -> Bool { exchange(&endedTicket, with: ticket) != ticket }

@@ -313,6 +313,13 @@ extension RESPConnection {
         }
     }
 
+    /// Ends this connection's own wait with an error, unless the owner has served it already.
+    func unblock(_ ticket: KeyTicket, error: String) {
+        // Request 0 does not exist, so the answer is ignored.
+        shard.broker.unblock(token(0), ticket: ticket.number, keyPartition: ticket.partition, error: Array(error.utf8))
+        shard.calledBroker()
+    }
+
     /// Waits until the key partitions have cancelled the waits of blocked clients that the current command has
     /// disconnected. Otherwise an element pushed afterwards, on any node, could be popped for one of them and be lost.
     ///

@@ -379,14 +379,7 @@ final class RESPConnection: ByteStreamHandler {
     /// so nothing that was popped is lost.
     private func endWait() {
         guard let ticket = pipeline.ticket, departure?.endsWait(ticket.number) == true else { return }
-        shard.broker.unblock(
-            // Request 0 does not exist, so the answer is ignored.
-            token(0),
-            ticket: ticket.number,
-            keyPartition: ticket.partition,
-            error: Array(RESPConnection.drainError.utf8)
-        )
-        shard.calledBroker()
+        unblock(ticket, error: RESPConnection.drainError)
     }
 
     /// Closes the connection if all its commands are answered, the kernel has the replies, and its `Departure` allows

@@ -118,6 +118,7 @@ extension NodeService {
             redisHealth: { await bridge.health() },
             sessions: sessions,
             revocations: { revocations.current },
+            hasUnsaved: { await bridge.hasUnsaved() },
             command: { command, parameters in
                 guard command == "revoke" else { return .refused("\(command) is not available in Redis mode") }
                 return await RevocationRequest.run(parameters) { await revocations.revoke($0, peers: peers) }

@@ -61,6 +61,13 @@ struct BrokerShards: Sendable {
         }
     }
 
+    func hasUnsaved() async -> Bool {
+        for runtime in runtimes {
+            if (try? await runtime.shard.loop.submit { runtime.broker.hasUnsaved }.get()) == true { return true }
+        }
+        return false
+    }
+
     /// The client connections of the shards.
     var edges: [NodeDrain.Edge] {
         runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway, resp: $0.resp) }
@@ -78,14 +85,6 @@ struct BrokerShards: Sendable {
             },
             resign: { for runtime in runtimes { runtime.post(.call { $0.broker.resign() }) } },
             standAgain: { for runtime in runtimes { runtime.post(.call { $0.broker.standAgain() }) } },
-            hasUnsaved: {
-                for runtime in runtimes {
-                    if (try? await runtime.shard.loop.submit { runtime.broker.hasUnsaved }.get()) == true {
-                        return true
-                    }
-                }
-                return false
-            },
             isAlone: {
                 let first = runtimes[0]
                 return (try? await first.shard.loop.submit { first.broker.control.members.count }.get()) == 1

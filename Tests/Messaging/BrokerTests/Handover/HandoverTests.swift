@@ -169,6 +169,16 @@ import Testing
         #expect(cursor(cluster, on: cluster.owner(of: "room")) == 1)
     }
 
+    @Test func `a leaving consumer waits for as long as an owner fails to store its acknowledgements`() throws {
+        let cluster = try MiniCluster.three()
+        let client = try acknowledgingConsumer(cluster)
+        cluster.isLost = { _, _, message in if case .noted = message { true } else { false } }
+        let hub = cluster.broker(client.number).hub
+        #expect(!hub.saveCursors(of: client.session))
+        cluster.run(milliseconds: 12_000)
+        #expect(!hub.saveCursors(of: client.session))
+    }
+
     @Test func `acknowledgements that an owner took with it go to the next one`() throws {
         let cluster = try MiniCluster.three()
         _ = try acknowledgingConsumer(cluster)

@@ -143,12 +143,17 @@ import Testing
     }
 
     @Test func `a drain waits only for a balancer that keeps checking a node with clients`() {
-        func waits(checks: [UInt64], lastUse: UInt64?) -> Bool {
+        func waits(checks: [UInt64], lastUse: UInt64?, isAlone: Bool = false) -> Bool {
             var watch = BalancerWatch()
             for time in checks { watch.notePassedCheck(at: DrainTests.at(time)) }
-            return watch.expectsClients(lastUse: lastUse.map(DrainTests.at), at: DrainTests.at(100_000))
+            return watch.expectsClients(
+                lastUse: lastUse.map(DrainTests.at),
+                isAlone: isAlone,
+                at: DrainTests.at(100_000)
+            )
         }
         #expect(waits(checks: [60_000, 90_000], lastUse: 50_000))
+        #expect(!waits(checks: [60_000, 90_000], lastUse: 50_000, isAlone: true))
         #expect(!waits(checks: [60_000, 90_000], lastUse: 30_000))
         #expect(!waits(checks: [60_000, 90_000], lastUse: nil))
         #expect(!waits(checks: [10_000, 99_000, 99_100], lastUse: 99_000))

@@ -113,9 +113,9 @@ import Tokens
                 left: { 0 },
                 resign: { leads.change { $0.append(false) } },
                 standAgain: { leads.change { $0.append(true) } },
-                hasUnsaved: { false },
                 isAlone: { false }
             ),
+            hasUnsaved: { false },
             settings: setup.configuration.drain,
             name: "n1",
             events: EventLog(setup),

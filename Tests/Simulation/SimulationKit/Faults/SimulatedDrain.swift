@@ -19,7 +19,9 @@ final class SimulatedDrain {
     func begin() {
         guard node.isRunning, !node.isPaused, !node.isDraining else { return }
         node.isDraining = true
-        let delay = Interval.milliseconds(cluster.faultRandom.pick([0, 200]))
+        let delay = Interval.milliseconds(
+            expectsClients(hasBalancer: cluster.faultRandom.pick([false, true])) ? 200 : 0
+        )
         var directives: [Drain.Directive] = []
         core.begin(
             Drain.Plan(budget: .seconds(2), spread: .milliseconds(300), delay: delay),
@@ -28,6 +30,14 @@ final class SimulatedDrain {
         )
         execute(directives)
         scheduleStep()
+    }
+
+    private func expectsClients(hasBalancer: Bool) -> Bool {
+        var balancers = BalancerWatch()
+        if hasBalancer { for time in [Instant.zero, cluster.now] { balancers.notePassedCheck(at: time) } }
+        let lastUse = node.edges.flatMap { [$0.browsers.lastUse, $0.redis.lastUse] }.compactMap { $0 }.max()
+        let isAlone = node.brokers[0].control.members.count == 1
+        return balancers.expectsClients(lastUse: lastUse, isAlone: isAlone, at: cluster.now)
     }
 
     private func scheduleStep() {
