@@ -49,7 +49,10 @@ extension NodeService {
             shard: loops[0],
             settings: settings,
             hub: { runtimes[$0].deliver($1) },
-            note: { RedisBridge.note($0, events, logger) }
+            note: { event in
+                RedisBridge.note(event, events, logger)
+                if case .up = event { for runtime in runtimes { runtime.noteReconnect() } }
+            }
         )
         let bridge = RedisBridge(adapter: adapter, shard: loops[0], configuration: configuration)
         // The adapter starts before the shards, so that its work at the end of a turn runs before that of the hubs.
@@ -76,6 +79,7 @@ extension NodeService {
             shards: runtimes.map(\.gateway),
             logger: logger
         )
+        for runtime in runtimes { _ = runtime.inbox.post(.call { $0.revocations = revocations }) }
         let follower = await revocations.follow()
         parts.add(.fence) {
             watch.cancel()

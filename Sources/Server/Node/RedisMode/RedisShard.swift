@@ -23,6 +23,9 @@ final class RedisShard: @unchecked Sendable {
     private var descriptors: DescriptorWatch
     /// Messages from Redis since the hub's last turn.
     private var told: [HubMessage] = []
+    private var hold = RevocationHold(at: MonotonicClock.now())
+    /// Nil until the node has started.
+    var revocations: RedisRevocations?
 
     /// Can be called on any thread. Everything else happens on the loop, beginning with `start`.
     init(shard: Shard, hub: Hub, gateway configuration: GatewayConfiguration, descriptors: DescriptorWatch) {
@@ -69,14 +72,33 @@ final class RedisShard: @unchecked Sendable {
         shard.setNeeds(.step)
     }
 
+    /// Holds back messages and input until the node has read the revocations. Can be called from any thread.
+    func noteReconnect() {
+        if shard.loop.inEventLoop { beginHold() } else { _ = inbox.post(.call { $0.beginHold() }) }
+    }
+
+    private func beginHold() {
+        guard let revocations else { return }
+        let now = MonotonicClock.now()
+        hold.begin(at: now)
+        hub.defersInputAfter = hold.defersInputAfter
+        Task { [inbox] in
+            try? await revocations.refresh()
+            _ = inbox.post(.call { $0.hold.noteRead(begunAt: now) })
+        }
+    }
+
     private func step(_ ask: ([RoomRequest]) -> Void) {
-        hub.advance(now: MonotonicClock.now())
+        let now = MonotonicClock.now()
+        hub.advance(now: now)
+        if hold.noteTurn(at: now) { beginHold() }
+        hub.defersInputAfter = hold.defersInputAfter
         hub.budget.renewForTurn()
         defer { if hub.budget.needsTurn { shard.setNeeds(.step) } }
         for _ in 0..<16 {
             hub.beginTurn()
             var messages: [HubMessage] = []
-            swap(&messages, &told)
+            if !hold.isHolding { swap(&messages, &told) }
             for message in messages { hub.receive(message) }
             var directives: [EdgeDirective] = []
             swap(&directives, &hub.directives)

@@ -1,0 +1,32 @@
+import Primitives
+
+/// Decides when a shard in Redis mode holds back its clients' messages and input: after a pause of the process or a
+/// reconnect to Redis, until the node has read the revocations that it may have missed.
+package struct RevocationHold: Sendable {
+    /// Less than the time for which `vencejo revoke` waits for a node.
+    private static let pause = Interval.seconds(1)
+    private static let timeout = Interval.seconds(3)
+
+    /// A later turn means that the process was paused.
+    private var awakeUntil: Instant
+    private var heldSince: Instant?
+
+    package init(at now: Instant) { awakeUntil = now + RevocationHold.pause }
+
+    package var isHolding: Bool { heldSince != nil }
+    /// See `Hub.defersInputAfter`.
+    package var defersInputAfter: Instant { isHolding ? .zero : awakeUntil }
+
+    /// Returns true if the process was paused since its last turn.
+    package mutating func noteTurn(at now: Instant) -> Bool {
+        if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }
+        return exchange(&awakeUntil, with: now + RevocationHold.pause) < now
+    }
+
+    package mutating func begin(at now: Instant) { heldSince = now }
+
+    /// The read of the revocations that began at this time has ended, even if it has failed.
+    package mutating func noteRead(begunAt time: Instant) {
+        if let heldSince, heldSince <= time { self.heldSince = nil }
+    }
+}
