@@ -73,6 +73,7 @@ final class RegionAgent {
         }
         if let last = peer.last {
             status.silence = context.now - last.time
+            status.recordsCompleteUntil = peer.recordsCompleteUntil
             status.hasSameNamespaces = last.hello.namespacesDigest == peer.namespacesDigest
         }
         if let state = status.state { status.partitions = context.replicas.all.compactMap { $0.region?.status(state) } }

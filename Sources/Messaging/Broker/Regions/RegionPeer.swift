@@ -17,6 +17,8 @@ final class RegionPeer {
     private var refusal: (reason: String, time: Instant)?
     /// When the other cluster's control leader was first heard in its term.
     private var termHeardAt = Instant.zero
+    /// When a hello last showed that both clusters have the same users and revocations.
+    private var recordsMatchedAt: Timestamp = 0
     private let context: ShardContext
     private let seen: NodesSeen
 
@@ -35,6 +37,15 @@ final class RegionPeer {
     var isCalling: Bool { problem != nil || last.map { isRecent($0.time) } ?? false }
     /// Whether the other cluster has had the same control leader for a while.
     var hasSteadyLeader: Bool { !isRecent(termHeardAt) }
+    /// See `RegionStatus.recordsCompleteUntil`.
+    var recordsCompleteUntil: Timestamp? {
+        guard let hello = last?.hello, state.isSource != hello.state.isSource else { return nil }
+        let isCopied =
+            state.isSource
+            ? hello.state.recordsRevision == context.control.records.revision
+            : state.recordsRevision ?? 0 >= hello.recordsRevision
+        return isCopied ? nil : recordsMatchedAt
+    }
 
     func hear(_ hello: RegionMessage.Hello, in message: RegionMessage) {
         let greeting = Greeting(cluster: message.cluster, term: message.term, hello: hello, time: context.now)
@@ -46,6 +57,7 @@ final class RegionPeer {
         if reason == nil, last == nil { refusal = nil }
         if last?.term != message.term { termHeardAt = context.now }
         last = greeting
+        if recordsCompleteUntil == nil { recordsMatchedAt = context.wall }
         if message.cluster == state.peer { context.notePeerGeneration(hello.state.generation) }
     }
 

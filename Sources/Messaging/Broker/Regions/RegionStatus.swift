@@ -22,6 +22,9 @@ package struct RegionStatus: Equatable, Sendable {
     /// The time since the other cluster was last heard, or nil if this process has never heard it.
     package var silence: Interval?
     package var hasSameNamespaces = true
+    /// The standby has the primary's users and revocations up to this time, or 0 if that is unknown. Nil if no change
+    /// is known to be missing.
+    package var recordsCompleteUntil: Timestamp?
     /// The partitions that this shard leads.
     package var partitions: [Partition] = []
 

@@ -39,6 +39,7 @@ struct NodeRegion: Sendable {
             let status = shard == 0 ? first : await ask(shard: shard) { $0.regionStatus() }
             for partition in status.partitions { report.progress.add(RegionReport.Progress(partition)) }
         }
+        report.progress.completeUntil = min(report.progress.completeUntil, first.recordsCompleteUntil ?? .max)
         let links = await node.regionCarrier?.inspect()
         report.problems = problems(first, links?.expiry) + (links?.statistics.problems ?? [])
         if node.tails.exists { report.diverged = ["\(node.name):\(node.tails.path)"] }
