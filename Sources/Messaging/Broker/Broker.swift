@@ -437,11 +437,10 @@ package final class Broker {
         controlAgent.submit(request, token: token)
     }
 
-    /// Returns the members that have not confirmed this revision of the records yet. Poll it on the control group's
-    /// shard.
-    package func members(lackingRecords revision: UInt64) -> [ClusterNode] {
+    /// Waits until the other members have applied this revision of the records. Call it on the control group's shard.
+    package func awaitMembers(withRecords revision: UInt64, _ done: @escaping (RecordSpread) -> Void) {
         pacer.noteInput()
-        return controlCatchUp.members(lacking: revision)
+        controlCatchUp.confirmations.begin(revision: revision, done)
     }
 
     /// The node is being drained. It hands over its leaderships, a few groups at a time, and no longer campaigns by

@@ -17,22 +17,23 @@ final class ControlCatchUp {
 
     private static let askInterval = Interval.milliseconds(20)
 
+    let confirmations: RecordConfirmations
     private let context: ShardContext
     /// True once the shards were told that they may admit clients.
     private var isKnown: Bool
     /// The commit index in the control leader's last append.
     private var leaderCommit: LogIndex = 0
     private var survey: Survey?
-    /// The revision that each node last reported.
-    private var revisions: [NodeID: UInt64] = [:]
     private var nextAsk = Instant.zero
 
     init(_ context: ShardContext) {
         self.context = context
+        confirmations = RecordConfirmations(context)
         isKnown = context.settings.knowsCluster
     }
 
     func tick() {
+        confirmations.tick()
         guard let replica = context.replicas.control else { return }
         if !isKnown, hasLearnedCluster(replica) {
             isKnown = true
@@ -45,7 +46,7 @@ final class ControlCatchUp {
         } else if context.now - survey.begunAt > context.settings.catchUpTimeout {
             self.survey = nil
         } else {
-            ask(context.peers.map(\.id).filter { !survey.answered.contains($0) })
+            ask(context.peers.map(\.id).filter { !survey.answered.contains($0) }, in: survey)
         }
     }
 
@@ -79,9 +80,10 @@ final class ControlCatchUp {
 
     /// A shard has been away, and holds back what it has for clients.
     func beginSurvey() {
-        survey = Survey(token: context.random.next(), begunAt: context.now)
+        let survey = Survey(token: context.random.next(), begunAt: context.now)
+        self.survey = survey
         nextAsk = context.now
-        ask(context.peers.map(\.id))
+        ask(context.peers.map(\.id), in: survey)
     }
 
     private func isAnswered(_ survey: Survey, _ replica: Replica) -> Bool {
@@ -94,25 +96,11 @@ final class ControlCatchUp {
         return answers > members.count / 2 && context.control.records.revision >= survey.newest
     }
 
-    // MARK: Other nodes
-
-    /// Returns the members that are not known to have applied this revision of the records, and asks them. Below
-    /// feature level 6 they cannot be asked, so those that are alive count as informed.
-    func members(lacking revision: UInt64) -> [ClusterNode] {
-        let others = context.control.members.filter { $0.id != context.settings.node }
-        guard context.featureLevel >= FeatureLevel.recordQueries else {
-            return others.filter { context.peers[$0.id].map { !$0.isUp || $0.isSuspected } != false }
-        }
-        let lacking = others.filter { revisions[$0.id] ?? 0 < revision }
-        ask(lacking.map(\.id))
-        return lacking
-    }
-
-    private func ask(_ nodes: [NodeID]) {
+    private func ask(_ nodes: [NodeID], in survey: Survey) {
         guard context.now >= nextAsk, context.featureLevel >= FeatureLevel.recordQueries else { return }
         nextAsk = context.now + ControlCatchUp.askInterval
         for node in nodes where context.isReachable(node) {
-            context.send(.recordsQuery(token: survey?.token ?? 0), to: node)
+            context.send(.recordsQuery(token: survey.token), to: node)
         }
     }
 
@@ -121,7 +109,7 @@ final class ControlCatchUp {
     }
 
     func receive(revision: UInt64, token: UInt64, from node: NodeID) {
-        revisions[node] = revision
+        confirmations.receive(revision: revision, from: node)
         guard var survey, survey.token == token else { return }
         survey.answered.insert(node)
         survey.newest = max(survey.newest, revision)

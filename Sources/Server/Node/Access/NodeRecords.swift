@@ -23,8 +23,9 @@ final class NodeRecords: @unchecked Sendable {
     static let file = "records"
     /// How long a change may take before it fails.
     private static let timeout = Interval.seconds(5)
-    /// How long to wait for the other nodes. One that is silent for so long counts itself as having been away.
-    private static let spreadTimeout = Interval.seconds(2)
+    /// A control leader that is deposed loses what it was sent, even after accepting it. A repeat is safe, because only
+    /// one change of each revision is applied.
+    private static let repeatInterval = Interval.milliseconds(500)
 
     enum Outcome: Sendable {
         case done
@@ -38,9 +39,9 @@ final class NodeRecords: @unchecked Sendable {
         /// The revision that the change was made for. Nil: it does not depend on the others.
         var revision: UInt64?
         var deadline: Instant
-        /// The revision at which the change was sent to the control leader. Cleared if the leader replies that it did
-        /// nothing.
-        var requested: UInt64?
+        /// How many requests for the known revision a control leader may have accepted.
+        var attempts = 0
+        var nextAttempt = Instant.zero
         var done: @Sendable (Outcome) -> Void
     }
 
@@ -51,8 +52,6 @@ final class NodeRecords: @unchecked Sendable {
     private var nextSave = Instant.zero
     private var pending: [UInt64: Pending] = [:]
     private var lastNumber: UInt64 = 0
-    /// Changes that wait for the other nodes to apply them.
-    private var spreading: [(revision: UInt64, deadline: Instant, done: @Sendable ([String]) -> Void)] = []
     private let writer: LogWriter
     private let events: EventLog
     private let logger: Logger
@@ -89,12 +88,13 @@ final class NodeRecords: @unchecked Sendable {
         share(changes, overrules: overrules)
         for (number, row) in pending {
             // The leader accepts one change per revision. After a failover, the accepted change may be another node's.
-            if row.requested != nil, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
+            if row.attempts > 0, row.rows.allSatisfy({ known[$0.name] == $0.value }) {
                 end(number, .done)
             } else if let revision = row.revision, revision < known.revision {
                 end(number, .outdated)
-            } else if let requested = row.requested, requested < known.revision {
-                pending[number]?.requested = nil
+            } else {
+                pending[number]?.attempts = 0
+                pending[number]?.nextAttempt = .zero
             }
         }
     }
@@ -195,11 +195,7 @@ final class NodeRecords: @unchecked Sendable {
                 }
                 change(rows, revision: revision, by: runtime) { [self] outcome in
                     switch outcome {
-                    case .done where mayLockOut:
-                        Task {
-                            _ = await awaitOtherNodes()
-                            done(.done)
-                        }
+                    case .done where mayLockOut: awaitOtherNodes { _ in done(.done) }
                     case .done: done(.done)
                     case .outdated: done(.outdated)
                     case .failed(let reason): done(.failed(reason))
@@ -224,33 +220,9 @@ final class NodeRecords: @unchecked Sendable {
         )
     }
 
-    /// Waits until all members have the records that this node has, and returns the names of those that have not
-    /// confirmed it. Called on any thread.
-    func awaitOtherNodes() async -> [String] {
-        await withCheckedContinuation { continuation in
-            inboxes.post(
-                .call { [self] runtime in
-                    let now = MonotonicClock.now()
-                    spreading.append(
-                        (known.revision, now + NodeRecords.spreadTimeout, { continuation.resume(returning: $0) })
-                    )
-                    checkSpreading(at: now, runtime.broker)
-                },
-                to: 0
-            )
-        }
-    }
-
-    private func checkSpreading(at now: Instant, _ broker: Broker) {
-        spreading.removeAll { revision, deadline, done in
-            let lacking = broker.members(lackingRecords: revision)
-            // A node without a link may be down for long, and must not delay every revocation.
-            let peers = broker.peerStatus
-            let isAwaited = lacking.contains { node in peers.contains { $0.id == node.id && $0.isUp } }
-            guard !isAwaited || now >= deadline else { return false }
-            done(lacking.map(\.name).sorted())
-            return true
-        }
+    /// Waits until the other members have the records that this node has. Called on any thread.
+    func awaitOtherNodes(_ done: @escaping @Sendable (RecordSpread) -> Void) {
+        inboxes.post(.call { [self] in $0.broker.awaitMembers(withRecords: known.revision, done) }, to: 0)
     }
 
     /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
@@ -334,7 +306,6 @@ final class NodeRecords: @unchecked Sendable {
     func tick(_ now: Instant, _ runtime: ShardRuntime) {
         save(at: now)
         areKnown.store(runtime.broker.knowsCluster, ordering: .releasing)
-        checkSpreading(at: now, runtime.broker)
         for (number, row) in pending {
             if row.deadline <= now {
                 let reason =
@@ -342,7 +313,7 @@ final class NodeRecords: @unchecked Sendable {
                     ? "the cluster is not at feature level 2: it has no majority, or nodes need a newer version"
                     : "no majority has confirmed the change: check whether it was applied, then try again"
                 end(number, .failed(reason))
-            } else if row.requested == nil {
+            } else if row.nextAttempt <= now {
                 request(number, by: runtime)
             }
         }
@@ -358,13 +329,17 @@ final class NodeRecords: @unchecked Sendable {
         guard known.accepts(change) else {
             return end(number, .failed("the cluster's records are full: remove users or ACL rules"))
         }
-        pending[number]?.requested = known.revision
+        pending[number]?.attempts += 1
+        pending[number]?.nextAttempt = MonotonicClock.now() + NodeRecords.repeatInterval
         runtime.requestControl(.write(change)) { [self] reply in
             switch reply {
             // `adopt` completes the change.
             case .accepted: break
             // The leader is busy, or ahead of this node.
-            case .outdated, .unavailable: pending[number]?.requested = nil
+            case .outdated, .unavailable:
+                guard change.revision == known.revision else { return }
+                pending[number]?.attempts -= 1
+                pending[number]?.nextAttempt = .zero
             case .refused(let reason): end(number, .failed(reason))
             case .plan, .notMember: end(number, .failed("this node does not belong to the cluster"))
             }

@@ -40,10 +40,14 @@ struct NodeControl: Sendable {
         let outcome = await withCheckedContinuation { continuation in
             records.revoke(request.user, for: request.period) { continuation.resume(returning: $0) }
         }
-        return switch outcome {
-        case .done: .done(RevocationReport(unreached: await records.awaitOtherNodes()).json())
-        case .outdated: .refused("another change came first: try again")
-        case .failed(let reason): .unavailable(reason)
+        switch outcome {
+        case .done:
+            let spread: RecordSpread = await withCheckedContinuation { continuation in
+                records.awaitOtherNodes { continuation.resume(returning: $0) }
+            }
+            return .done(RevocationReport(unreached: spread.unreached, isConfirmed: spread.isConfirmed).json())
+        case .outdated: return .refused("another change came first: try again")
+        case .failed(let reason): return .unavailable(reason)
         }
     }
 

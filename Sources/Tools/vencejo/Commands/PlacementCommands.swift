@@ -93,13 +93,14 @@ struct RevokeCommand: AsyncParsableCommand {
         }
         let query = "user=\(AdminClient.escaped(user))&for=\(SettingText.duration(period))" + (undo ? "&undo=1" : "")
         let answer = try await AnyNode.post("/revoke?" + query, configurationOptions)
-        let unreached = try RevocationReport(json: answer).unreached?.joined(separator: ", ")
+        let report = try RevocationReport(json: answer)
+        let unreached = report.unreached?.joined(separator: ", ")
         let nodes = unreached.map { "all nodes except \($0), which could not be reached and will catch up on return" }
-        if undo {
-            Output.line("the tokens of \(user) are accepted again" + (nodes.map { " on \($0)" } ?? ""))
-        } else {
-            Output.line("\(user) needs a new token on \(nodes ?? "all nodes")")
-        }
+        let result =
+            undo
+            ? "the tokens of \(user) are accepted again" + (nodes.map { " on \($0)" } ?? "")
+            : "\(user) needs a new token on \(nodes ?? "all nodes")"
+        Output.line(result + (report.unconfirmed == true ? " (not confirmed: that needs feature level 6)" : ""))
     }
 }
 

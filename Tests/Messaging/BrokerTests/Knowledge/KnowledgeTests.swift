@@ -145,16 +145,38 @@ import Testing
         let late = cluster.others(than: leader).0
         cluster.isLost = { _, to, message in message.appendGroup == .control && to == NodeID(UInt64(late)) }
         revoke(at: cluster, leader)
-        func lacking() -> [String] {
-            let broker = cluster.broker(leader)
-            cluster.run(milliseconds: 200)
-            _ = broker.members(lackingRecords: broker.control.records.revision)
-            cluster.settle()
-            return broker.members(lackingRecords: broker.control.records.revision).map(\.name)
-        }
-        #expect(lacking() == ["n\(late)"])
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: ["n\(late)"], isConfirmed: true))
         cluster.heal()
-        #expect(lacking() == [])
+        #expect(spread(cluster, from: leader) == RecordSpread(unreached: [], isConfirmed: true))
+        cluster.kill(late)
+        #expect(spread(cluster, from: leader, milliseconds: 100)?.unreached == ["n\(late)"])
+    }
+
+    @Test func `a change is not said to be confirmed while the members cannot be asked`() throws {
+        let cluster = try MiniCluster.three(level: FeatureLevel.edits)
+        #expect(spread(cluster, from: 1) == RecordSpread(unreached: [], isConfirmed: false))
+    }
+
+    private func spread(_ cluster: MiniCluster, from number: Int, milliseconds: Int = 2100) -> RecordSpread? {
+        var spread: RecordSpread?
+        let broker = cluster.broker(number)
+        broker.awaitMembers(withRecords: broker.control.records.revision) { spread = $0 }
+        cluster.run(milliseconds: milliseconds)
+        return spread
+    }
+
+    @Test func `a standby is not said to be complete while it lacks a change of the records`() throws {
+        let pair = try RegionPair(westNodes: 1)
+        var times: [Timestamp?] { [pair.east, pair.west].map { $0.broker(1).regionStatus().recordsCompleteUntil } }
+        #expect(times == [nil, nil])
+        pair.isLost = { _, message in if case .records = message.body { true } else { false } }
+        revoke(at: pair.east, 1)
+        let changed = pair.east.broker(1).context.wall
+        pair.run(2000)
+        #expect(times.allSatisfy { (1...changed + 500).contains($0 ?? 0) })
+        pair.heal()
+        pair.run(5000)
+        #expect(times == [nil, nil])
     }
 
     @Test func `a user can be revoked at a fenced cluster, but not at a standby`() throws {

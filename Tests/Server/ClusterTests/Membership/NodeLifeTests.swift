@@ -39,7 +39,10 @@ extension RealProcesses {
         func earlierRelease() async throws { try await run("workers_in_earlier_backup", "workers_restored_earlier") }
 
         @Test("a user who is revoked while her node is frozen gets no later message, and the command names that node")
-        func frozenNode() async throws { try await run("revoked_while_frozen") }
+        func frozenNode() async throws { try await run("revoked_while_frozen", "revoked_while_frozen_in_redis_mode") }
+
+        @Test("a change of a Redis user succeeds although it was sent to a control leader that has frozen")
+        func frozenLeader() async throws { try await run("user_changed_while_leader_frozen") }
 
         @Test("a Redis user who was disabled while a node was frozen or stopped cannot log in there")
         func awayNode() async throws { try await run("locked_out_while_away") }

@@ -14,6 +14,8 @@ final class TokenUser: CentrifugoClient {
     private var applied: [Timestamp] = []
     /// The latest one that any node has applied, and that was therefore committed.
     private var latest: Timestamp = 0
+    /// The start of the node's pause in which the browser has sent a command that is still unanswered.
+    private var askedInPause: Instant?
 
     init(_ simulation: Simulation, user: String) {
         self.user = user
@@ -22,7 +24,11 @@ final class TokenUser: CentrifugoClient {
 
     override func begin() { step() }
     override var isEstablished: Bool { isAdmitted }
-    override func forgetSession() { isAdmitted = false }
+
+    override func forgetSession() {
+        isAdmitted = false
+        askedInPause = nil
+    }
 
     override func windDown() {
         super.windDown()
@@ -35,6 +41,11 @@ final class TokenUser: CentrifugoClient {
 
     private func isCovered(by revocation: Timestamp) -> Bool { revocation > 0 && issued ?? 0 <= revocation }
 
+    /// The node's last absence, if it has to learn of this user's revocation before it goes on.
+    private var missedRevocation: Absence? {
+        connection?.node.absence.flatMap { $0.isBinding && isCovered(by: revocation(in: $0.records)) ? $0 : nil }
+    }
+
     private func step() {
         guard !isStopped else { return }
         if connection == nil {
@@ -46,6 +57,11 @@ final class TokenUser: CentrifugoClient {
         } else if isAdmitted, isCovered(by: applied.last ?? 0) {
             // The node has closed the session, so this gets no reply.
             say(#"{"id":2,"unsubscribe":{"channel":"hall"}}"#)
+        } else if isAdmitted, let node = connection?.node, node.isPaused {
+            if askedInPause == nil {
+                askedInPause = node.pausedAt.time
+                say(#"{"id":4,"unsubscribe":{"channel":"hall"}}"#)
+            }
         } else if random.chance(1, in: 30) {
             moveAway()
         }
@@ -71,11 +87,12 @@ final class TokenUser: CentrifugoClient {
             if error.code == ClientError.tokenExpired.code, !applied.contains(where: isCovered) { fail("was refused") }
             moveAway()
         case .reply(id: 3, _): break
+        case .reply(id: 4, _):
+            guard askedInPause.take() == connection?.node.pausedAt.time, missedRevocation != nil else { return }
+            fail("was served by a node that had been away")
         case .reply: fail("is still served")
         case .push(_, .publication(let publication)):
-            guard let absence = connection?.node.absence, absence.isBinding,
-                isCovered(by: revocation(in: absence.records)),
-                messageNumber(json: publication.data) >= absence.firstMessage
+            guard let absence = missedRevocation, messageNumber(json: publication.data) >= absence.firstMessage
             else { return }
             fail("got a message that was published while its node was away")
         case .ping, .push: break
@@ -104,7 +121,8 @@ final class TokenUser: CentrifugoClient {
     }
 }
 
-/// An operator who runs `vencejo revoke` on any node of either region, and ignores the outcome.
+/// An operator who runs `vencejo revoke` on any node of either region, and checks the nodes that are said to have the
+/// earlier revocations.
 final class Revoker: Client {
     private let users: [String]
     private var random: Xoshiro256
@@ -128,7 +146,24 @@ final class Revoker: Client {
         let known = node.records.known
         let record = known.newRevocation(of: user, for: .seconds(30 * 86_400), at: node.wall)
         let change = ClusterRecords.Change(revision: known.revision, rows: [.revocation(of: user, record)])
-        let request = NodeEvent.edge(shard: 0) { _ in node.brokers[0].requestControl(1, .write(change)) }
+        let request = NodeEvent.edge(shard: 0) { [unowned self] _ in
+            node.brokers[0].requestControl(1, .write(change))
+            checkSpread(of: known.revision, from: node)
+        }
         node.cluster.schedule(node, request, after: .zero)
+    }
+
+    private func checkSpread(of revision: UInt64, from node: SimulatedNode) {
+        let lives = node.cluster.nodes.map(\.life)
+        node.brokers[0].awaitMembers(withRecords: revision) { [unowned self, unowned node] spread in
+            // A node that has restarted has older records until it has read its log.
+            guard spread.isConfirmed, lives == node.cluster.nodes.map(\.life) else { return }
+            let members = node.brokers[0].control.members.filter { !spread.unreached.contains($0.name) }
+            for other in node.cluster.nodes
+            where other !== node && other.isRunning && members.contains(where: { $0.id == other.id }) {
+                guard other.brokers[0].control.records.revision < revision else { continue }
+                simulation.fail("node \(other.id) is said to have revision \(revision) of the records, but lacks it")
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import socket
 import time
@@ -371,7 +372,9 @@ def revoked_while_frozen(cluster):
     # In several partitions, so that some have owners whose news can overtake the control group's.
     rooms = [f"room{number}" for number in range(5)]
     cluster.size = 3
-    cluster.start(TOKENS)
+    cluster.write(TOKENS)
+    for index in range(cluster.size):
+        cluster.start_node(index)
     cluster.await_status()
     session = Session(cluster, 2, "ann")
     clients = [session]
@@ -383,7 +386,7 @@ def revoked_while_frozen(cluster):
     until(lambda: sum(str(each.messages).count("before") for each in clients) == 2 * len(rooms), "the first messages")
 
     cluster.nodes[2].send_signal(signal.SIGSTOP)
-    output = cluster.run("vencejo", "revoke", "ann")
+    output = cluster.run("vencejo", "revoke", "ann", check=False)
     for number in range(20):
         cluster.publish(rooms[number % len(rooms)], f"secret {number}")
     cluster.nodes[2].send_signal(signal.SIGCONT)
@@ -393,6 +396,26 @@ def revoked_while_frozen(cluster):
     faults = [f"her two kinds of client got {leaked} of their 40 later messages"] if leaked else []
     faults += [] if "n3" in output else [f"the command does not name n3: {output}"]
     assert not faults, faults
+
+
+def revoked_while_frozen_in_redis_mode(cluster):
+    if not shutil.which("redis-server"):
+        raise SkippedError("needs redis-server")
+    cluster.launch("redis", "redis-server", "--bind", cluster.host, "--port", "6500", "--protected-mode", "no")
+    cluster.settings |= {"cluster.backplane": "redis", "redis.url": f"redis://{cluster.host}:6500"}
+    cluster.tables = cluster.tables.replace("keyed = true", "")
+    revoked_while_frozen(cluster)
+
+
+def user_changed_while_leader_frozen(cluster):
+    cluster.size = 3
+    cluster.start(TOKENS)
+    cluster.await_status()
+    leader = int(json.loads(cluster.http(9000, "/status")[1])["controlLeader"].removeprefix("n")) - 1
+    admin = keys(cluster, (leader + 1) % 3)
+    admin.ping()
+    cluster.nodes[leader].send_signal(signal.SIGSTOP)
+    assert admin.acl_setuser("ann", enabled=False)
 
 
 def locked_out_while_away(cluster):
@@ -516,5 +539,6 @@ if __name__ == "__main__":
     SCENARIOS = [joiner_locks_out, new_standby_locks_out, retries_at_joiner, workers_after_pause, workers_after_restore]
     SCENARIOS += [workers_right_after_restore, workers_in_earlier_backup, workers_restored_earlier]
     SCENARIOS += [workers_after_recovery, revoked_while_frozen, locked_out_while_away, revoked_at_fenced_primary]
+    SCENARIOS += [revoked_while_frozen_in_redis_mode, user_changed_while_leader_frozen]
     SCENARIOS += [row_after_switch_over, row_without_quorum]
     main({scenario.__name__: (scenario, Cluster) for scenario in SCENARIOS})

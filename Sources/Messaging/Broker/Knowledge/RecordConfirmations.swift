@@ -1,0 +1,70 @@
+import PeerProtocol
+import Primitives
+
+/// How far a change of the cluster's records is known to have spread.
+package struct RecordSpread: Equatable, Sendable {
+    /// The names of the members that may not have it.
+    package var unreached: [String]
+    /// False if the other members could not be asked, because the feature level is below 6.
+    package var isConfirmed: Bool
+}
+
+/// Asks the other members until they have applied a change of the records, such as a revocation. It runs on shard 0.
+final class RecordConfirmations {
+    private struct Wait {
+        let revision: UInt64
+        let deadline: Instant
+        var confirmed: Set<NodeID>
+        let done: (RecordSpread) -> Void
+    }
+
+    /// A node that is silent for so long counts itself as having been away (`AbsenceHold`).
+    private static let timeout = Interval.seconds(2)
+    private static let askInterval = Interval.milliseconds(20)
+
+    private let context: ShardContext
+    private var waits: [Wait] = []
+    private var nextAsk = Instant.zero
+
+    init(_ context: ShardContext) { self.context = context }
+
+    func begin(revision: UInt64, _ done: @escaping (RecordSpread) -> Void) {
+        let own = context.settings.node
+        guard context.featureLevel >= FeatureLevel.recordQueries else {
+            let others = context.control.members.filter { $0.id != own }
+            let away = others.filter { context.peers[$0.id].map { !$0.isUp || $0.isSuspected } != false }
+            return done(RecordSpread(unreached: away.map(\.name).sorted(), isConfirmed: away.count == others.count))
+        }
+        let deadline = context.now + RecordConfirmations.timeout
+        waits.append(Wait(revision: revision, deadline: deadline, confirmed: [own], done: done))
+        nextAsk = context.now
+        tick()
+    }
+
+    func receive(revision: UInt64, from node: NodeID) {
+        for row in waits.indices where waits[row].revision <= revision { waits[row].confirmed.insert(node) }
+        finishWaits()
+    }
+
+    func tick() {
+        finishWaits()
+        guard !waits.isEmpty, context.now >= nextAsk else { return }
+        nextAsk = context.now + RecordConfirmations.askInterval
+        for node in context.control.members.map(\.id)
+        where context.isReachable(node) && waits.contains(where: { !$0.confirmed.contains(node) }) {
+            context.send(.recordsQuery(token: 0), to: node)
+        }
+    }
+
+    private func finishWaits() {
+        for wait in exchange(&waits, with: []) {
+            let lacking = context.control.members.filter { !wait.confirmed.contains($0.id) }
+            // A node without a link may be down for long, and must not delay every revocation.
+            if context.now < wait.deadline, lacking.contains(where: { context.isReachable($0.id) }) {
+                waits.append(wait)
+            } else {
+                wait.done(RecordSpread(unreached: lacking.map(\.name).sorted(), isConfirmed: true))
+            }
+        }
+    }
+}
