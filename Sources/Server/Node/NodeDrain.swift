@@ -100,11 +100,12 @@ actor NodeDrain {
     }
 
     private func begin(_ budget: Interval) async {
-        let expectsClients = await expectsClients()
+        let isAlone = await leadership?.isAlone() ?? false
+        let delay = await expectsClients(isAlone: isAlone) ? settings.delay : .zero
         guard core.phase == .serving else { return }
         let spread = Interval(nanoseconds: UInt64(Double(budget.nanoseconds) * settings.spread))
         var directives: [Drain.Directive] = []
-        let plan = Drain.Plan(budget: budget, spread: spread, delay: expectsClients ? settings.delay : .zero)
+        let plan = Drain.Plan(budget: budget, spread: spread, delay: delay, isAlone: isAlone)
         core.begin(plan, now: MonotonicClock.now(), into: &directives)
         moved = 0
         cut = 0
@@ -113,13 +114,12 @@ actor NodeDrain {
         next { [directives] in await $0.run($1, directives) }
     }
 
-    private func expectsClients() async -> Bool {
+    private func expectsClients(isAlone: Bool) async -> Bool {
         var uses: [Instant?] = []
         for edge in edges {
             let query = edge.shard.loop.submit { [edge.gateway.edge.lastUse, edge.resp?.edge.lastUse] }
             uses += (try? await query.get()) ?? []
         }
-        let isAlone = await leadership?.isAlone() ?? false
         return balancers.expectsClients(
             lastUse: uses.compactMap { $0 }.max(),
             isAlone: isAlone,

@@ -21,11 +21,14 @@ package struct Drain: Sendable {
         package var spread: Interval
         /// How long the node still admits clients, within half of the budget. See `BalancerWatch`.
         package var delay: Interval
+        /// No other node can take the clients, so waiting for them would only prolong the outage.
+        package var isAlone: Bool
 
-        package init(budget: Interval, spread: Interval, delay: Interval = .zero) {
+        package init(budget: Interval, spread: Interval, delay: Interval = .zero, isAlone: Bool = false) {
             self.budget = budget
             self.spread = spread
             self.delay = delay
+            self.isAlone = isAlone
         }
     }
 
@@ -141,6 +144,7 @@ package struct Drain: Sendable {
     /// How much of the budget a busy Redis client that is asked to leave now may take to find a good moment.
     package func patience(at now: Instant) -> Interval {
         guard let began else { return Interval(nanoseconds: .max) }
+        if plan.isAlone { return .zero }
         return Interval(nanoseconds: (max(now, began + plan.budget) - now).nanoseconds / 2)
     }
 

@@ -245,4 +245,17 @@ import Testing
         cluster.run(milliseconds: 20_000)
         #expect((0..<16).allSatisfy { cluster.owner(of: "room-\($0)") ?? 1 != 1 })
     }
+
+    @Test func `only a node with others beside it waits for busy Redis clients`() {
+        let patience: [Interval] = [false, true].map { (isAlone: Bool) in
+            var (drain, directives) = (Drain(), [Drain.Directive]())
+            drain.begin(
+                Drain.Plan(budget: .seconds(30), spread: .zero, isAlone: isAlone),
+                now: .zero,
+                into: &directives
+            )
+            return drain.patience(at: .zero)
+        }
+        #expect(patience == [.seconds(15), .zero])
+    }
 }
