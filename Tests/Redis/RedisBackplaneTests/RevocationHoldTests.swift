@@ -30,4 +30,13 @@ import Testing
         }
         #expect(held == [true, true, true, false])
     }
+
+    @Test func `overdue reads mean a stalled link, except right after a hold`() {
+        var hold = RevocationHold(at: at(0))
+        #expect([3400, 3600].map { hold.suspectsStall(lastRead: at(1000), at: at($0)) } == [false, true])
+        hold.begin(at: at(3600))
+        _ = hold.noteTurn(at: at(6500))
+        hold.noteRead(begunAt: at(3600))
+        #expect([6600, 9100].map { hold.suspectsStall(lastRead: at(3600), at: at($0)) } == [false, true])
+    }
 }

@@ -1,15 +1,18 @@
 import Primitives
 
-/// Decides when a shard in Redis mode holds back its clients' messages and input: after a pause of the process or a
-/// reconnect to Redis, until the node has read the revocations that it may have missed.
+/// Decides when a shard in Redis mode holds back its clients' messages and input: after a pause of the process, a
+/// stall of its link or a reconnect to Redis, until the node has read the revocations that it may have missed.
 package struct RevocationHold: Sendable {
     /// Less than the time for which `vencejo revoke` waits for a node.
     private static let pause = Interval.seconds(1)
     private static let timeout = Interval.seconds(3)
+    /// Also less than that time, and more than two of the intervals at which a node reads the revocations.
+    private static let stall = Interval.milliseconds(2500)
 
     /// A later turn means that the process was paused.
     private var awakeUntil: Instant
     private var heldSince: Instant?
+    private var lastHeld = Instant.zero
 
     package init(at now: Instant) { awakeUntil = now + RevocationHold.pause }
 
@@ -19,8 +22,15 @@ package struct RevocationHold: Sendable {
 
     /// Returns true if the process was paused since its last turn.
     package mutating func noteTurn(at now: Instant) -> Bool {
+        if isHolding { lastHeld = now }
         if let heldSince, now - heldSince > RevocationHold.timeout { self.heldSince = nil }
         return exchange(&awakeUntil, with: now + RevocationHold.pause) < now
+    }
+
+    /// Whether messages that arrive now may have been waiting on a stalled link. A slow Redis must not keep them back
+    /// for good, so a hold is followed by a break.
+    package func suspectsStall(lastRead: Instant, at now: Instant) -> Bool {
+        !isHolding && max(lastRead, lastHeld) + RevocationHold.stall < now
     }
 
     package mutating func begin(at now: Instant) { heldSince = now }

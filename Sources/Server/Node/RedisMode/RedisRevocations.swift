@@ -9,6 +9,7 @@ import Primitives
 import RESP
 import RedisAdapter
 import RedisBackplane
+import Synchronization
 
 /// Revokes tokens in Redis mode: connects the `RevocationLog` to Redis and to the node's shards.
 final class RedisRevocations: Sendable {
@@ -23,6 +24,7 @@ final class RedisRevocations: Sendable {
     private let shards: [GatewayShard]
     private let logger: Logger
     private let state: Lock<State>
+    private let lastReadStart = Atomic(MonotonicClock.now().nanoseconds)
 
     init(bridge: RedisBridge, names: RedisNames, shards: [GatewayShard], logger: Logger) {
         (self.bridge, self.shards, self.logger) = (bridge, shards, logger)
@@ -30,6 +32,8 @@ final class RedisRevocations: Sendable {
     }
 
     var current: Revocations { state.withLock { $0.current } }
+    /// When the latest read that has ended began, even if it has failed.
+    var lastRead: Instant { Instant(nanoseconds: lastReadStart.load(ordering: .acquiring)) }
 
     /// Reads the revocations if Redis is reachable. Returns a task that keeps doing so, because a node misses
     /// announcements while it is disconnected.
@@ -62,18 +66,20 @@ final class RedisRevocations: Sendable {
         } catch {
             return .unavailable("\(error)")
         }
-        let silent = await peers.announceRevocation() ?? ["the other nodes"]
+        let (silent, absent) = await peers.announceRevocation() ?? (["the other nodes"], [])
         guard silent.isEmpty else {
             return .refused(
                 "the change is stored, but \(silent.joined(separator: ", ")) did not confirm it: only nodes that run "
                     + "0.4.0 or newer in Redis mode apply it, as soon as they reach Redis"
             )
         }
-        return .done(#"{"state":"done"}"#)
+        return .done(RevocationReport(unreached: absent, isConfirmed: true).json())
     }
 
     /// Returns once all shards enforce what is in Redis. Calls may overlap.
     func refresh() async throws {
+        let start = MonotonicClock.now()
+        defer { lastReadStart.max(start.nanoseconds, ordering: .releasing) }
         var pass = state.withLock { $0.log.startPass(at: WallClock.now()) }
         while let command = pass.nextPage { pass.take(try await send([command]).first?.elements ?? []) }
         let (repairs, revision) = state.withLock { [pass] state -> ([RESPCommand], UInt64?) in

@@ -49,8 +49,8 @@ final class RedisSessionPeers: SessionPeers {
     }
 
     /// Makes the connected nodes read the revocations. Returns those that have not confirmed it, or nil if Redis fails.
-    func announceRevocation() async -> [String]? {
-        await ask(RedisSessionPeers.revocationsMethod, [], within: .seconds(3))?.silent
+    func announceRevocation() async -> (silent: [String], absent: [String])? {
+        await ask(RedisSessionPeers.revocationsMethod, [], within: .seconds(3)).map { ($0.silent, $0.absent) }
     }
 
     private func ask(

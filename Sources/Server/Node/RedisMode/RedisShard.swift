@@ -92,6 +92,7 @@ final class RedisShard: @unchecked Sendable {
         let now = MonotonicClock.now()
         hub.advance(now: now)
         if hold.noteTurn(at: now) { beginHold() }
+        if !told.isEmpty, hold.suspectsStall(lastRead: revocations?.lastRead ?? now, at: now) { beginHold() }
         hub.defersInputAfter = hold.defersInputAfter
         hub.budget.renewForTurn()
         defer { if hub.budget.needsTurn { shard.setNeeds(.step) } }
