@@ -137,4 +137,8 @@ package enum FeatureLevel {
     @inlinable package static var rollCalls: UInt16 { 6 }
     /// Nodes tell each other which revision of the cluster's records they have applied.
     @inlinable package static var recordQueries: UInt16 { 6 }
+    /// The blocked commands of a node are suspended while it is away.
+    @inlinable package static var suspendedWaiters: UInt16 { 6 }
+    /// A primary's batches say which revision of the records precedes them.
+    @inlinable package static var orderedRecords: UInt16 { 6 }
 }

@@ -463,6 +463,9 @@ final class KeyOwner: Owner {
             rollCall.hasEnded(relay.run, on: home.map { NodeID($0) })
         }
         if !ended.isEmpty { gather { $0.forget(ended.map(\.relay)) } }
+        if WaiterSuspension(owner: self).update() {
+            nextRunCheck = min(nextRunCheck, now + Interval(nanoseconds: context.settings.suspectAfter.nanoseconds / 8))
+        }
     }
 
     /// How writes are answered is decided when an ownership begins. After a change, it goes to another node once.

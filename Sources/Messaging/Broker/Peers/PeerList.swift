@@ -19,6 +19,8 @@ struct Peer {
     var lastHeard = Instant.zero
     /// When the link was established. A node that has just started is still busy reading its log.
     var upSince = Instant.zero
+    /// When the peer was last found to be alive after a suspicion.
+    var recoveredAt = Instant.zero
 
     /// True if the node can take over a leadership.
     var mayTakeOver: Bool { isUp && !isSuspected && mayLead }
@@ -79,6 +81,7 @@ struct PeerList: Sequence {
         peers[index].lastHeard = now
         guard peers[index].isSuspected else { return false }
         peers[index].isSuspected = false
+        peers[index].recoveredAt = now
         return true
     }
 

@@ -166,5 +166,6 @@ final class PeerMonitor {
             context.outbox.events.append(.peerSuspected(peer.id, silent: silent))
         }
         elections.replaceLeader(peer)
+        for replica in context.replicas.all where replica.isServing { replica.keyOwner?.runsEnded() }
     }
 }

@@ -24,7 +24,7 @@ final class FeedReceiver {
     private var received: UInt64 = 0
     private var acknowledged: UInt64 = 0
     /// The sender's window bounds both queues.
-    private var waiting: Deque<RegionMessage.Batch> = []
+    private var waiting: Deque<(batch: RegionMessage.Batch, arrival: Instant)> = []
     private var proposed: Deque<Proposed> = []
     /// How many entries of the first waiting batch are in the log.
     private var proposedEntries = 0
@@ -55,7 +55,7 @@ final class FeedReceiver {
     private var settings: RegionSettings { owner.context.settings.region }
 
     var lagBytes: UInt64 {
-        bytesAtSource + UInt64(waiting.reduce(0) { $0 + $1.byteCount } + proposed.reduce(0) { $0 + $1.bytes })
+        bytesAtSource + UInt64(waiting.reduce(0) { $0 + $1.batch.byteCount } + proposed.reduce(0) { $0 + $1.bytes })
     }
 
     func receive(_ batch: RegionMessage.Batch, from node: NodeID, term: Term) {
@@ -66,7 +66,7 @@ final class FeedReceiver {
         if batch.sequence == expected {
             (received, bytesAtSource) = (expected, batch.bytesLeft)
             // Heartbeats are outside the window, so they must not pile up.
-            if !batch.entries.isEmpty || waiting.isEmpty && proposed.isEmpty { waiting.append(batch) }
+            if !batch.entries.isEmpty || waiting.isEmpty && proposed.isEmpty { waiting.append((batch, owner.now)) }
             propose()
         } else if batch.sequence > expected, batch.attempt == attempt {
             attempt += 1
@@ -95,8 +95,15 @@ final class FeedReceiver {
         if unreportedBytes >= settings.batchBytes || isDue && owner.now >= nextPull { pull() }
     }
 
+    /// A revocation must take effect before the messages that followed it. The wait is short, because a copy that lags
+    /// behind loses more in a disaster.
+    private func awaitsRecords(_ batch: RegionMessage.Batch, since arrival: Instant) -> Bool {
+        batch.recordsRevision > owner.context.control.region?.recordsRevision ?? .max
+            && (owner.now - arrival) * 2 < settings.silenceLimit
+    }
+
     private func propose() {
-        while owner.now >= heldUntil, let batch = waiting.first {
+        while owner.now >= heldUntil, let (batch, arrival) = waiting.first, !awaitsRecords(batch, since: arrival) {
             for entry in batch.entries[proposedEntries...] {
                 guard case .accepted = owner.replica.raft.propose(entry) else { return }
                 owner.replica.mark()

@@ -1,4 +1,5 @@
 import DequeModule
+import PeerProtocol
 import Primitives
 import Raft
 
@@ -71,6 +72,7 @@ final class FeedSender {
 
     private func send(_ entries: [[UInt8]], _ meter: LogMeter) -> RegionMessage.Batch {
         let isAtEnd = feed.isAtEnd
+        let namesRecords = !entries.isEmpty && owner.context.featureLevel >= FeatureLevel.orderedRecords
         let batch = RegionMessage.Batch(
             stream: stream,
             feed: id,
@@ -79,7 +81,8 @@ final class FeedSender {
             completeUntil: isAtEnd ? owner.context.wall : feed.isLive ? feed.time : 0,
             bytesLeft: UInt64(bytesLeft(meter)),
             fingerprint: isAtEnd ? owner.fingerprint : 0,
-            entries: entries
+            entries: entries,
+            recordsRevision: namesRecords ? owner.context.control.records.revision : 0
         )
         nextHeartbeat = owner.now + owner.context.settings.region.heartbeat
         peer.send(.batch(batch), from: owner.replica, to: node)

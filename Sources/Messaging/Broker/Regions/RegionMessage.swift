@@ -59,6 +59,8 @@ package struct RegionMessage: Equatable, Sendable {
         var fingerprint: UInt64
         /// To be proposed as they are.
         var entries: [[UInt8]] = []
+        /// The revision of the primary's records when the batch was sent. 0 below feature level 6.
+        var recordsRevision: UInt64 = 0
 
         var byteCount: Int { entries.reduce(0) { $0 + $1.count + 32 } }
     }
@@ -124,6 +126,7 @@ extension RegionMessage {
             writer.writeVarints(5, batch.stream, batch.feed, batch.attempt, batch.sequence, batch.completeUntil)
             writer.writeVarints(batch.bytesLeft, batch.fingerprint, UInt64(batch.entries.count))
             for entry in batch.entries { writer.writeBytes(entry) }
+            if batch.recordsRevision > 0 { writer.writeVarint(batch.recordsRevision) }
         case .unknownStream(let stream): writer.writeVarints(6, stream)
         case .conflict: writer.writeVarint(9)
         case .forkQuery: writer.writeVarint(7)
@@ -200,6 +203,7 @@ extension RegionMessage {
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "entries")) {
             batch.entries.append(try reader.readBytes(limit: reader.remaining, "entry"))
         }
+        if !reader.isAtEnd { batch.recordsRevision = try reader.readVarint() }
         return batch
     }
 }

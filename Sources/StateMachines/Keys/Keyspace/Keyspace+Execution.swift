@@ -108,6 +108,7 @@ extension Keyspace {
         var arrival: UInt64 = 0
         while let id = waiters.next(at: key, after: arrival), let waiter = waiters.waiters[id] {
             arrival = waiter.arrival
+            if waiter.isSuspended { continue }
             if !waiter.wakesOnRemoval {
                 guard let type = peek(key.database, key.key)?.typeName else {
                     if waiters.wakesOnRemoval(key) { continue }

@@ -18,6 +18,8 @@ struct Waiters: Sendable {
         var arrival: UInt64
         /// True if the waiter also wakes when a key is removed or gets another type (XREADGROUP).
         var wakesOnRemoval: Bool
+        /// True while the waiter's node is away. It keeps its position, but is skipped. Since feature level 6.
+        var isSuspended = false
     }
 
     enum Timeout: Sendable {
@@ -125,6 +127,13 @@ struct Waiters: Sendable {
 
     func of(relay: UInt64) -> [WaiterID] { waiters.keys.filter { $0.relay == relay }.sorted() }
 
+    mutating func setSuspended(_ isSuspended: Bool, relay: UInt64) {
+        for id in of(relay: relay) {
+            waiters[id]?.isSuspended = isSuspended
+            if !isSuspended { for key in waiters[id]?.keys ?? [] { noteChange(key) } }
+        }
+    }
+
     var nextDeadline: Int64? { deadlines.first?.deadline }
 
     /// Returns the first index in a sorted queue for which `condition` is true.
@@ -157,7 +166,7 @@ extension Waiters {
             writer.writeString(waiter.type ?? "")
             writer.writeVarint(UInt64(bitPattern: waiter.deadline))
             let timeout: UInt8 = waiter.onTimeout == .retry ? 4 : waiter.onTimeout == .nullArray ? 1 : 0
-            writer.write(timeout | (waiter.wakesOnRemoval ? 2 : 0))
+            writer.write(timeout | (waiter.wakesOnRemoval ? 2 : 0) | (waiter.isSuspended ? 8 : 0))
         }
         writer.writeVarint(UInt64(changed.count))
         for key in changed { Waiters.encode(key, into: &writer) }
@@ -195,7 +204,8 @@ extension Waiters {
                     deadline: deadline,
                     onTimeout: flags & 4 != 0 ? .retry : flags & 1 != 0 ? .nullArray : .null,
                     arrival: arrival,
-                    wakesOnRemoval: flags & 2 != 0
+                    wakesOnRemoval: flags & 2 != 0,
+                    isSuspended: flags & 8 != 0
                 )
             )
         }

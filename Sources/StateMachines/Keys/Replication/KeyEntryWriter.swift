@@ -38,6 +38,8 @@ package struct KeyEntryWriter {
         case stream = 12
         /// Rooms have decided messages of the backlog. Since feature level 5.
         case forwarded = 13
+        /// Suspends or resumes the blocked commands of a relay. Since feature level 6.
+        case suspension = 14
     }
 
     package init(timestamp: Timestamp, randomSeed: UInt64) {
@@ -79,6 +81,12 @@ package struct KeyEntryWriter {
         begin(.forget)
         writer.writeVarint(UInt64(relays.count))
         for relay in relays { writer.write(relay.rawValue) }
+    }
+
+    package mutating func setSuspended(_ isSuspended: Bool, relay: RelayID) {
+        begin(.suspension)
+        writer.write(relay.rawValue)
+        writer.write(UInt8(isSuspended ? 1 : 0))
     }
 
     package mutating func uses(_ keys: [(database: Int, key: [UInt8])]) {
@@ -176,6 +184,7 @@ extension KeyEntryWriter {
             case .begin: _ = try reader.read(UInt64.self)
             case .expire, .housekeeping, .takeOver: break
             case .forget: _ = try reader.readRaw(count: 8 * (try reader.readCount(limit: 1 << 20, "relays")))
+            case .suspension: _ = try reader.readRaw(count: 9)
             case .uses:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
                     _ = (try reader.readVarint(), try readBytes())

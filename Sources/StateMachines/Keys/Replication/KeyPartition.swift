@@ -170,6 +170,9 @@ package struct KeyPartition: Sendable {
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "relays")) {
                     forget(RelayID(rawValue: try reader.read(UInt64.self)))
                 }
+            case .suspension:
+                let relay = try reader.read(UInt64.self)
+                keyspace.waiters.setSuspended(try reader.readByte() != 0, relay: relay)
             case .uses:
                 for _ in 0..<(try reader.readCount(limit: 1 << 20, "keys")) {
                     let database = try reader.readCount(limit: Keyspace.databaseCount - 1, "database")
@@ -340,6 +343,12 @@ package struct KeyPartition: Sendable {
         for id in keyspace.waiters.waiters.keys { relays.insert(id.relay) }
         for id in served.keys { relays.insert(id.relay) }
         return relays.sorted().map { (RelayID(rawValue: $0), node(of: RelayID(rawValue: $0))) }
+    }
+
+    /// The relays that have blocked commands which are suspended, or which are not.
+    package func waitingRelays(suspended: Bool) -> [RelayID] {
+        let relays = Set(keyspace.waiters.waiters.lazy.filter { $0.value.isSuspended == suspended }.map(\.key.relay))
+        return relays.sorted().map(RelayID.init(rawValue:))
     }
 
     /// The node of a relay.

@@ -46,6 +46,34 @@ import Testing
         #expect(worker.served.values.map { $0?.last { $0 > 32 } } == [UInt8(ascii: "1")])
     }
 
+    @Test(arguments: [true, false])
+    func `the workers of a node that has just died take no job`(isOwner: Bool) throws {
+        let cluster = try MiniCluster.three()
+        let owner = try #require(cluster.keyOwner())
+        let dead = isOwner ? owner : cluster.others(than: owner).0
+        _ = block(cluster, on: dead)
+        cluster.kill(dead)
+        #expect(cluster.lengthAfterPushingFiveJobs(on: cluster.others(than: dead).0) == ":5\r\n")
+    }
+
+    @Test(arguments: [true, false])
+    func `a worker gets its job when its node is back, unless the node cancels its command`(isCancelled: Bool) throws {
+        let cluster = try MiniCluster.three()
+        let owner = try #require(cluster.keyOwner())
+        let node = cluster.others(than: owner).0
+        let worker = block(cluster, on: node)
+        cluster.pause(node)
+        cluster.run(milliseconds: 600)
+        #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == ":5\r\n")
+        cluster.resume(node)
+        cluster.run(milliseconds: 100)
+        if isCancelled { cluster.broker(node).cancel(ticket: try #require(worker.tickets.first), keyPartition: 0) }
+        cluster.run(milliseconds: 1000)
+        MiniClient.deliver(cluster, [worker])
+        #expect(worker.served.count == (isCancelled ? 0 : 1))
+        #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == (isCancelled ? ":10\r\n" : ":9\r\n"))
+    }
+
     @Test func `no job goes to the workers from before a restart of the whole cluster`() throws {
         let cluster = try MiniCluster.three()
         for number in 1...3 { _ = block(cluster, on: number) }

@@ -49,6 +49,21 @@ import Testing
         expectSame(prefixes.map { RegionLeader.isCopied($0 + [1]) }, [true, false])
     }
 
+    @Test(arguments: [true, false])
+    func `messages wait for the revocation before them, but not for long`(isCopied: Bool) throws {
+        let pair = try RegionPair()
+        let row = ClusterRecords.Change.Row(name: RecordPrefix.users + [1], value: [7])
+        let revision = pair.east.broker(1).control.records.revision
+        pair.isLost = { if case .records = $1.body { true } else { false } }
+        #expect(pair.east.request(1, .write(.init(revision: revision, rows: [row]))) == .accepted)
+        try pair.east.publishNow("a")
+        pair.run(400)
+        #expect(pair.west.texts() == [])
+        if isCopied { pair.heal() }
+        pair.run(isCopied ? 1000 : 1500)
+        #expect(pair.west.texts() == ["a"])
+    }
+
     @Test("after an outage, the standby resumes from the log if the budget has kept it", arguments: [true, false])
     func outage(isKept: Bool) throws {
         let pair = try RegionPair {

@@ -27,6 +27,9 @@ extension RealProcesses {
         @Test("workers that died with a node take no jobs, although it was once paused beyond its lease", .thorough)
         func pausedNode() async throws { try await run("workers_after_pause") }
 
+        @Test("workers that have just died with a node take no jobs")
+        func crashedNode() async throws { try await run("workers_right_after_crash") }
+
         @Test("workers that died with a cluster take no jobs after a restore or a recovery, not even the first")
         func restoredCluster() async throws {
             try await run("workers_after_restore", "workers_right_after_restore", "workers_after_recovery")

@@ -293,6 +293,18 @@ def workers_after_pause(cluster):
     check_jobs_stay(cluster)
 
 
+def workers_right_after_crash(cluster):
+    cluster.size = 3
+    cluster.start()
+    cluster.await_status()
+    start_workers(cluster, 2)
+    cluster.nodes[2].kill()
+    cluster.nodes[2].wait()
+    # For the closed links to be noticed. The lease lasts ten times as long.
+    time.sleep(0.5)
+    check_jobs_stay(cluster)
+
+
 def back_up_workers(cluster):
     """Leaves nothing but a backup in which workers wait."""
     cluster.settings["admin.password"] = "an-admin-password-of-the-tests"
@@ -540,5 +552,5 @@ if __name__ == "__main__":
     SCENARIOS += [workers_right_after_restore, workers_in_earlier_backup, workers_restored_earlier]
     SCENARIOS += [workers_after_recovery, revoked_while_frozen, locked_out_while_away, revoked_at_fenced_primary]
     SCENARIOS += [revoked_while_frozen_in_redis_mode, user_changed_while_leader_frozen]
-    SCENARIOS += [row_after_switch_over, row_without_quorum]
+    SCENARIOS += [row_after_switch_over, row_without_quorum, workers_right_after_crash]
     main({scenario.__name__: (scenario, Cluster) for scenario in SCENARIOS})
