@@ -66,6 +66,7 @@ import Testing
         cluster.run(milliseconds: 600)
         #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == ":5\r\n")
         cluster.resume(node)
+        cluster.reconnect(node)
         cluster.run(milliseconds: 100)
         if isCancelled { cluster.broker(node).cancel(ticket: try #require(worker.tickets.first), keyPartition: 0) }
         cluster.run(milliseconds: 1000)
