@@ -70,7 +70,8 @@ struct MajorityRestore {
     /// Clients rest, because some seeds let replicas catch up more slowly than clients write.
     private func awaitHealth(_ when: String) -> Bool {
         simulation.whileResting {
-            simulation.wait(.seconds(120), "the cluster is healthy \(when)") {
+            // A replica may only catch up once a webhook has worked off its backlog, one log entry per event.
+            simulation.wait(.seconds(480), "the cluster is healthy \(when)") {
                 cluster.isServed && cluster.isPlaced && cluster.isUpgraded
                     && cluster.nodes.allSatisfy { $0.isOutside || !$0.isInDoubt && !$0.isUnaware }
             }
