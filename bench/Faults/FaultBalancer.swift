@@ -56,9 +56,8 @@ enum FaultBalancer: String, CaseIterable, Sendable {
         for line in sample.components(separatedBy: "\n") {
             if line.contains("instance1:8000") {
                 for node in nodes {
-                    let check = line.contains(" cookie ") ? " port \(node.adminPort)" : ""
                     let named = line.replacingOccurrences(of: " n1", with: " \(node.id)")
-                    let address = "\(node.host):\(node.gatewayPort)\(check)"
+                    let address = "\(node.host):\(node.gatewayPort)"
                     text += named.replacingOccurrences(of: "instance1:8000", with: address) + "\n"
                 }
             } else if !unwanted.contains(where: { line.trimmingCharacters(in: .whitespaces).hasPrefix($0) }) {

@@ -1,4 +1,4 @@
-# envoy -c envoy.yaml (docs/deployment/load-balancers.md). It must reach the nodes' admin ports: see admin.host.
+# envoy -c envoy.yaml (docs/deployment/load-balancers.md).
 #
 # For affinity, change LEAST_REQUEST to RING_HASH, and uncomment the line marked "cookie" or "ip".
 static_resources:
@@ -73,7 +73,7 @@ static_resources:
         thresholds: [{max_connections: 150000, max_requests: 150000, max_pending_requests: 10000, max_retries: 10000}]
       # A node that is not ready gets no new clients. If it drains, it closes its connections at its own pace.
       health_checks:
-        - http_health_check: {path: /health/ready}
+        - http_health_check: {method: OPTIONS, path: "/?ready", expected_statuses: [{start: 204, end: 205}]}
           interval: 1s
           no_traffic_interval: 1s
           timeout: 2s
@@ -85,10 +85,7 @@ static_resources:
           - lb_endpoints:
               - endpoint:
                   address: {socket_address: {address: instance1, port_value: 8000}}
-                  health_check_config: {port_value: 9000}
               - endpoint:
                   address: {socket_address: {address: instance2, port_value: 8000}}
-                  health_check_config: {port_value: 9000}
               - endpoint:
                   address: {socket_address: {address: instance3, port_value: 8000}}
-                  health_check_config: {port_value: 9000}

@@ -65,7 +65,7 @@ struct FaultTests {
             )
         }
         let root = "/" + #filePath.split(separator: "/").dropLast(4).joined(separator: "/")
-        let rules: [FaultBalancer: String] = [.haproxy: "server n5 h5:1 port 3 cookie n5", .nginx: "auth_request"]
+        let rules: [FaultBalancer: String] = [.haproxy: "server n5 h5:1 cookie n5", .nginx: "auth_request"]
         for (balancer, rule) in rules {
             let sample = try String(contentsOfFile: "\(root)/\(balancer.sample)", encoding: .utf8)
             let text = balancer.adapt(sample, to: nodes)

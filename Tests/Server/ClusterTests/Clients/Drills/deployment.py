@@ -49,10 +49,10 @@ def adapted_sample(host):
     """The shipped file with our addresses, for whichever user runs it."""
 
     def servers(match):
-        """The two lists differ in whether they have cookies and check the admin port."""
+        """The two lists differ in whether they have cookies."""
         lines = []
         for index in NODES:
-            more = f" cookie n{index + 1} port {port(ADMIN, index)}" if "cookie" in match[0] else ""
+            more = f" cookie n{index + 1}" if "cookie" in match[0] else ""
             lines.append(f"    server n{index + 1} {host}:{port(GATEWAY, index)}{more}\n")
         return "".join(lines)
 

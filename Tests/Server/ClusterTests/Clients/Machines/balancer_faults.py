@@ -41,12 +41,11 @@ def configure(folder: Path) -> list[str]:
     """Adapts the sample to plain HTTP on loopback, and returns the arguments that run it."""
 
     def address(match: re.Match) -> str:
-        node = NODES[f"n{match[1]}"]
-        return f"127.0.0.1:{node.gateway}" + (f" port {node.admin}" if match[2] else "")
+        return f"127.0.0.1:{NODES['n' + match[1]].gateway}"
 
     text = (DEPLOY / ("nginx/vencejo.conf" if IS_NGINX else "haproxy/haproxy.cfg")).read_text()
     text = re.sub(r"(?m)^ +(listen 443|ssl_|access_log|log |user |group ).*\n| resolvers default$", "", text)
-    text = re.sub(r"instance(\d):8000(?=( cookie)?)", address, text).replace("listen 80;", f"listen {PORT};")
+    text = re.sub(r"instance(\d):8000", address, text).replace("listen 80;", f"listen {PORT};")
     if IS_NGINX:
         kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         paths = "".join(f"{kind}_temp_path {kind};" for kind in kinds)
