@@ -35,6 +35,17 @@ struct CheckTests {
         #expect(disk.bytes(of: file) == content)
     }
 
+    @Test func `a damaged snapshot is no loss if an earlier one and the log replace it`() throws {
+        let disk = try DamageTests.sample()
+        disk.flipBit(
+            of: try #require(disk.files.filter { $0.contains("/1.0/") && $0.hasSuffix(".snap") }.max()),
+            byte: 70
+        )
+        let report = try LogCheck.run(disk: disk, directory: dataDirectory)
+        #expect(report.damages.map(\.kind) == [.snapshot] && !report.isClean && !report.needsPeers)
+        #expect(report.lines.contains { $0.contains("nothing is lost") })
+    }
+
     @Test("a torn tail is distinguished from damage, and repair truncates nothing else")
     func tornTail() throws {
         let (disk, file, end) = try crashedBeforeSync()

@@ -50,7 +50,7 @@ package struct Damage: Equatable, Sendable, CustomStringConvertible {
         if let offset { text += " at byte \(offset)" }
         if let lsns { text += ", records \(lsns.lowerBound)...\(lsns.upperBound)" }
         if let groups {
-            text += ", groups " + groups.map(\.description).joined(separator: " ")
+            text += (groups.isEmpty ? "" : ", groups ") + groups.map(\.description).joined(separator: " ")
         } else if kind != .tornTail && kind != .meta {
             text += ", all groups"
         }

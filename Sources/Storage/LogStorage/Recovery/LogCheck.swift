@@ -33,6 +33,11 @@ package struct CheckReport: Equatable, Sendable {
 
     package init() {}
 
+    private func isCoveredBySnapshot(_ damage: Damage) -> Bool {
+        guard let last = damage.indices?.upperBound else { return false }
+        return groups.contains { [$0.group] == damage.groups && $0.snapshotIndex >= last }
+    }
+
     /// The report as text for operators.
     package var lines: [String] {
         var lines = [
@@ -56,7 +61,10 @@ package struct CheckReport: Equatable, Sendable {
         for damage in damages {
             lines.append("\(damage)")
             if damage.groups?.isEmpty == true {
-                lines.append("  nothing is lost: rebuilt from what follows it")
+                let source = damage.kind == .snapshot ? "another snapshot and the log" : "what follows it"
+                lines.append("  nothing is lost: rebuilt from \(source)")
+            } else if isCoveredBySnapshot(damage) {
+                lines.append("  a snapshot has the state after these entries; only messages among them are lost here")
             } else {
                 lines.append("  this was acknowledged and is lost on this node; it is not truncated")
             }
@@ -66,7 +74,8 @@ package struct CheckReport: Equatable, Sendable {
             lines.append("do not delete anything while other replicas may need this node's data.")
             lines.append("with healthy peers: start the node, and the leaders will rebuild its faulty replicas;")
             lines.append("or wipe the data directory, which makes this node a new member.")
-            lines.append("without peers: restore a backup.")
+            lines.append("without peers: copy the directory and start the node, which serves what it still has;")
+            lines.append("restore a backup only if it does not start, or lacks what you need.")
         } else if isClean {
             lines.append("the log is good")
         }
@@ -95,6 +104,12 @@ package enum LogCheck {
         report.bytes = recovery.report.bytes
         for log in recoverer.state.groups.sorted(by: { $0.group < $1.group }) where !log.isDiscarded {
             try check(log, disk, directory, &report)
+        }
+        // An earlier snapshot and the log can stand in for a snapshot. Otherwise its group is faulty.
+        let intact = Set(report.groups.filter { !$0.isFaulty }.map(\.group))
+        for (index, damage) in report.damages.enumerated()
+        where damage.kind == .snapshot && damage.groups.map(intact.isSuperset) == true {
+            report.damages[index].groups = []
         }
         try checkMeta(disk, directory, &report)
         if repair, let torn = recovery.report.tornTail, let offset = torn.offset {

@@ -49,6 +49,10 @@ struct LogCommand: AsyncParsableCommand {
                 }
                 throw ExitCode(2)
             }
+            guard report.groups.isEmpty || access(directory + "/meta/identity", F_OK) == 0 else {
+                Output.error("vencejo: \(directory) has a log, but no meta/identity, so no node can start on it")
+                throw ExitCode(1)
+            }
             if json {
                 Output.line(Self.json(report))
             } else {
