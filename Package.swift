@@ -182,7 +182,7 @@ targets["Sources/Tools"] = [
     shell("AdminClient", ["Admin", "ClusterConfiguration", "VencejoClient"]),
     shell("Provisioning", ["ClusterConfiguration", "CommandKit", "SystemOpenSSL"]),
     shell("Import", ["AdminClient", "CommandKit", "RedisImport"]),
-    shell("S3", ["CommandKit", "HTTPClient"]),
+    shell("S3", ["ClusterConfiguration", "CommandKit", "HTTPClient"]),
     shell("Backup", ["AdminClient", "BackupEngine", "CommandKit", "S3"]),
     shell("Doctor", ["Import", "Node"]),
     shell("Restore", ["Backup", "Import"]),

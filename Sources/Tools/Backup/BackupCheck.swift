@@ -31,7 +31,8 @@ package struct BackupCheck {
     private func check(_ directory: BackupDirectory) throws {
         let catalog = try directory.catalog()
         for row in catalog.rows { _ = try directory.verify(row) }
-        var lost = directory.unreadable
+        var unchecked = directory.withheld
+        var lost = directory.unreadable.subtracting(unchecked)
         for chain in catalog.chains.sorted(by: { $0[0].name < $1[0].name }) {
             let hasBase = chain[0].header.since == nil
             let good = try chain.prefix { try hasBase && directory.verify($0) != nil }.compactMap(directory.verify)
@@ -40,11 +41,23 @@ package struct BackupCheck {
                 let cluster = last.header.clusterID.map { "of cluster \($0)" } ?? "without a cluster id"
                 Output.line("This chain \(cluster) restores \(BackupCheck.moments(of: good)).")
             }
-            for row in chain.dropFirst(good.count) where lost.insert(row.name).inserted {
+            for row in chain.dropFirst(good.count) where !lost.contains(row.name) && !unchecked.contains(row.name) {
                 let name = chain[good.count].name
-                let reason = hasBase ? "\(name) is damaged" : "the backup before \(name) is missing"
+                // A file whose header was withheld may be the missing one.
+                if hasBase ? directory.withheld.contains(name) : !directory.withheld.isEmpty {
+                    unchecked.insert(row.name)
+                    continue
+                }
+                lost.insert(row.name)
+                let reason = hasBase ? directory.flaw(of: name) : "the backup before \(name) is missing"
                 Output.error("vencejo: \(row.name) cannot be restored: \(reason)")
             }
+        }
+        guard unchecked.isEmpty else {
+            throw BackupFailure(
+                "\(unchecked.count) backups were not checked, because files could not be read. They may be intact: "
+                    + "keep them, correct the errors above, and check again"
+            )
         }
         guard lost.isEmpty else {
             throw BackupFailure(

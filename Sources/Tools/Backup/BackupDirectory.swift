@@ -18,6 +18,8 @@ final class BackupDirectory {
     private var verified: [String: VerifiedBackup] = [:]
     /// The files that could not be read. Each was reported.
     private(set) var unreadable: Set<String> = []
+    /// Those of them that the store or the system has withheld. They may well be intact.
+    private(set) var withheld: Set<String> = []
 
     /// Returns nil if there is no such directory.
     init?(_ path: String, _ keys: BackupKeys) {
@@ -92,14 +94,46 @@ final class BackupDirectory {
     }
 
     /// Reads the headers of all backups.
-    func catalog() throws -> BackupCatalog {
-        let names = try list().filter { $0.hasSuffix(BackupDirectory.suffix) }
-        return BackupCatalog(
-            try names.compactMap { name in try read(name) { .init(name: name, header: try keys.header(of: $0)) } }
-        )
+    func catalog() throws -> BackupCatalog { BackupCatalog(try names().compactMap(row)) }
+
+    private func names() throws -> [String] { try list().filter { $0.hasSuffix(BackupDirectory.suffix) } }
+
+    private func row(_ name: String) throws -> BackupCatalog.Row? {
+        try read(name) { BackupCatalog.Row(name: name, header: try keys.header(of: $0)) }
     }
 
-    /// Reads a whole backup. Returns nil if it is damaged, and throws if S3 cannot be reached.
+    /// Reads the headers from the newest name back to a full backup of this cluster, and on until the chain of its last
+    /// backup is whole. Each header takes a download.
+    private func recentCatalog(of cluster: String, at site: BackupSite) throws -> BackupCatalog {
+        var rows: [BackupCatalog.Row] = []
+        let now = WallClock.now()
+        for name in try names().sorted(by: { BackupDirectory.time(in: $0) > BackupDirectory.time(in: $1) }) {
+            guard let row = try row(name) else { continue }
+            rows.append(row)
+            // A backup with a wrong date or another name may be older than those that follow it here.
+            guard row.header.since == nil, row.header.belongs(to: cluster, at: site),
+                row.header.cut.time <= now + 60_000,
+                BackupDirectory.time(in: name) != BackupDirectory.unknownTime
+            else { continue }
+            let catalog = BackupCatalog(rows)
+            if catalog.rows(of: cluster, at: site).last.map(catalog.chain)?[0].header.since == nil { return catalog }
+        }
+        return BackupCatalog(rows)
+    }
+
+    /// Sorts after every time.
+    private static let unknownTime: Substring = "~"
+
+    /// The time in a name that `name(of:)` has made, such as `20260131T120000Z`.
+    private static func time(in name: String) -> Substring {
+        let words = name.dropLast(suffix.count).split(separator: "-").suffix(2)
+        return words.last { $0.count == 16 && $0.hasSuffix("Z") && $0.prefix(8).allSatisfy(\.isNumber) } ?? unknownTime
+    }
+
+    /// Why `verify` has returned nil for this file.
+    func flaw(of name: String) -> String { "\(name) \(withheld.contains(name) ? "cannot be read" : "is damaged")" }
+
+    /// Reads a whole backup. Returns nil if it is damaged or withheld, and throws if S3 cannot be reached.
     func verify(_ row: BackupCatalog.Row) throws -> VerifiedBackup? {
         if verified[row.name] == nil { verified[row.name] = try read(row.name) { try keys.read($0, "check") } }
         return verified[row.name]
@@ -112,13 +146,14 @@ final class BackupDirectory {
         } catch let error where (error as? S3Failure)?.isOutage != true {
             Output.error("vencejo: \(error)")
             unreadable.insert(name)
+            if BackupFailure.isOfAccess(error) { withheld.insert(name) }
             return nil
         }
     }
 
     /// Returns the cluster's newest backup if its whole chain is intact. Nil: the next backup must be a full one.
     func last(of cluster: String, at site: BackupSite) throws -> VerifiedBackup? {
-        let catalog = try catalog()
+        let catalog = try recentCatalog(of: cluster, at: site)
         guard let last = catalog.rows(of: cluster, at: site).last else {
             return catalog.rows.isEmpty ? nil : restart("no backup in \(path) has this cluster's id and addresses")
         }
@@ -132,7 +167,7 @@ final class BackupDirectory {
             if keys.key != nil, try !BackupKeys.isEncrypted("\(path)/\(row.name)") {
                 return restart("\(row.name) is not encrypted")
             }
-            guard try verify(row) != nil else { return restart("\(row.name) is damaged") }
+            guard try verify(row) != nil else { return restart(flaw(of: row.name)) }
         }
         return try verify(last)
     }
@@ -201,7 +236,7 @@ final class BackupDirectory {
         let catalog = (try? directory.catalog()) ?? BackupCatalog([])
         let chain = catalog.chain(endingWith: .init(name: file, header: backup.header))
         for row in chain.dropLast() where try directory.verify(row) == nil {
-            return directory.restart("\(row.name) is damaged")
+            return directory.restart(directory.flaw(of: row.name))
         }
         if chain[0].header.since != nil {
             Output.error(

@@ -34,7 +34,7 @@ package struct BackupKeys: Sendable {
             }
             try opener.end()
             backup = try verifier.end()
-        } catch let error where !(error is S3Failure) {
+        } catch let error where !BackupFailure.isOfAccess(error) {
             throw BackupFailure("\(source.name): \(error)")
         }
         if key != nil, opener.isPlain {
@@ -83,7 +83,7 @@ package struct BackupKeys: Sendable {
             try opener.end()
             try reader.end()
             throw BackupDamage.notABackup
-        } catch let error where !(error is S3Failure) {
+        } catch let error where !BackupFailure.isOfAccess(error) {
             throw BackupFailure("\(path): \(error)")
         }
     }

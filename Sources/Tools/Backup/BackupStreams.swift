@@ -7,12 +7,21 @@ import S3
 /// Why a backup cannot be written or read.
 package struct BackupFailure: Error, CustomStringConvertible {
     package let description: String
+    /// The system has refused an operation, which says nothing about the contents of a file.
+    let isOfSystem: Bool
 
-    package init(_ description: String) { self.description = description }
+    package init(_ description: String) {
+        self.description = description
+        isOfSystem = false
+    }
 
     package init(_ path: String, _ code: Int32) {
         description = "\(path): \(String(cString: strerror(code)))"
+        isOfSystem = true
     }
+
+    /// True if the error came from the store or the system, and not from the bytes of a backup.
+    static func isOfAccess(_ error: any Error) -> Bool { error is S3Failure || (error as? Self)?.isOfSystem == true }
 }
 
 /// The destination of a backup. A file gets its final name only when it is complete.

@@ -14,6 +14,15 @@ package struct S3Failure: Error, CustomStringConvertible {
 
 /// Reads the answers of S3 and STS. Their XML is so regular that it is enough to search for the tags.
 extension HTTPClient.Response {
+    /// Includes those after which botocore retries, in its standard and its legacy mode.
+    private static let temporaryCodes: Set = [
+        "BadDigest", "BandwidthLimitExceeded", "EC2ThrottledException", "IDPCommunicationError", "IncompleteBody",
+        "InternalError", "LimitExceededException", "PriorRequestNotComplete", "ProvisionedThroughputExceededException",
+        "RequestLimitExceeded", "RequestThrottled", "RequestThrottledException", "RequestTimeout",
+        "RequestTimeoutException", "SlowDown", "ThrottledException", "Throttling", "ThrottlingException",
+        "TooManyRequestsException", "TransactionInProgressException",
+    ]
+
     /// The texts of all elements with this name.
     func texts(_ name: String) -> [String] {
         let (open, close) = ("<\(name)>", "</\(name)>")
@@ -60,12 +69,11 @@ extension HTTPClient.Response {
         let code = text("Code")
         let reason =
             code.map { "\($0): \(text("Message") ?? "")" } ?? (isSuccess ? "an incomplete answer" : "no reason")
-        let passing = ["InternalError", "SlowDown", "RequestTimeout", "IncompleteBody", "IDPCommunicationError"]
-        let mayPass = code.map(passing.contains) ?? isSuccess
+        let mayPass = code.map(HTTPClient.Response.temporaryCodes.contains) ?? isSuccess
         return S3Failure(
             description: "\(reason.prefix(300)) (status \(status))",
             code: code,
-            isOutage: mayPass || [408, 429, 500, 502, 503, 504].contains(status)
+            isOutage: mayPass || [408, 429, 500, 502, 503, 504, 509].contains(status)
         )
     }
 }

@@ -1,3 +1,4 @@
+import ClusterConfiguration
 import CommandKit
 import Glibc
 import HTTP
@@ -9,11 +10,16 @@ struct AWSCredentials {
 }
 
 /// The `AWS_` variables, and the selected profile of the files that AWS's own tools read. Variables take precedence.
+///
+/// A few settings were once ignored, and backups may depend on that. They get a warning, or with `strictVariable` the
+/// meaning that they have in botocore.
 struct AWSSettings {
     enum Identity {
         case keys(AWSCredentials)
         case web(role: String, tokenFile: String)
     }
+
+    private static let strictVariable = "VENCEJO_AWS_STRICT"
 
     let environment: [String: String]
     private let profile: [String: String]
@@ -25,7 +31,8 @@ struct AWSSettings {
         var sections: [String: [String: String]] = [:]
         for (variable, file) in [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")] {
             let path = environment[variable] ?? environment["HOME"].map { "\($0)/.aws/\(file)" }
-            AWSSettings.parse(path.flatMap(AWSSettings.read) ?? "", into: &sections)
+            let text = path.flatMap { AWSSettings.read(AWSSettings.expanded($0, environment)) }
+            AWSSettings.parse(text ?? "", into: &sections)
         }
         let name = environment["AWS_PROFILE"] ?? environment["AWS_DEFAULT_PROFILE"] ?? "default"
         guard let profile = sections[name] ?? (name == "default" ? [:] : nil) else {
@@ -33,6 +40,19 @@ struct AWSSettings {
         }
         (self.environment, self.profile) = (environment, profile)
         services = profile["services"].flatMap { sections["services \($0)"] } ?? [:]
+    }
+
+    /// Replaces a leading `~`, `$NAME` and `${NAME}`. A file that has this very name comes first.
+    private static func expanded(_ path: String, _ environment: [String: String]) -> String {
+        guard access(path, F_OK) != 0 else { return path }
+        let path = path.hasPrefix("~/") ? "${HOME}" + path.dropFirst() : path
+        let pieces = path.split(separator: "$", omittingEmptySubsequences: false)
+        return pieces.dropFirst().reduce(String(pieces[0])) { text, piece in
+            let braces = piece.hasPrefix("{") ? 1 : 0
+            let name = piece.dropFirst(braces).prefix { $0.isLetter || $0.isNumber || $0 == "_" }
+            guard let value = environment[String(name)] else { return text + "$" + piece }
+            return text + value + piece.dropFirst(name.count + 2 * braces)
+        }
     }
 
     /// Reads an INI file as botocore does. A setting that is indented below another gets a name like `s3.endpoint_url`.
@@ -65,7 +85,36 @@ struct AWSSettings {
         environment["AWS_REGION"] ?? environment["AWS_DEFAULT_REGION"] ?? profile["region"] ?? "us-east-1"
     }
 
+    private var isStrict: Bool { ["1", "true"].contains(environment[AWSSettings.strictVariable]?.lowercased()) }
+    private var addressingStyle: String? { profile["s3.addressing_style"] }
+    private var ignoresEndpoints: Bool { self["ignore_configured_endpoint_urls"]?.lowercased() == "true" }
+    private var hasKeyWithoutSecret: Bool {
+        environment["AWS_ACCESS_KEY_ID"] != nil && environment["AWS_SECRET_ACCESS_KEY"] == nil
+    }
+
+    private func customEndpoint(of service: String) -> String? {
+        let given: String? = environment["AWS_ENDPOINT_URL_" + service.uppercased()] ?? environment["AWS_ENDPOINT_URL"]
+        return given ?? services[service + ".endpoint_url"] ?? profile["endpoint_url"]
+    }
+
+    /// What is ignored although AWS's own tools follow it.
+    var warnings: [String] {
+        guard !isStrict else { return [] }
+        let isCustom = customEndpoint(of: "s3") != nil
+        let ignored = [
+            hasKeyWithoutSecret ? "AWS_ACCESS_KEY_ID, which lacks AWS_SECRET_ACCESS_KEY," : nil,
+            addressingStyle == (isCustom ? "virtual" : "path") ? "addressing_style = \(addressingStyle ?? "")" : nil,
+            isCustom && ignoresEndpoints ? "ignore_configured_endpoint_urls" : nil,
+        ]
+        return ignored.compactMap { $0 }.map {
+            "\($0) is ignored. Set \(AWSSettings.strictVariable)=1 to treat it as AWS's tools do"
+        }
+    }
+
     func identity() throws -> Identity {
+        if isStrict, hasKeyWithoutSecret {
+            throw S3Failure(description: "AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
+        }
         let sources = [
             { (name: String) in environment["AWS_" + name.uppercased()] },
             // In a profile with a role, keys only serve to assume it.
@@ -86,21 +135,25 @@ struct AWSSettings {
         )
     }
 
-    /// The URL of `s3` or `sts`, or of a bucket. A bucket's name is part of the host only at AWS, and only if the
-    /// wildcard certificate covers it.
+    /// The URL of `s3` or `sts`, or of a bucket. A bucket's name is part of the host only if a wildcard
+    /// certificate covers it, and by default only at AWS.
     func url(of service: String, in region: String, bucket: String? = nil) throws -> HTTPURL {
         func isLabel(_ text: String) -> Bool {
             text.allSatisfy { $0.isASCII && ($0.isLowercase || $0.isNumber || $0 == "-") }
         }
         var text: String
         var path = bucket.map { "/" + S3Request.escaped($0) } ?? "/"
-        let given: String? = environment["AWS_ENDPOINT_URL_" + service.uppercased()] ?? environment["AWS_ENDPOINT_URL"]
-        if let custom = given ?? services[service + ".endpoint_url"] ?? profile["endpoint_url"] {
+        let style = isStrict ? addressingStyle : nil
+        if let custom = customEndpoint(of: service), !(isStrict && ignoresEndpoints) {
             text = custom.hasSuffix("/") ? String(custom.dropLast()) : custom
+            if style == "virtual", let bucket, isLabel(bucket) {
+                text = text.replacing("://", with: "://\(bucket).", maxReplacements: 1)
+                path = "/"
+            }
         } else {
             guard isLabel(region) else { throw S3Failure(description: "\(region) is not a region of AWS") }
             text = "\(service).\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")"
-            if let bucket, isLabel(bucket) { (text, path) = ("\(bucket).\(text)", "/") }
+            if style != "path", let bucket, isLabel(bucket) { (text, path) = ("\(bucket).\(text)", "/") }
             text = "https://" + text
         }
         guard let url = HTTPURL(text + path), url.userInfo == nil, !url.target.contains("?") else {
@@ -113,9 +166,12 @@ struct AWSSettings {
     static func read(_ path: String) -> String? {
         guard let file = fopen(path, "re") else { return nil }
         defer { fclose(file) }
-        return trimmed(
-            String(unsafeUninitializedCapacity: 256 << 10) { fread($0.baseAddress!, 1, $0.count, file) }[...]
-        )
+        var bytes = [UInt8](repeating: 0, count: 256 << 10)
+        let count = fread(&bytes, 1, 256 << 10, file)
+        bytes.removeSubrange(count...)
+        // A comment in another encoding does no harm.
+        let text = (try? ClusterConfiguration.decodeText(bytes, from: path)) ?? String(decoding: bytes, as: UTF8.self)
+        return trimmed(text[...])
     }
 
     private static func trimmed(_ text: Substring) -> String {

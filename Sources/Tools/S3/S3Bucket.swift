@@ -40,6 +40,7 @@ final class S3Bucket: Sendable {
         if let known = buckets.withLock({ $0[name] }) { return known }
         guard !name.isEmpty else { throw S3Failure(description: "s3:// must be followed by the name of a bucket") }
         let bucket = S3Bucket(name, try AWSSettings())
+        for warning in bucket.settings.warnings { Output.error("vencejo: warning: \(warning)") }
         buckets.withLock { $0[name] = bucket }
         return bucket
     }
@@ -83,7 +84,7 @@ final class S3Bucket: Sendable {
             state.withLock { $0.region = right }
         } else if code == "RequestTimeTooSkewed", let time = response.time("date") {
             state.withLock { $0.skew = Int64(clamping: time) - Int64(WallClock.ofMachine()) }
-        } else if code == "ExpiredToken" {
+        } else if code == "ExpiredToken" || code == "ExpiredTokenException" {
             state.withLock { $0.credentials = nil }
         } else {
             return false

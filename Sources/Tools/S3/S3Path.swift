@@ -66,8 +66,10 @@ package struct S3Path: Sendable, CustomStringConvertible {
         }
         let (bytes, part) = (response.body, response.header("content-range"))
         let total = part?.split(separator: "/").last.map(String.init) ?? response.header("content-length")
+        // A proxy's error page has no ETag.
+        func isWholeObject(_ size: Int) -> Bool { offset == 0 && bytes.count == size && response.header("etag") != nil }
         guard let size = total.flatMap({ Int($0) }),
-            part?.hasPrefix("bytes \(offset)-") ?? (offset == 0 && bytes.count == size)
+            part?.hasPrefix("bytes \(offset)-") ?? isWholeObject(size)
         else { throw S3Failure(description: "\(self): the store does not answer with the requested range") }
         return (bytes, size)
     }

@@ -55,6 +55,30 @@ import Testing
         #expect(try settings.url(of: "sts", in: "a") == HTTPURL("http://general/"))
     }
 
+    @Test(arguments: [String.Encoding.utf8, .utf16LittleEndian, .utf16BigEndian])
+    func `a file under ~ is read as PowerShell writes it`(encoding: String.Encoding) throws {
+        let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
+        defer { try? FileManager.default.removeItem(at: file) }
+        try "\u{FEFF}[default]\r\nregion = eu-west-3\r\n".data(using: encoding)?.write(to: file)
+        let home = file.deletingLastPathComponent().path
+        let settings = try AWSSettings(["HOME": home, "AWS_CONFIG_FILE": "~/" + file.lastPathComponent])
+        #expect(settings.region == "eu-west-3")
+    }
+
+    @Test func `what was once ignored gets a warning, or on request the meaning that it has in botocore`() throws {
+        let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString).path
+        defer { try? FileManager.default.removeItem(atPath: file) }
+        let text = "[default]\naws_access_key_id = a\naws_secret_access_key = b\ns3 =\n  addressing_style = virtual"
+        try text.write(toFile: file, atomically: true, encoding: .utf8)
+        let variables = ["AWS_CONFIG_FILE": file, "AWS_ENDPOINT_URL": "http://store", "AWS_ACCESS_KEY_ID": "c"]
+        let usual = try AWSSettings(variables)
+        _ = try usual.identity()
+        #expect(try usual.warnings.count == 2 && usual.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://store/b"))
+        let strict = try AWSSettings(variables.merging(["VENCEJO_AWS_STRICT": "1"]) { $1 })
+        #expect(throws: S3Failure.self) { try strict.identity() }
+        #expect(try strict.warnings.isEmpty && strict.url(of: "s3", in: "a", bucket: "b") == HTTPURL("http://b.store/"))
+    }
+
     @Test("a key is resolved like a path")
     func keys() { #expect(S3Path("s3://b//a/./x/../c//")?.description == "s3://b/a/c") }
 
@@ -68,7 +92,7 @@ import Testing
         }
         for status: UInt16 in [200, 408, 429, 500, 502, 503, 504] { #expect(isOutage(status) == true) }
         for status: UInt16 in [300, 400, 403, 404, 501] { #expect(isOutage(status, "</R>") == false) }
-        for code in ["InternalError", "SlowDown", "RequestTimeout", "IncompleteBody", "IDPCommunicationError"] {
+        for code in ["InternalError", "SlowDown", "RequestTimeout", "IncompleteBody", "ThrottlingException"] {
             #expect(isOutage(400, "<Code>\(code)</Code>") == true)
         }
         #expect(isOutage(200, "<Code>AccessDenied</Code>") == false)

@@ -57,7 +57,7 @@ def mishaps(page: Page, store: Store) -> None:
     fill(page, 9)
     name = f"s3://{BUCKET}/a b+ü&%41=?/one.backup"
     faults = {
-        "PUT.*partNumber": ["cut request", None, "busy"],
+        "PUT.*partNumber": ["cut request", None, "busy", "throttled"],
         "POST.*uploadId": ["error in 200", "blank 200", "cut answer", "no upload"],
         r"GET.*\.backup$": [None, "cut answer", None, "cut answer"],
     }
@@ -146,6 +146,9 @@ def chains(page: Page, store: Store) -> None:
     store.fault = lambda _, target: "busy" if target.endswith(".backup") else None
     report = page.shell("AWS_MAX_ATTEMPTS=1 vencejo " + take, check=False)
     assert "no backup" in report and "full backup" not in report, report
+    store.fault = lambda _, target: "denied" if target.endswith(".backup") else None
+    report = page.shell("vencejo " + check, check=False)
+    assert "were not checked" in report and "remove" not in report, report
     store.fault = in_turn({})
 
     page.stop_node(0)
@@ -154,6 +157,20 @@ def chains(page: Page, store: Store) -> None:
     page.serve(auth_api_key=API_KEY)
     history = page.shell("vencejo history lobby")
     assert "kept" in history and "regretted" not in history, history
+
+
+def increments(page: Page, store: Store) -> None:
+    """An increment downloads nothing of the backups before its chain."""
+    folder = f"s3://{BUCKET}/many/"
+    for _ in range(3):
+        page.run("vencejo", "backup", "--to", folder)
+        time.sleep(1)
+    read = set()
+    store.fault = lambda method, target: read.add(target.split("/", 2)[-1]) if method == "GET" else None
+    *older, newest = store.keys(prefix="many")
+    page.run("vencejo", "backup", "--to", folder, "--since", "last")
+    store.fault = in_turn({})
+    assert newest in read and not read & set(older), read
 
 
 def retention(page: Page, store: Store) -> None:
@@ -217,7 +234,8 @@ def main() -> None:
         store.await_bucket()
         if "".join(sys.argv[3:]).isdigit():
             return memory(page, store, int(sys.argv[3]))
-        drills = {drill.__name__: drill for drill in (retention, chains, interruptions, mishaps, collisions)}
+        every = retention, increments, chains, interruptions, mishaps, collisions
+        drills = {drill.__name__: drill for drill in every}
         for name in sys.argv[3:] or drills:
             began = time.monotonic()
             drills[name](page, store)

@@ -140,6 +140,8 @@ class Proxy(BaseHTTPRequestHandler):
             "error in 200": error(200, "InternalError"),
             "blank 200": (200, {}, b"  \n"),
             "busy": error(503, "SlowDown"),
+            "throttled": error(400, "ThrottlingException"),
+            "denied": error(403, "AccessDenied"),
             "no upload": error(404, "NoSuchUpload"),
         }
         status, headers, content = staged.get(fault) or self.answer(store, body)
