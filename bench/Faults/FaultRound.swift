@@ -258,7 +258,7 @@ struct IncidentCount: Equatable, Sendable {
     mutating func add(_ event: NodeStatus.Event) {
         switch event.kind {
         case "peer":
-            if event.text.contains("suspected") { suspected += 1 } else { heardAgain += 1 }
+            if event.text.contains("heard again") { heardAgain += 1 } else { suspected += 1 }
         case "quorum": if event.text.contains("has no owner") { quorumLost += 1 }
         case "owner":
             // "n2 owns p7 in term 3, 431 ms after its last owner was heard"

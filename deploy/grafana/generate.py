@@ -41,15 +41,55 @@ def redis(metric):
     return f"{series(metric)} or redis_{metric}", "{{job}} {{instance}}"
 
 
-def with_baseline(metric):
-    query, _ = rate(metric, "job")
+def total(metric):
+    """The rate of all nodes together, which is 0 while none answers."""
+    return f"(sum(rate({series(metric)}[$__rate_interval])) or vector(0))"
+
+
+def with_baseline(query):
     return [(query, "now"), (query.replace("]", "] offset $baseline"), "baseline")]
 
 
 OCCUPANCY = ratio(gauge("active_connections"), gauge("max_connections"))
+# messages_sent_total would include pings and replies.
+DELIVERIES = " + ".join(map(total, ["message_latency_seconds_count", "messages_replayed_total"]))
+FAILED = total("requests_failed_total")
+# A node serves if it answers, its partitions have owners, and it is not failing.
+SERVING = (
+    f"{series('partitions_degraded')} == 0 or {series('backplane_up')} == 1"
+    f" and on (instance) {series('node_info', 'mode=' + json.dumps('redis'))}"
+)
+SERVERS = f"(count(count by (instance) ({SERVING}) unless on (instance) {series('node_failing')} > 0) or vector(0))"
+STATE = f'({SERVERS} > bool 0) + ({SERVERS} >= bool (count(up{{job="$job"}}) or vector(1)))'
+ALERTS = (
+    'count by (alertname) (ALERTS{job="$job", alertstate="firing"}) or on () '
+    'label_replace(vector(0), "alertname", "none", "", "")'
+)
+STATES = {"0": ("Down", "red"), "1": ("Degraded", "orange"), "2": ("Up", "green")}
+# These panels show one number.
+HEADLINES = ["State", "Nodes that answer", "Requests that fail", "Critical alerts"]
 
 # Each panel is its title, its unit and its queries.
 DASHBOARDS = {
+    "overview": [
+        ("State", "none", (STATE, "")),
+        ("Nodes that answer", "none", ('sum(up{job="$job"}) or vector(0)', "")),
+        ("Requests that fail", "percentunit",
+         (f"{FAILED} / clamp_min({FAILED} + {total('requests_served_total')}, 1e-9)", "")),
+        ("Critical alerts", "none",
+         ('count(ALERTS{alertname=~"Vencejo.*", alertstate="firing", severity="critical"}) or vector(0)', "")),
+        ("Firing alerts", "short", (ALERTS, "{{alertname}}")),
+        ("Publishes and deliveries", "ops",
+         (f"{total('publishes_accepted_total')} + {total('publishes_best_effort_total')}", "publishes"),
+         (DELIVERIES, "deliveries"), (total("resp_deliveries_total"), "deliveries to Redis clients")),
+        ("Failed requests", "ops", rate("requests_failed_total", "reason")),
+        ("New clients", "ops", rate("handshake_successes_total", name="admitted"),
+         rate("clients_refused_total", name="refused")),
+        ("Links between nodes (1 is up)", "short", gauge("mesh_link_up", "node, peer")),
+        ("Failed calls of hooks", "ops", rate("hook_failures_total", "hook")),
+        ("Redis keys, of their limit", "percentunit", gauge("keys_memory_usage_ratio")),
+        ("PostgreSQL outbox lag", "s", gauge("postgres_outbox_lag_seconds", "outbox", combine="max")),
+    ],
     "connections": [
         ("Connections", "short", gauge("active_connections")),
         ("Sessions by transport", "short", gauge("active_sessions", "transport")),
@@ -95,9 +135,7 @@ DASHBOARDS = {
         ("Redis mode: nodes by breaker state", "short", gauge("backplane_breaker", "state")),
     ],
     "cluster": [
-        ("Firing alerts", "short",
-         ('count by (alertname) (ALERTS{job="$job", alertstate="firing"}) or on () '
-          'label_replace(vector(0), "alertname", "none", "", "")', "{{alertname}}")),
+        ("Firing alerts", "short", (ALERTS, "{{alertname}}")),
         ("Reachable members", "short", gauge("cluster_members_reachable")),
         ("Partitions", "short", gauge("partitions_owned", name="owned"), gauge("partitions_degraded", name="no owner")),
         ("Missing replicas", "short", gauge("copies_missing")),
@@ -119,8 +157,8 @@ DASHBOARDS = {
         ("Open files, of the limit", "percentunit", ratio(gauge("process_open_fds"), gauge("process_max_fds"))),
         ("Shard busy time", "percentunit", rate("event_loop_busy_seconds_total", "node, shard")),
         ("Disk", "bytes", gauge("disk_free_bytes", name="free"), gauge("rooms_bytes", name="rooms")),
-        ("Deliveries, against a baseline run", "ops", *with_baseline("messages_sent_total")),
-        ("CPU cores, against a baseline run", "short", *with_baseline("process_cpu_seconds_total")),
+        ("Deliveries, against a baseline run", "ops", *with_baseline(DELIVERIES)),
+        ("CPU cores, against a baseline run", "short", *with_baseline(rate("process_cpu_seconds_total", "job")[0])),
     ],
     "security": [
         ("Tokens by result", "ops", rate("tokens_total", "result")),
@@ -152,7 +190,22 @@ def panel(index, title, unit, *queries):
     }
 
 
-def dashboard(name, panels):
+def with_headlines(panels):
+    """Turns the first panels into a row of large numbers."""
+    for index, each in enumerate(panels):
+        if each["title"] in HEADLINES:
+            each.update(type="stat", gridPos={"x": index * 6, "y": 0, "w": 6, "h": 4})
+            each["targets"][0]["instant"] = True
+            each["fieldConfig"]["defaults"]["color"] = {"mode": "fixed", "fixedColor": "text"}
+        else:
+            each["gridPos"]["y"] -= 12
+    states = {value: {"text": text, "color": colour} for value, (text, colour) in STATES.items()}
+    panels[0]["fieldConfig"]["defaults"]["mappings"] = [{"type": "value", "options": states}]
+    return panels
+
+
+def dashboard(name, rows):
+    panels = [panel(index, *row) for index, row in enumerate(rows)]
     from_labels = {"type": "query", "datasource": SOURCE, "refresh": 2, "sort": 1}
     variables = [
         {"name": "datasource", "type": "datasource", "query": "prometheus"},
@@ -172,7 +225,7 @@ def dashboard(name, panels):
         "time": {"from": "now-1h", "to": "now"},
         "links": [{"type": "dashboards", "tags": ["vencejo"], "includeVars": True, "keepTime": True}],
         "templating": {"list": variables},
-        "panels": [panel(index, *row) for index, row in enumerate(panels)],
+        "panels": with_headlines(panels) if name == "overview" else panels,
     }
 
 

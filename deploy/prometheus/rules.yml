@@ -4,7 +4,8 @@ groups:
     rules:
       - alert: VencejoNodeUnreachable
         expr: |-
-          ((mesh_link_up{job="vencejo"} < 1)
+          (((mesh_link_up{job="vencejo"} < 1)
+              unless on (instance, peer) (mesh_link_usable{job="vencejo"} > 0))
             unless on (instance) ((sum without (peer) (mesh_link_up{job="vencejo"}) < 1)
               and on (instance) (cluster_members{job="vencejo"} > 2)))
           or label_replace(up{job="vencejo"} == 0, "peer", "$1", "instance", "(.*)")
@@ -15,6 +16,45 @@ groups:
           summary: "Node {{ $labels.peer }} cannot be reached"
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#nodeunreachable"
+
+      - alert: VencejoLinkDegraded
+        expr: |-
+          (((mesh_link_up{job="vencejo"} < 1)
+              and on (instance, peer) (mesh_link_usable{job="vencejo"} > 0))
+            unless on (instance) ((sum without (peer) (mesh_link_up{job="vencejo"}) < 1)
+              and on (instance) (cluster_members{job="vencejo"} > 2)))
+          or (mesh_link_round_trip_seconds{job="vencejo"}
+            > on (instance) group_left () (slo_seconds{job="vencejo", objective="message_p95"} * 0.5))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The link from {{ $labels.node }} to {{ $labels.peer }} is slow, loses packets or takes a detour"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#linkdegraded"
+
+      - alert: VencejoGossipBlocked
+        expr: |-
+          (gossip_udp_blocked{job="vencejo"} > 0)
+          unless on (instance) (mesh_link_up{job="vencejo"} < 1)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The gossip of {{ $labels.node }} is not answered over UDP"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#gossipblocked"
+
+      - alert: VencejoAddressLost
+        expr: |-
+          address_lost{job="vencejo"} > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The machine of {{ $labels.node }} no longer has the node's address"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#addresslost"
 
       - alert: VencejoNodeIsolated
         expr: |-
@@ -142,6 +182,17 @@ groups:
           summary: "Node {{ $labels.node }} differs from most nodes in {{ $labels.setting }}"
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#secretsdiffer"
+
+      - alert: VencejoSettingsDiffer
+        expr: |-
+          settings_differing{job="vencejo"} > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The settings of {{ $labels.node }} differ from those of most nodes"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#settingsdiffer"
 
       - alert: VencejoReloadFailed
         expr: |-
@@ -456,6 +507,53 @@ groups:
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#credentialsrefused"
 
+      - alert: VencejoClientsRefused
+        expr: |-
+          (clients_turned_away{job="vencejo"} > 0)
+          unless on (instance) (node_failing{job="vencejo"} > 0)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} turns new clients away ({{ $labels.reason }})"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#clientsrefused"
+
+      - alert: VencejoHookFailing
+        expr: |-
+          (increase(hook_failures_total{job="vencejo"}[1m]) > 5)
+          > on (instance, hook) group_left () (increase(hook_calls_total{job="vencejo"}[1m]) * 0.5)
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Most calls of {{ $labels.node }} to {{ $labels.hook }} fail"
+          command: "vencejo events --kind refusals"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#hookfailing"
+
+      - alert: VencejoConsumersStalled
+        expr: |-
+          consumers_stalled{job="vencejo"} > 0
+        for: 1m
+        labels:
+          severity: info
+        annotations:
+          summary: "Named consumers of the rooms of {{ $labels.node }} exceed slo.consumer_idle"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#consumersstalled"
+
+      - alert: VencejoDeadLettersGrowing
+        expr: |-
+          (increase(dead_letters_total{job="vencejo"}[1m]) > 0)
+          or (increase(webhook_dead_letters_total{job="vencejo"}[1m]) > 0)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumers or webhooks at {{ $labels.node }} keep giving up on messages"
+          command: "vencejo events --kind dead_letters --kind webhook"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#deadlettersgrowing"
+
       - alert: VencejoReconnectStorm
         expr: |-
           (connection_churn_rate{job="vencejo"} > 0.5)
@@ -544,6 +642,17 @@ groups:
           command: "vencejo events --kind outbox"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#postgresoutboxstalled"
 
+      - alert: VencejoPostgresOutboxShared
+        expr: |-
+          postgres_outbox_shared{job="vencejo"} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Something outside this cluster reads PostgreSQL outbox {{ $labels.outbox }} too"
+          command: "vencejo events --kind outbox"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#postgresoutboxshared"
+
       - alert: VencejoPostgresOutboxRowsFailed
         expr: |-
           increase(postgres_outbox_failed_rows_total{job="vencejo"}[5m]) > 0
@@ -567,6 +676,43 @@ groups:
           summary: "Node {{ $labels.node }} cannot use its Redis server"
           command: "vencejo events --kind redis"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#redisunavailable"
+
+      - alert: VencejoRedisCommandsDenied
+        expr: |-
+          (sum without (reason) (increase(resp_clients_refused_total{job="vencejo", reason="permission"}[1m])) > 5)
+          > on (instance) group_left () (increase(total_commands_processed{job="vencejo"}[1m]) * 0.05)
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} denies more than 5% of Redis commands for lack of permission"
+          command: "vencejo events --kind refusals"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#rediscommandsdenied"
+
+      - alert: VencejoKeysMemoryHigh
+        expr: |-
+          (keys_memory_usage_ratio{job="vencejo"} > 0.8) < 1
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The Redis keys on {{ $labels.node }} use more than 80% of the memory that they may have"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#keysmemoryhigh"
+
+      - alert: VencejoKeysMemoryFull
+        expr: |-
+          (keys_memory_usage_ratio{job="vencejo"}
+            unless on (instance) (keys_memory_usage_ratio{job="vencejo"} < 1))
+          unless on (instance) ((process_resident_memory_bytes{job="vencejo"}
+              / on (instance) group_left () process_memory_limit_bytes{job="vencejo"}) > 0.85)
+        for: 20s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.node }} refuses writes, because the Redis keys have no memory left"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#keysmemoryfull"
 
       - alert: VencejoKeysEvicted
         expr: |-

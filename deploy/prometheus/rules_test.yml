@@ -21,6 +21,55 @@ tests:
         eval_time: 600s
         exp_samples: [{labels: '{alertname="VencejoNodeUnreachable", node="n1"}', value: 1}]
 
+  - name: LinkDegraded
+    interval: 30s
+    input_series:
+      - series: 'mesh_link_up{job="vencejo", instance="n1:9000", node="n1", peer="n2"}'
+        values: 1+0x13 0+0x13
+      - series: 'mesh_link_usable{job="vencejo", instance="n1:9000", node="n1", peer="n2"}'
+        values: 1+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoLinkDegraded", node="n1"}', value: 1}]
+
+  - name: GossipBlocked
+    interval: 30s
+    input_series:
+      - series: 'gossip_udp_blocked{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'mesh_link_up{job="vencejo", instance="n1:9000", node="n1", peer="n2"}'
+        values: 1+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoGossipBlocked", node="n1"}', value: 1}]
+
+  - name: AddressLost
+    interval: 30s
+    input_series:
+      - series: 'address_lost{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 510s
+        exp_samples: [{labels: '{alertname="VencejoAddressLost", node="n1"}', value: 1}]
+
   - name: NodeIsolated
     interval: 30s
     input_series:
@@ -195,6 +244,21 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 600s
         exp_samples: [{labels: '{alertname="VencejoSecretsDiffer", node="n1"}', value: 1}]
+
+  - name: SettingsDiffer
+    interval: 30s
+    input_series:
+      - series: 'settings_differing{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 660s
+        exp_samples: [{labels: '{alertname="VencejoSettingsDiffer", node="n1"}', value: 1}]
 
   - name: ReloadFailed
     interval: 30s
@@ -635,6 +699,72 @@ tests:
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoCredentialsRefused", node="n1"}', value: 1}]
 
+  - name: ClientsRefused
+    interval: 30s
+    input_series:
+      - series: 'clients_turned_away{job="vencejo", instance="n1:9000", node="n1", reason="origin"}'
+        values: 0+0x13 1+0x13
+      - series: 'clients_turned_away{job="vencejo", instance="n1:9000", node="n1", reason="limit"}'
+        values: 0+0x13 0+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 540s
+        exp_samples: [{labels: '{alertname="VencejoClientsRefused", node="n1"}', value: 1}]
+
+  - name: HookFailing
+    interval: 30s
+    input_series:
+      - series: 'hook_failures_total{job="vencejo", instance="n1:9000", node="n1", hook="auth.connect_url"}'
+        values: 0+9x13 126+11x13
+      - series: 'hook_calls_total{job="vencejo", instance="n1:9000", node="n1", hook="auth.connect_url"}'
+        values: 0+20x13 280+20x13
+      - series: 'hook_calls_total{job="vencejo", instance="n1:9000", node="n1", hook="gateway.rpc_url"}'
+        values: 0+1000x13 14000+1000x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoHookFailing", node="n1"}', value: 1}]
+
+  - name: ConsumersStalled
+    interval: 30s
+    input_series:
+      - series: 'consumers_stalled{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 540s
+        exp_samples: [{labels: '{alertname="VencejoConsumersStalled", node="n1"}', value: 1}]
+
+  - name: DeadLettersGrowing
+    interval: 30s
+    input_series:
+      - series: 'dead_letters_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 0+1x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoDeadLettersGrowing", node="n1"}', value: 1}]
+
   - name: ReconnectStorm
     interval: 30s
     input_series:
@@ -760,6 +890,21 @@ tests:
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoPostgresOutboxStalled", node="n1"}', value: 1}]
 
+  - name: PostgresOutboxShared
+    interval: 30s
+    input_series:
+      - series: 'postgres_outbox_shared{job="vencejo", instance="n1:9000", node="n1", outbox="a"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoPostgresOutboxShared", node="n1"}', value: 1}]
+
   - name: PostgresOutboxRowsFailed
     interval: 30s
     input_series:
@@ -793,6 +938,53 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 510s
         exp_samples: [{labels: '{alertname="VencejoRedisUnavailable", node="n1"}', value: 1}]
+
+  - name: RedisCommandsDenied
+    interval: 30s
+    input_series:
+      - series: 'resp_clients_refused_total{job="vencejo", instance="n1:9000", node="n1", reason="permission"}'
+        values: 0+49x13 686+51x13
+      - series: 'total_commands_processed{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+1000x13 14000+1000x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoRedisCommandsDenied", node="n1"}', value: 1}]
+
+  - name: KeysMemoryHigh
+    interval: 30s
+    input_series:
+      - series: 'keys_memory_usage_ratio{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0.79+0x13 0.81+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 510s
+        exp_samples: [{labels: '{alertname="VencejoKeysMemoryHigh", node="n1"}', value: 1}]
+
+  - name: KeysMemoryFull
+    interval: 30s
+    input_series:
+      - series: 'keys_memory_usage_ratio{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0.79+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoKeysMemoryFull", node="n1"}', value: 1}]
 
   - name: KeysEvicted
     interval: 30s

@@ -105,6 +105,7 @@ extension SWIMNode {
     }
 
     mutating func onAck(_ sequence: UInt32, over transport: GossipTransport, _ now: Instant) {
+        if transport == .datagram { counters.datagramAcks += 1 }
         if let running = probe, running.sequence == sequence {
             probe = nil
             changeHealth(by: -1)

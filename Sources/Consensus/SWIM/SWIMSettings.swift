@@ -122,6 +122,8 @@ package struct SWIMCounters: Equatable, Sendable {
     package var streamProbes: UInt64 = 0
     /// Pings over a stream that were answered first. They indicate that the network loses datagrams.
     package var streamAcks: UInt64 = 0
+    /// Acks in datagrams, including those that came too late.
+    package var datagramAcks: UInt64 = 0
     /// Pings for other members that were not answered.
     package var nacks: UInt64 = 0
     /// Members that this node has begun to suspect, after its own probe or because of other members.

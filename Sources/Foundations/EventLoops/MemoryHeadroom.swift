@@ -20,9 +20,18 @@ package struct MemoryHeadroom: Equatable, Sendable {
     ///   - largestKeyspace: bytes of the partition with the most keys. Startup reads its snapshot before it builds the
     ///     keys, and data that changes during a save is in memory twice. In standalone mode these are all keys.
     package func isShort(isStill: Bool, largestKeyspace: UInt64) -> Bool {
-        // A 128 MiB container needs a smaller reserve than a whole machine.
-        let floor = min(64 << 20, (free + resident) / 8) + resident / 8 + largestKeyspace
+        let floor = reserve(largestKeyspace: largestKeyspace)
         return free < (isStill ? floor + floor / 4 : floor)
+    }
+
+    /// By about how much one partition's keys can grow before memory is short. The reserve grows with them.
+    package func roomForKeys(largestKeyspace: UInt64) -> UInt64 {
+        (free - min(free, reserve(largestKeyspace: largestKeyspace))) / 17 * 8
+    }
+
+    private func reserve(largestKeyspace: UInt64) -> UInt64 {
+        // A 128 MiB container needs a smaller reserve than a whole machine.
+        min(64 << 20, (free + resident) / 8) + resident / 8 + largestKeyspace
     }
 
     /// The time until the next check. No node allocates more than a gigabyte per second.

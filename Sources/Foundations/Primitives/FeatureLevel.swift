@@ -141,4 +141,6 @@ package enum FeatureLevel {
     @inlinable package static var suspendedWaiters: UInt16 { 6 }
     /// A primary's batches say which revision of the records precedes them.
     @inlinable package static var orderedRecords: UInt16 { 6 }
+    /// The steps of a PostgreSQL outbox say when their rows were created.
+    @inlinable package static var outboxCreations: UInt16 { 6 }
 }

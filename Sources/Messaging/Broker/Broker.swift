@@ -518,6 +518,11 @@ package final class Broker {
         context.replicas.roomOwner(serving: partition(of: room))?.acceptsWrites == true
     }
 
+    /// The owner of a room, as far as this shard knows.
+    package func owner(of room: RoomName) -> (node: NodeID, term: Term)? {
+        context.relays[partition(of: room)].flatMap { relay in relay.owner.map { ($0, relay.ownerTerm) } }
+    }
+
     /// The rooms of a partition that have state or subscribers, some more than once. Nil unless this shard serves it.
     package func rooms(of partition: PartitionID) -> [RoomName]? {
         guard let owner = context.replicas.roomOwner(serving: partition) else { return nil }

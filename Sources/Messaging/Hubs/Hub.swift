@@ -31,6 +31,7 @@ package final class Hub {
     package var supportsEpochConditions = false
     package var supportsStreams = false
     package var supportsStreamParameters = false
+    package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
     package var writeRefusal: RequestError? {
@@ -161,6 +162,7 @@ package final class Hub {
         supportsStreams = level >= FeatureLevel.durableStreams
         supportsStreamParameters = level >= FeatureLevel.streamParameters
         supportsEdits = level >= FeatureLevel.edits
+        supportsOutboxCreations = level >= FeatureLevel.outboxCreations
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
     }
 

@@ -9,6 +9,8 @@ package struct OutboxRefusal: Error, Sendable {
     package let isTemporary: Bool
     let isFenced: Bool
     let isTimeout: Bool
+    let isDiskFull: Bool
+    let isErasureLimit: Bool
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
@@ -20,6 +22,8 @@ package struct OutboxRefusal: Error, Sendable {
         }
         isFenced = cause == .refused(.deferred(.fenced))
         isTimeout = cause == .timeout
+        isDiskFull = cause == .diskFull
+        isErasureLimit = cause == .refused(.changeRefused(.tooManyErasures))
     }
 }
 
@@ -30,14 +34,22 @@ package typealias OutboxAnswer = Result<PublishOutcome?, OutboxRefusal>
 package struct OutboxStep {
     /// The room that it writes to, or nil if it does something else.
     let room: RoomName?
-    /// It starts only once all earlier steps are answered.
-    let waits: Bool
+    /// It starts only once all earlier steps are answered, and later ones wait for it.
+    let runsAlone: Bool
+    /// A partition accepts it although its disks are full.
+    let onlyRemoves: Bool
     let start: (RequestToken) -> OutboxRefusal?
 
     /// - Parameter start: sends the request, or returns why not. If it is sent, it is answered once.
-    package init(room: RoomName?, waits: Bool = false, start: @escaping (RequestToken) -> OutboxRefusal?) {
+    package init(
+        room: RoomName?,
+        runsAlone: Bool = false,
+        onlyRemoves: Bool = false,
+        start: @escaping (RequestToken) -> OutboxRefusal?
+    ) {
         self.room = room
-        self.waits = waits || room == nil
+        self.runsAlone = runsAlone || room == nil
+        self.onlyRemoves = onlyRemoves
         self.start = start
     }
 }

@@ -44,7 +44,7 @@ final class OutboxBatch {
     /// A step for no room was held back, and with it all later ones.
     private var isBlocked = false
     private var inFlight = Backlog.Amount()
-    /// The step in flight is for no room, so it runs alone.
+    /// The step in flight runs alone.
     private var isExclusive = false
     private var isAdvancing = false
 
@@ -94,7 +94,7 @@ final class OutboxBatch {
         guard let step = steps.first else { return decodeNext() }
         let (row, index) = (rows[decoded - 1], steps.startIndex)
         if !row.progress.isDecided[index] {
-            if step.waits, inFlight.commands > 0 { return false }
+            if step.runsAlone, inFlight.commands > 0 { return false }
             // It may depend on any earlier row, as when a client is disconnected after a last message.
             if step.room == nil, problem != nil { return false }
             steps.removeFirst()
@@ -145,9 +145,11 @@ final class OutboxBatch {
         let (room, bytes) = (step.room, row.payload.count)
         if let room, heldRooms.contains(room) { return }
         inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
-        isExclusive = room == nil
+        isExclusive = step.runsAlone
         let receipt = number.map { OutboxReceipt(id: row.key.id, digest: row.key.digest, step: $0) }
-        partitions.perform(step, as: receipt) { [self] refusal in
+        var creation = row.creation
+        creation?.step = UInt64(number ?? 0)
+        partitions.perform(step, as: receipt, creation) { [self] refusal in
             inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
             if let refusal, refusal.isTemporary { hold(room, because: refusal.reason) } else { decided(refusal) }

@@ -17,6 +17,9 @@ final class OutboxPartitions {
         /// A timeout lowers it to one, and each other answer raises it by one. Steps that have timed out are still
         /// queued, so repeating all of them would keep a slow partition overloaded forever.
         var stepLimit = UInt64(UInt32.max)
+        /// The batch after one that has met full disks. It sends only removals, which would otherwise never get past
+        /// the first refusal.
+        var removalBatch: UInt64?
         /// No receipt has a higher ID. Nil if there are none.
         var highestID: Int64? = Lane.unknownID
         /// A step was decided since `awaitStandby`.
@@ -145,7 +148,12 @@ final class OutboxPartitions {
 
     /// Calls `done` once, possibly before it returns. With a receipt, a step for a stored room takes effect once, and
     /// only after all that this batch has sent to the partition before.
-    func perform(_ step: OutboxStep, as receipt: OutboxReceipt?, _ done: @escaping (OutboxRefusal?) -> Void) {
+    func perform(
+        _ step: OutboxStep,
+        as receipt: OutboxReceipt?,
+        _ creation: OutboxCreation? = nil,
+        _ done: @escaping (OutboxRefusal?) -> Void
+    ) {
         guard let receipt, let room = step.room, hub.stores(room) else {
             let token = expect { answer in
                 if case .failure(let refusal) = answer { done(refusal) } else { done(nil) }
@@ -155,18 +163,25 @@ final class OutboxPartitions {
         }
         let lane = Int(map.partition(of: room).rawValue)
         guard isOpen(lane) else { return done(OutboxRefusal(lanes[lane].problem, isTemporary: true)) }
-        guard lanes[lane].steps < lanes[lane].stepLimit else { return done(OutboxRefusal("", isTemporary: true)) }
+        guard lanes[lane].steps < lanes[lane].stepLimit, step.onlyRemoves || lanes[lane].removalBatch != batch else {
+            return done(OutboxRefusal("", isTemporary: true))
+        }
         let claim = lanes[lane].claim
+        let creation = hub.supportsOutboxCreations ? creation : nil
         let token = expect { [self] answer in
             lanes[lane].hasNews = true
             lanes[lane].stepLimit += 1
             guard case .failure(let refusal) = answer else { return done(nil) }
             if refusal.isTimeout { lanes[lane].stepLimit = 1 }
+            if refusal.isDiskFull, !step.onlyRemoves { lanes[lane].removalBatch = batch + 1 }
+            // Without the creation, the partition would repeat this refusal from its receipt.
+            if refusal.isErasureLimit, creation != nil { return done(OutboxRefusal(refusal.reason, isTemporary: true)) }
             if refusal.isTemporary { note(refusal, in: lane, claim: claim) }
             done(refusal)
         }
         var refusal: OutboxRefusal?
-        let next = stamp(.step(number: lanes[lane].steps + 1, receipt), in: lane)
+        var next = stamp(.step(number: lanes[lane].steps + 1, receipt), in: lane)
+        next.creation = creation
         if hub.stamp(token, with: next, during: { refusal = step.start(token) }) {
             let highest = max(lanes[lane].highestID ?? .min, receipt.id)
             lanes[lane].steps += 1

@@ -38,6 +38,8 @@ package final class OutboxReader {
         package var errors: UInt64 = 0
         /// The age of the oldest waiting row. While the table cannot be read, any row since the last read may wait.
         package var lag = Interval.zero
+        /// See `OtherReaderWatch`.
+        package var hasOtherReader = false
     }
 
     /// A series of reads beyond rows that are held back, so that these do not fill every page.
@@ -52,6 +54,8 @@ package final class OutboxReader {
         let source: any OutboxSource
         let partitions: OutboxPartitions
         var pageSize: OutboxPageSize
+        var pace: PollPace
+        var otherReaders = OtherReaderWatch()
         /// An exchange or a batch is under way.
         var isBusy = false
         var isNotified = false
@@ -70,24 +74,29 @@ package final class OutboxReader {
         var kept: [OutboxRowKey] = []
         var awaited = 0
         var deleting: [OutboxRowKey] = []
+        /// Done, but a deletion has left them in the table. They join `deleting` again at `nextDeletion`.
+        var undeleted: [OutboxRowKey] = []
+        var nextDeletion = Instant.zero
         var lastRead: Instant
         /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
         var age: Interval?
         var firstRow: OutboxRowKey?
 
-        init(_ source: any OutboxSource, _ partitions: OutboxPartitions, batchSize: Int, at now: Instant) {
+        init(_ source: any OutboxSource, _ partitions: OutboxPartitions, _ settings: Settings, at now: Instant) {
             self.source = source
             self.partitions = partitions
-            pageSize = OutboxPageSize(maximum: batchSize)
+            pageSize = OutboxPageSize(maximum: settings.batchSize)
+            pace = PollPace(pollInterval: settings.pollInterval)
             lastRead = now
         }
     }
 
     private static let pageBytes = 4 << 20
-    /// Each read names the rows that are kept for the standby, and those that a look-ahead has skipped.
+    /// Each read names the rows that are kept for the standby, cannot be deleted, or were skipped by a look-ahead.
     private static let keptLimit = 50_000
     private static let lookAheadLimit = 50_000
     private static let lookAheadPause = Interval.seconds(1)
+    private static let deletionPause = Interval.seconds(1)
     private static let pauses = Backoff(first: .milliseconds(10), longest: .seconds(1))
     /// A row that is held back must not delay new ones for other rooms by the full pause.
     private static let notifiedPause = Interval.milliseconds(50)
@@ -123,6 +132,7 @@ package final class OutboxReader {
     package var figures: Figures {
         var figures = counts
         figures.isReading = tenure != nil
+        figures.hasOtherReader = tenure?.otherReaders.hasOtherReader(at: api.now) ?? false
         if let tenure, let age = tenure.age { figures.lag = age + (api.now - tenure.lastRead) }
         return figures
     }
@@ -144,6 +154,7 @@ package final class OutboxReader {
     package func notify() {
         guard let tenure else { return }
         tenure.isNotified = true
+        tenure.pace.noteNotification(at: api.now)
         readIfDue(tenure)
     }
 
@@ -164,7 +175,7 @@ package final class OutboxReader {
             self?.tenure?.isNotified = true
             self?.tenure?.hasNewClaim = true
         }
-        tenure = Tenure(connect(), partitions, batchSize: settings.batchSize, at: api.now)
+        tenure = Tenure(connect(), partitions, settings, at: api.now)
         report(.started)
         return tenure
     }
@@ -180,12 +191,14 @@ package final class OutboxReader {
         tenure.isBusy = true
         if tenure.lookAhead == nil { tenure.hasNewClaim = false }
         tenure.partitions.beginBatch()
+        if api.now >= tenure.nextDeletion { tenure.deleting += exchange(&tenure.undeleted, with: []) }
         // The standby may release more rows at once than a statement can delete in time.
-        let remaining: [OutboxRowKey] = tenure.kept + tenure.deleting.dropFirst(settings.batchSize)
+        let waiting: [OutboxRowKey] = tenure.undeleted + tenure.deleting.dropFirst(settings.batchSize)
+        let remaining: [OutboxRowKey] = tenure.kept + waiting
         let request = OutboxRequest(
             deleting: Array(tenure.deleting.prefix(settings.batchSize)),
             skipping: remaining.map(\.id) + (tenure.lookAhead?.skipped ?? []),
-            limit: tenure.pageSize.rows,
+            limit: waiting.count < OutboxReader.keptLimit ? tenure.pageSize.rows : 0,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
         )
@@ -193,13 +206,24 @@ package final class OutboxReader {
             guard let self, let tenure, tenure === self.tenure else { return }
             switch result {
             case .success(let page): take(page, after: request, tenure)
-            case .failure(let failure): pause(tenure, because: failure.reason)
+            case .failure(let failure):
+                tenure.pageSize.shrink(below: request.limit)
+                tenure.otherReaders.noteFailure()
+                pause(tenure, because: failure.reason)
             }
         }
     }
 
     private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {
         tenure.deleting.removeFirst(request.deleting.count)
+        tenure.otherReaders.note(page, at: api.now)
+        if let id = page.undeleted.min() {
+            tenure.undeleted += request.deleting.filter { page.undeleted.contains($0.id) }
+            tenure.nextDeletion = api.now + OutboxReader.deletionPause
+            report(.delayed("row \(id) is published, but a lock, a rule or a trigger keeps it in the table"))
+        }
+        guard request.limit > 0 else { return pause(tenure, because: "too many rows cannot be deleted") }
+        if !page.rows.isEmpty { tenure.pace.noteRows(at: api.now) }
         if tenure.lookAhead == nil { noteAge(of: page, tenure) }
         tenure.partitions.noteFloor(page.lowestID, at: api.now)
         tenure.unfinished = tenure.unfinished.filter { $0.key.id >= page.lowestID ?? .max }
@@ -247,7 +271,8 @@ package final class OutboxReader {
         tenure.isBusy = false
         tenure.setbacks = 0
         tenure.earliestRead = .zero
-        tenure.nextRead = batch.rows.isEmpty && tenure.deleting.isEmpty ? api.now + settings.pollInterval : .zero
+        tenure.nextRead =
+            batch.rows.isEmpty && tenure.deleting.isEmpty ? api.now + tenure.pace.pause(at: api.now) : .zero
         readIfDue(tenure)
     }
 
@@ -255,7 +280,8 @@ package final class OutboxReader {
     private func looksAhead(of batch: OutboxBatch, limit: Int, _ tenure: Tenure) -> Bool {
         let due = tenure.nextLookAhead ?? api.now + OutboxReader.lookAheadPause
         tenure.nextLookAhead = due
-        let bytes: Int = batch.rows.reduce(settings.payloadLimit) { $0 + $1.row.payload.count }
+        // The database counts the spaces that it puts into jsonb, which can add half.
+        let bytes: Int = batch.rows.reduce(settings.payloadLimit) { $0 + $1.row.payload.count } * 3 / 2
         let isFull = batch.rows.count >= limit || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
         guard isFull, api.now >= due, batch.holdsOnlyRooms, !tenure.hasNewClaim else { return false }
         var ahead = tenure.lookAhead ?? LookAhead(last: batch)

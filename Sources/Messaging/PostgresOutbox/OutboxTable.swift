@@ -1,8 +1,12 @@
+import Rooms
+
 /// Identifies a row of a PostgreSQL outbox. The ID alone does not, since a restored database uses IDs again.
 package struct OutboxRowKey: Hashable, Sendable {
     package var id: Int64
     /// 16 bytes, which PostgreSQL computes from the ID, the time of creation, the method and the payload.
     package var digest: [UInt8]
+    /// False if the database cannot give the row in UTF-8. The digest then lacks the method and the payload.
+    package var isReadable = true
 
     package init(id: Int64, digest: [UInt8]) {
         self.id = id
@@ -18,6 +22,7 @@ package struct OutboxRow: Sendable {
     package var isTruncated: Bool
     /// By the database's clock.
     package var ageMilliseconds: UInt64
+    package var creation: OutboxCreation?
 
     package init(key: OutboxRowKey, method: String, payload: [UInt8], isTruncated: Bool, ageMilliseconds: UInt64) {
         self.key = key
@@ -53,6 +58,13 @@ package struct OutboxPage: Sendable {
     package var rows: [OutboxRow]
     /// Of the whole table in the snapshot of `rows`, skipped rows included. The deletions were durable before it.
     package var lowestID: Int64?
+    package var columns: OutboxColumns?
+    /// The rows that were to be deleted and are still there, usually because of a lock. They are not among `rows`.
+    package var undeleted: Set<Int64> = []
+    /// Some of the rows that were to be deleted were not found.
+    package var hasMissedRows = false
+    /// The database shows that another reader has just read the table.
+    package var hasOtherReader = false
 
     package init(rows: [OutboxRow], lowestID: Int64?) {
         self.rows = rows
@@ -63,8 +75,11 @@ package struct OutboxPage: Sendable {
 package struct OutboxFailure: Error, Sendable {
     /// Holds no secrets.
     package var reason: String
+    /// A single row may be the cause: it is locked, or cannot be converted.
+    package var mayBeOfOneRow: Bool
 
-    package init(reason: String) {
+    package init(reason: String, mayBeOfOneRow: Bool = false) {
         self.reason = reason
+        self.mayBeOfOneRow = mayBeOfOneRow
     }
 }

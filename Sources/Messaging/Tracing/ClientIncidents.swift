@@ -7,6 +7,7 @@ package struct ClientIncidents: Sendable {
     package enum Kind: String, CaseIterable, Sendable {
         case slowClients = "slow_clients"
         case reconnects, refusals
+        case deadLetters = "dead_letters"
 
         /// Fewer incidents in a minute are not worth an event.
         fileprivate var threshold: Int { self == .reconnects ? 10 : 1 }
@@ -16,6 +17,7 @@ package struct ClientIncidents: Sendable {
             case .slowClients: "clients fell behind"
             case .reconnects: "connections were lost or short-lived"
             case .refusals: "clients were refused"
+            case .deadLetters: "consumers gave up on a message"
             }
         }
     }

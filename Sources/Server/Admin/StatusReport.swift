@@ -14,6 +14,8 @@ package struct StatusReport: AdminReport, Sendable {
         package var owned: Int
         /// How far its clock is ahead of the cluster's time. Nil if unknown.
         package var clockSkewMilliseconds: Int64?
+        /// True if it is down after it has drained itself. Otherwise nil.
+        package var hasStopped: Bool?
 
         package init(
             name: String,
@@ -238,7 +240,8 @@ package struct StatusReport: AdminReport, Sendable {
     package struct Event: Codable, Sendable {
         /// All kinds of events.
         package static let kinds = [
-            "backup", "breaker", "clock", "condition", "control", "damage", "disk", "drain", "gossip", "health", "load",
+            "backup", "breaker", "clock", "condition", "control", "damage", "dead_letters", "disk", "drain", "gossip",
+            "health", "load",
             "member", "memory", "node", "outbox", "owner", "peer", "placement", "quorum", "reconnects", "recovery",
             "redis", "refusals", "region", "settings", "slow_clients", "snapshot", "webhook",
         ]
@@ -296,6 +299,8 @@ package struct StatusReport: AdminReport, Sendable {
     package var conditions: [ActiveCondition]?
     /// Nil from older versions.
     package var causes: [Cause]?
+    /// Those of this node's rooms that lag most. Nil if there are none, and from older versions.
+    package var stalledConsumers: [StalledConsumer]?
     /// Nil from older versions, and in Redis mode.
     package var disk: Disk?
     /// Nil from older versions.

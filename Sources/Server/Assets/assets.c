@@ -11,6 +11,9 @@ const unsigned char *vencejo_asset(const char *path) {
     FILE_AT("Console/api.js")
 #embed "Console/api.js"
     END
+    FILE_AT("Console/backlogs.js")
+#embed "Console/backlogs.js"
+    END
     FILE_AT("Console/clients.js")
 #embed "Console/clients.js"
     END

@@ -71,7 +71,7 @@ extension NodeService {
             MeshSessionPeers(node: setup.own.id, members: node.members, relay: relay)
         )
         try await sessions.open()
-        let outboxes = try await NodeOutbox.start(node, shards)
+        let outboxes = try await NodeOutbox.start(node, shards, relay)
         parts.add(.outboxes) { for outbox in outboxes { await outbox.stop() } }
         let control = NodeControl(members: members, records: node.records, inboxes: inboxes, report: report)
         let founding = FoundingRequest(node, stopRequest)
@@ -103,6 +103,7 @@ extension NodeService {
             backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
             probe: { await report.probe() },
             awaitCluster: { if !cluster.isJoining { await shards.awaitCluster() } },
+            differingSettings: { node.agreement.differingSettings },
             takeover: takeoverRoute(node, report),
             region: NodeRegion(node),
             outboxes: outboxes,

@@ -15,7 +15,7 @@ struct LibPQ: Sendable {
     let connect: @convention(c) (UnsafePointer<Text?>, UnsafePointer<Text?>, Int32) -> Handle?
     let finish: @convention(c) (Handle) -> Void
     let status, socket, backendPID, flush, consumeInput, isBusy: @convention(c) (Handle) -> Int32
-    let errorMessage: @convention(c) (Handle) -> Text
+    let errorMessage, commandStatus: @convention(c) (Handle) -> Text
     let setNonblocking: @convention(c) (Handle, Int32) -> Int32
     let setNoticeProcessor: @convention(c) (Handle, Ignore, UnsafeMutableRawPointer?) -> UnsafeRawPointer?
     let sendQuery: @convention(c) (Handle, Text) -> Int32
@@ -49,6 +49,7 @@ struct LibPQ: Sendable {
         consumeInput = try find("PQconsumeInput")
         isBusy = try find("PQisBusy")
         errorMessage = try find("PQerrorMessage")
+        commandStatus = try find("PQcmdStatus")
         setNonblocking = try find("PQsetnonblocking")
         setNoticeProcessor = try find("PQsetNoticeProcessor")
         sendQuery = try find("PQsendQuery")

@@ -1,4 +1,5 @@
 import PostgresOutbox
+import Primitives
 
 /// The statements for one outbox table. They need PostgreSQL 14, and leave no state in the session.
 package struct OutboxSQL: Sendable {
@@ -27,10 +28,25 @@ package struct OutboxSQL: Sendable {
             .joined()
     }
 
-    /// Creates Centrifugo's table, its trigger and `vencejo_publish`. It may be run again.
-    package func schema(channel: String) -> String {
+    /// The body of a function or a DO block, in dollar quotes that the table's name does not contain.
+    private func quoted(_ body: String) -> String {
         var quote = "$$"
         while table.utf8.firstRange(of: quote.utf8) != nil { quote = "$_" + quote.dropFirst() }
+        return "\(quote)\n\(body) \(quote)"
+    }
+
+    // MARK: Setting up
+
+    /// Creates Centrifugo's table and `vencejo_publish`. It may be run again.
+    ///
+    /// - Parameter channel: that of the trigger, or nil for none.
+    package func schema(channel: String?) -> String {
+        let publish = """
+            BEGIN
+                INSERT INTO \(table) (method, payload)
+                VALUES ('publish', jsonb_build_object('channel', channel, 'data', data));
+            END
+            """
         return """
             CREATE TABLE IF NOT EXISTS \(table) (
                 id bigserial PRIMARY KEY,
@@ -40,23 +56,59 @@ package struct OutboxSQL: Sendable {
                 created_at timestamptz NOT NULL DEFAULT now()
             );
 
-            CREATE OR REPLACE FUNCTION \(qualifier)vencejo_notify() RETURNS trigger LANGUAGE plpgsql AS $$
-            BEGIN
-                PERFORM pg_notify(TG_ARGV[0], '');
-                RETURN NULL;
-            END $$;
-
-            CREATE OR REPLACE TRIGGER vencejo_notify AFTER INSERT ON \(table)
-                FOR EACH STATEMENT EXECUTE FUNCTION \(qualifier)vencejo_notify(\(OutboxSQL.literal(channel)));
+            \(channel.map(trigger) ?? "DROP TRIGGER IF EXISTS vencejo_notify ON \(table);")
 
             CREATE OR REPLACE FUNCTION \(qualifier)vencejo_publish(channel text, data jsonb) RETURNS void
-            LANGUAGE plpgsql AS \(quote)
-            BEGIN
-                INSERT INTO \(table) (method, payload)
-                VALUES ('publish', jsonb_build_object('channel', channel, 'data', data));
-            END \(quote);
+            LANGUAGE plpgsql AS \(quoted(publish));\(qualifier.isEmpty ? pinnedSearchPath : "")
             """
     }
+
+    /// `SET search_path FROM CURRENT` would keep "$user", which is another schema for each caller.
+    private var pinnedSearchPath: String {
+        let body = """
+            BEGIN
+                EXECUTE 'ALTER FUNCTION vencejo_publish(text, jsonb) SET search_path = ' || relnamespace::regnamespace
+                    || ', public' FROM pg_class WHERE oid = \(OutboxSQL.literal(table))::regclass;
+            END
+            """
+        return "\n\n-- The function finds its table whatever the caller's search path.\nDO \(quoted(body));"
+    }
+
+    private func trigger(channel: String) -> String {
+        """
+        -- PostgreSQL commits transactions that notify one at a time. With synchronous replication, each then waits
+        -- for its own round trip: use `vencejo postgres schema --no-trigger` there.
+        CREATE OR REPLACE FUNCTION \(qualifier)vencejo_notify() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN
+            PERFORM pg_notify(TG_ARGV[0], '');
+            RETURN NULL;
+        END $$;
+
+        CREATE OR REPLACE TRIGGER vencejo_notify AFTER INSERT ON \(table)
+            FOR EACH STATEMENT EXECUTE FUNCTION \(qualifier)vencejo_notify(\(OutboxSQL.literal(channel)));
+        """
+    }
+
+    // MARK: Reading
+
+    struct Options {
+        /// A row that is locked or cannot be converted does not fail the exchange. That takes longer.
+        var isolatesRows: Bool
+        /// Marks the statements, so that other readers of the table notice this one.
+        var reader: UInt64?
+        var looksForOthers = false
+    }
+
+    /// The SQLSTATEs of a lock timeout, an untranslatable character, a text above 1 GB, and a failed allocation.
+    static let codesOfOneRow = ["55P03", "22P05", "54000", "XX000"]
+
+    static let seesSessions = """
+        SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
+            AND has_function_privilege('pg_catalog.pg_stat_get_activity(int)', 'EXECUTE')
+        """
+
+    /// Results are in the log, so this must never change.
+    static func hash(_ text: String) -> UInt64 { text.utf8.reduce(1) { SplitMix64.mix($0 ^ UInt64($1)) } >> 24 }
 
     /// A queue's statistics are always stale, so the planner is left no choice but the primary key. Row-level
     /// security gives an error instead of hiding rows.
@@ -67,58 +119,173 @@ package struct OutboxSQL: Sendable {
         """
 
     /// A column in UTF-8. A database without an encoding may hold invalid text, which must not fail the whole read.
-    private static func bytes(_ column: String) -> String {
-        let encoding = "CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END"
+    private static func bytes(_ column: String, if isConverted: String = "true") -> String {
+        let encoding =
+            "CASE WHEN getdatabaseencoding() <> 'SQL_ASCII' AND \(isConverted) THEN 'UTF8' ELSE 'SQL_ASCII' END"
         return "convert_to(coalesce(\(column)::text, ''), \(encoding))"
     }
 
     /// The binary format depends on no setting. Receipts in the log hold these digests, so this must never change.
-    private static func digest(method: String, payload: String) -> String {
+    private static func digest(method: String = bytes("method"), payload: String = bytes("payload")) -> String {
         "substr(sha256(record_send(ROW(id::bigint, created_at, \(method), \(payload)))), 1, 16)"
     }
 
-    /// Deletes in one transaction, and reads in the next. The first row of the result has the lowest ID, and in place
-    /// of `is_cut`, whether the server is in recovery.
-    ///
-    /// The read steps from row to row, so that the server stops converting payloads once it has enough bytes.
-    /// PostgreSQL 14 hashes the array of `= ANY`, but not that of `<> ALL`.
-    func exchange(_ request: OutboxRequest) -> String {
-        let (method, payload) = (OutboxSQL.bytes("method"), OutboxSQL.bytes("payload"))
-        func array(_ elements: [String]) -> String { "'{" + elements.joined(separator: ",") + "}'" }
-        let digests = request.deleting.map { $0.digest.map { OutboxSQL.hexadecimal[Int($0)] }.joined() }
-        let delete = """
-            \(OutboxSQL.begin) SET LOCAL synchronous_commit = on;
-            DELETE FROM \(table) WHERE id = ANY (\(array(request.deleting.map { String($0.id) }))::bigint[])
-                AND encode(\(OutboxSQL.digest(method: method, payload: payload)), 'hex') = ANY (\(array(digests)));
-            COMMIT;
+    private static let digestOfUnreadable = digest(method: "''::bytea", payload: "''::bytea")
+    private static let hexadecimal = (256..<512).map { String(String($0, radix: 16).dropFirst()) }
+
+    private static func array(_ ids: [Int64]) -> String {
+        "'{\(ids.map { String($0) }.joined(separator: ","))}'::bigint[]"
+    }
+
+    /// The condition for exactly these rows.
+    private static func matching(_ keys: [OutboxRowKey]) -> String {
+        let digests = keys.map { $0.digest.map { hexadecimal[Int($0)] }.joined() }.joined(separator: ",")
+        let unreadable = array(keys.filter { !$0.isReadable }.map(\.id))
+        return """
+            id = ANY (\(array(keys.map(\.id))))
+            AND encode(CASE WHEN id = ANY (\(unreadable)) THEN \(digestOfUnreadable) ELSE \(digest()) END, 'hex')
+                = ANY ('{\(digests)}')
+            """
+    }
+
+    /// Deletes in one transaction, and reads in the next. The results are the IDs of the rows that were not deleted, if
+    /// rows are isolated, the `page`, and the `facts`.
+    func exchange(_ request: OutboxRequest, _ options: Options) -> String {
+        let mark = "/* vencejo outbox \(OutboxSQL.hash(table)) reader "
+        let ownMark = options.reader.map { "\(mark)\($0) */" } ?? ""
+        var statements = [ownMark]
+        var skipping = request.skipping
+        if !request.deleting.isEmpty {
+            let condition = OutboxSQL.matching(request.deleting)
+            statements.append("\(OutboxSQL.begin) SET LOCAL synchronous_commit = on;")
+            statements.append(
+                options.isolatesRows ? deleteUnlocked(where: condition) : "DELETE FROM \(table) WHERE \(condition);"
+            )
+            statements.append("COMMIT;")
+            if options.isolatesRows { skipping += request.deleting.map(\.id) }
+        }
+        // PostgreSQL 14 hashes the array of `= ANY`, but not that of `<> ALL`.
+        let isWanted = "(t.id = ANY (\(OutboxSQL.array(skipping)))) IS NOT TRUE"
+        statements.append(OutboxSQL.begin)
+        if options.isolatesRows { statements.append(findUnreadable(request, where: isWanted)) }
+        statements.append(page(request, where: isWanted, isolatesRows: options.isolatesRows))
+        let hasOtherReader = """
+            EXISTS (SELECT FROM pg_stat_activity
+                WHERE datname = current_database() AND query_start > now() - interval '5s'
+                AND starts_with(query, '\(mark)') AND NOT starts_with(query, '\(ownMark)'))
+            """
+        statements.append(facts(hasOtherReader: options.looksForOthers ? hasOtherReader : "false"))
+        return statements.joined(separator: "\n") + "COMMIT"
+    }
+
+    /// SKIP LOCKED would need the UPDATE privilege.
+    private func deleteUnlocked(where condition: String) -> String {
+        let body = """
+            DECLARE outbox_id bigint;
+            BEGIN
+                DELETE FROM \(table) WHERE \(condition);
+            EXCEPTION WHEN lock_not_available THEN
+                FOR outbox_id IN SELECT id FROM \(table) WHERE \(condition) LOOP
+                    EXIT WHEN clock_timestamp() > now() + interval '2s';
+                    BEGIN
+                        DELETE FROM \(table) WHERE id = outbox_id AND \(condition);
+                    EXCEPTION WHEN lock_not_available THEN NULL;
+                    END;
+                END LOOP;
+            END
             """
         return """
-            \(request.deleting.isEmpty ? "" : delete) \(OutboxSQL.begin)
-            WITH RECURSIVE "outbox.page" (n, total, id, is_cut, digest, method, payload, age) AS (
+            SET LOCAL lock_timeout = '1ms'; DO \(quoted(body));
+            SET LOCAL lock_timeout = '2s'; SELECT id FROM \(table) WHERE \(condition);
+            """
+    }
+
+    /// Converts the rows of the next page one by one, and leaves the IDs of those that fail in two settings, which last
+    /// until the end of the transaction.
+    private func findUnreadable(_ request: OutboxRequest, where isWanted: String) -> String {
+        let body = """
+            DECLARE outbox_id bigint; outbox_bytes bigint := 0;
+                untranslatable bigint[] := '{}'; oversized bigint[] := '{}';
+            BEGIN
+                FOR outbox_id IN SELECT id FROM \(table) AS t WHERE \(isWanted) ORDER BY t.id LIMIT \(request.limit)
+                LOOP
+                    BEGIN
+                        outbox_bytes := outbox_bytes + coalesce((
+                            SELECT least(\(request.fetchedBytes), length(payload))
+                                + 0 * length(\(OutboxSQL.digest(method: "method", payload: "payload")))
+                            FROM (
+                                SELECT id, created_at, \(OutboxSQL.bytes("method")) AS method,
+                                    \(OutboxSQL.bytes("payload")) AS payload
+                                FROM \(table) WHERE id = outbox_id LIMIT 1
+                            ) AS converted), 0);
+                    EXCEPTION
+                        WHEN untranslatable_character THEN untranslatable := untranslatable || outbox_id;
+                        WHEN program_limit_exceeded THEN oversized := oversized || outbox_id;
+                        WHEN internal_error THEN
+                            IF SQLERRM NOT LIKE 'invalid memory alloc%' THEN RAISE; END IF;
+                            oversized := oversized || outbox_id;
+                    END;
+                    EXIT WHEN outbox_bytes > \(request.bytes + request.fetchedBytes);
+                END LOOP;
+                PERFORM set_config('vencejo.untranslatable', untranslatable::text, true),
+                    set_config('vencejo.oversized', oversized::text, true);
+            END
+            """
+        return "DO \(quoted(body));"
+    }
+
+    /// The first row of the result has only the lowest ID. The read steps from row to row, so that the server stops
+    /// converting payloads once it has enough bytes.
+    private func page(_ request: OutboxRequest, where isWanted: String, isolatesRows: Bool) -> String {
+        func isListed(_ setting: String) -> String {
+            isolatesRows ? "t.id = ANY (current_setting('vencejo.\(setting)')::bigint[])" : "false"
+        }
+        let isOversized = isListed("oversized")
+        let isReadable = "NOT (\(isOversized) OR \(isListed("untranslatable")))"
+        return """
+            WITH RECURSIVE "outbox.page" (n, total, id, is_cut, digest, method, payload, age, created, is_readable) AS (
                 SELECT 0, 0::bigint, (SELECT id::bigint FROM \(table) AS t ORDER BY t.id LIMIT 1),
-                    pg_is_in_recovery(), ''::bytea, ''::bytea, ''::bytea, 0::bigint
+                    false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false
                 UNION ALL
                 SELECT n + 1, total + length(next.payload), next.*
                 FROM "outbox.page" AS last, LATERAL (
-                    SELECT id::bigint, length(payload) > \(request.payloadLimit),
-                        \(OutboxSQL.digest(method: "method", payload: "payload")),
-                        substr(method, 1, 255), substr(payload, 1, \(request.payloadLimit)) AS payload,
-                        (1000 * least(1e12, greatest(0,
-                            extract(epoch FROM now()) - extract(epoch FROM created_at::timestamptz))))::bigint
+                    SELECT id::bigint, is_oversized OR length(payload) > \(request.fetchedBytes),
+                        CASE WHEN is_readable THEN \(OutboxSQL.digest(method: "method", payload: "payload"))
+                            ELSE \(OutboxSQL.digestOfUnreadable) END,
+                        substr(method, 1, 255), substr(payload, 1, \(request.fetchedBytes)) AS payload,
+                        (1000 * least(1e12, greatest(0, extract(epoch FROM now()) - seconds)))::bigint,
+                        (1e6 * least(1e12, greatest(-1e12, seconds)))::bigint, is_readable
                     FROM (
-                        SELECT id, created_at, \(method) AS method, \(payload) AS payload FROM \(table) AS t
-                        WHERE t.id >= last.id AND (t.id > last.id OR last.n = 0)
-                            AND (t.id = ANY (\(array(request.skipping.map { String($0) }))::bigint[])) IS NOT TRUE
+                        SELECT id, created_at, extract(epoch FROM created_at::timestamptz) AS seconds,
+                            \(isReadable) AS is_readable, \(isOversized) AS is_oversized,
+                            \(OutboxSQL.bytes("method", if: isReadable)) AS method,
+                            CASE WHEN \(isOversized) THEN ''
+                                ELSE \(OutboxSQL.bytes("payload", if: isReadable)) END AS payload
+                        FROM \(table) AS t WHERE t.id >= last.id AND (t.id > last.id OR last.n = 0) AND \(isWanted)
                         ORDER BY t.id LIMIT 1
                     ) AS found
                 ) AS next
                 WHERE n < \(request.limit) AND (n = 0 OR total <= \(request.bytes))
             )
-            SELECT id, is_cut, digest, method, payload, age FROM "outbox.page"
+            SELECT id, is_cut, digest, method, payload, age, created, is_readable FROM "outbox.page"
             WHERE n <= 1 OR total <= \(request.bytes) ORDER BY n;
-            COMMIT
             """
     }
 
-    private static let hexadecimal = (256..<512).map { String(String($0, radix: 16).dropFirst()) }
+    /// Whether the server is in recovery, the table has another reader and the payload is jsonb, and the three parts of
+    /// `OutboxColumns`. It follows the page, whose lock keeps the columns from changing.
+    private func facts(hasOtherReader: String) -> String {
+        """
+        SELECT pg_is_in_recovery(), \(hasOtherReader), bool_or(attname = 'payload' AND atttypid = 'jsonb'::regtype),
+            min(attrelid::bigint), string_agg(atttypid || ':' || atttypmod, ',' ORDER BY attname),
+            string_agg(xmin::text, ',' ORDER BY attname)
+        FROM pg_attribute WHERE attrelid = \(OutboxSQL.literal(table))::regclass
+            AND attname IN ('created_at', 'method', 'payload');
+        """
+    }
+}
+
+extension OutboxRequest {
+    /// How much of a payload is read. The spaces in the text of jsonb can add half.
+    fileprivate var fetchedBytes: Int { payloadLimit + payloadLimit / 2 }
 }

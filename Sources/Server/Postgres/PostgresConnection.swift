@@ -31,10 +31,8 @@ package final class PostgresConnection {
         (self.pq, self.handle) = (pq, handle)
         _ = pq.setNoticeProcessor(handle, { _, _ in }, nil)
         guard pq.status(handle) == 0, pq.setNonblocking(handle, 1) == 0 else {
-            // After a slip in the URL, libpq may take the password for a port, a user or a database, and quote it.
             let failure = lastFailure
-            let isSuspect = ["password=", "://", "invalid integer value"].contains { failure.reason.contains($0) }
-            throw isSuspect ? PostgresConnection.malformed : failure
+            throw PostgresConnection.mayQuotePassword(failure.reason) ? PostgresConnection.malformed : failure
         }
     }
 
@@ -43,6 +41,15 @@ package final class PostgresConnection {
     private static let malformed = OutboxFailure(
         reason: "libpq does not accept the url; check its parameters, and percent-encode or quote the password"
     )
+
+    /// After a slip in the URL, or with the syntax of another driver, libpq takes the password for a part of the host,
+    /// port, user or database. Its messages quote those.
+    static func mayQuotePassword(_ message: String) -> Bool {
+        message.contains("://") || message.contains("invalid integer value")
+            || message.lowercased().split(separator: " ").contains { word in
+                word.contains("=") && [";", "pass", "pwd"].contains { word.contains($0) }
+            }
+    }
 
     private var lastFailure: OutboxFailure { failure(pq.errorMessage(handle)) }
 
@@ -56,18 +63,21 @@ package final class PostgresConnection {
         try query("SELECT pg_backend_pid()") != [["\(pq.backendPID(handle))"]]
     }
 
-    /// Runs statements, and returns the rows of the last query among them. NULL is empty.
+    /// Runs statements, and returns their rows. NULL is empty.
     @discardableResult
     package func query(_ sql: String) throws(OutboxFailure) -> [[String]] {
-        try query(sql) { $0.map { String(cString: $0) } }
+        var rows: [[String]] = []
+        try run(sql) { rows.append($0.map { String(cString: $0) }) }
+        return rows
     }
 
     /// Sends all statements at once, so that a pooler passes them to one server, which never waits for this client
-    /// between them.
-    func query<Row>(_ sql: String, row: ([LibPQ.Text]) -> Row) throws(OutboxFailure) -> [Row] {
+    /// between them. Returns the number of rows that they have deleted.
+    @discardableResult
+    func run(_ sql: String, row: ([LibPQ.Text]) -> Void) throws(OutboxFailure) -> Int {
         let deadline = MonotonicClock.now() + PostgresConnection.timeout
         guard pq.sendQuery(handle, sql) == 1 else { throw lastFailure }
-        var rows: [Row] = []
+        var deleted = 0
         while true {
             while pq.isBusy(handle) == 1 {
                 let (unsent, now) = (pq.flush(handle), MonotonicClock.now())
@@ -82,18 +92,22 @@ package final class PostgresConnection {
             guard let result = pq.nextResult(handle) else { break }
             defer { pq.clear(result) }
             switch pq.resultStatus(result) {
-            case 1: break  // PGRES_COMMAND_OK
+            case 1:  // PGRES_COMMAND_OK
+                let words = String(cString: pq.commandStatus(result)).split(separator: " ")
+                if words.first == "DELETE" { deleted += words.last.flatMap { Int($0) } ?? 0 }
             case 2:  // PGRES_TUPLES_OK
                 let columns = 0..<pq.columnCount(result)
-                rows = (0..<pq.rowCount(result)).map { index in row(columns.compactMap { pq.value(result, index, $0) })
-                }
+                for index in 0..<pq.rowCount(result) { row(columns.compactMap { pq.value(result, index, $0) }) }
             default:
                 // Only the primary message, since the details may quote a row.
-                throw pq.errorField(result, Int32(UInt8(ascii: "M"))).map(failure) ?? lastFailure
+                var failure = pq.errorField(result, Int32(UInt8(ascii: "M"))).map(failure) ?? lastFailure
+                let code = pq.errorField(result, Int32(UInt8(ascii: "C"))).map { String(cString: $0) }
+                failure.mayBeOfOneRow = OutboxSQL.codesOfOneRow.contains(code ?? "")
+                throw failure
             }
         }
         takeNotifications()
-        return rows
+        return deleted
     }
 
     /// Decodes a value of type bytea.

@@ -70,12 +70,13 @@ package final class PostgresTable: Sendable {
     private func serve() {
         guard let bell = state.withLock({ $0.bell }) else { return }
         var connection: PostgresConnection?
+        var exchanges = OutboxExchanges(sql)
         while !state.withLock({ $0.isClosed }) {
             if let job = state.withLock({ $0.waiting.isEmpty ? nil : $0.waiting.removeFirst() }) {
                 do throws(OutboxFailure) {
                     let open = if let connection { connection } else { try connect() }
                     connection = open
-                    job.completion(.success(try open.exchange(job.request, sql)))
+                    job.completion(.success(try exchanges.run(job.request, on: open)))
                 } catch {
                     connection = nil
                     job.completion(.failure(error))
@@ -106,36 +107,5 @@ package final class PostgresTable: Sendable {
         // A pooler would pass the listening session, and its notifications, on to the application.
         if try !connection.isPooled() { try connection.query("LISTEN " + OutboxSQL.identifier(channel)) }
         return connection
-    }
-}
-
-extension PostgresConnection {
-    package func exchange(_ request: OutboxRequest, _ sql: OutboxSQL) throws(OutboxFailure) -> OutboxPage {
-        var head: (lowestID: Int64?, isInRecovery: Bool)?
-        let rows = try query(sql.exchange(request)) { values -> OutboxRow? in
-            guard values.count == 6 else { return nil }
-            let (id, flag) = (Int64(String(cString: values[0])), String(cString: values[1]) == "t")
-            guard head != nil, let id else {
-                head = head ?? (id, flag)
-                return nil
-            }
-            return OutboxRow(
-                key: OutboxRowKey(id: id, digest: bytes(values[2])),
-                method: String(decoding: bytes(values[3]), as: UTF8.self),
-                payload: bytes(values[4]),
-                isTruncated: flag,
-                ageMilliseconds: UInt64(String(cString: values[5])) ?? 0
-            )
-        }.compactMap { $0 }
-        guard let head, !head.isInRecovery else {
-            throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
-        }
-        let deleted = Set(request.deleting)
-        if let kept = rows.first(where: { deleted.contains($0.key) }) {
-            throw OutboxFailure(
-                reason: "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
-            )
-        }
-        return OutboxPage(rows: rows, lowestID: head.lowestID)
     }
 }

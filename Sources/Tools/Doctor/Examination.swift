@@ -53,7 +53,14 @@ package struct Examination {
         findings += [openFiles] + kernel.sysctls + [KernelChecks.timeService]
         if configuration.mode == .cluster { findings += await peers(status, wait: wait) }
         findings += RemoteService.all(in: configuration).map { $0.finding(names) }
-        findings += configuration.postgresOutboxes.flatMap { PostgresChecks(outbox: $0).findings }
+        findings += configuration.webContacts.map {
+            Check("network", $0.setting)(.unchecked, "\($0.target) is not called; `vencejo status` shows failures")
+        }
+        var tables: [[String]: String] = [:]
+        findings += configuration.postgresOutboxes.flatMap {
+            PostgresChecks(outbox: $0, highestFeatureLevel: configuration.cluster.highestFeatureLevel, status: status)
+                .findings(tables: &tables)
+        }
         return DoctorReport(node: own.id, user: ServiceAccount.currentUser, findings: findings)
     }
 

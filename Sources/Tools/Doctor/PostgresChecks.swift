@@ -1,40 +1,85 @@
+import Admin
 import ClusterConfiguration
 import Postgres
 import PostgresOutbox
+import Primitives
 
 /// Logs in to the database of a PostgreSQL outbox, and examines its table without changing it.
 struct PostgresChecks {
     let outbox: PostgresOutboxSection
+    let highestFeatureLevel: Int
+    /// The report of this machine's node, if it is running.
+    let status: StatusReport?
 
-    var findings: [Finding] {
-        let (check, sql) = (Check("postgres", outbox.name), OutboxSQL(table: outbox.table))
+    private var check: Check { Check("postgres", outbox.name) }
+
+    /// - Parameter tables: the outboxes that were checked before, by the identity of their tables.
+    func findings(tables: inout [[String]: String]) -> [Finding] {
+        let found = tableFindings(&tables) + readerFindings
+        return found.isEmpty
+            ? [check(.ok, "may read and delete the rows of \(OutboxSQL(table: outbox.table).table)")] : found
+    }
+
+    /// A table in good order is of no use if no node reads it.
+    private var readerFindings: [Finding] {
+        guard min(highestFeatureLevel, status?.featureLevel ?? .max) >= Int(FeatureLevel.edits) else {
+            let fix = "Upgrade all nodes, and remove cluster.highest_feature_level"
+            return [check(.failed, "is not read below feature level \(FeatureLevel.edits)", fix: fix)]
+        }
+        return (status?.causes ?? []).filter { $0.text.hasPrefix("PostgreSQL outbox \(outbox.name) ") }.map {
+            check(.failed, $0.text, fix: "See \($0.runbook)")
+        }
+    }
+
+    private func tableFindings(_ tables: inout [[String]: String]) -> [Finding] {
+        let sql = OutboxSQL(table: outbox.table)
         var fix = "Install libpq, and make postgres_outbox.url a working login to the primary server"
         do throws(OutboxFailure) {
             let connection = try PostgresConnection(url: outbox.url.text)
-            fix = "Create the table with `vencejo postgres schema`, and grant SELECT and DELETE on it. "
-            fix += "If it has row-level security, the role needs BYPASSRLS"
-            let nothing = OutboxRequest(deleting: [], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
-            _ = try connection.exchange(nothing, sql)
+            fix = """
+                The table needs the columns and the primary key that `vencejo postgres schema` prints. The role needs \
+                USAGE on its schema, SELECT and DELETE on it, and BYPASSRLS under row-level security
+                """
+            // The statements are the reader's, but no row has this digest.
+            let nobody = OutboxRowKey(id: .min + 1, digest: [0])
+            var exchanges = OutboxExchanges(sql)
+            let request = OutboxRequest(deleting: [nobody], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
+            _ = try exchanges.run(request, on: connection)
             let table = OutboxSQL.literal(sql.table)
-            let flaws = flaws(of: table, check)
+            let flaws = flaws(of: table)
             let answers = try connection.query("SELECT " + flaws.map { $0.test }.joined(separator: ", ")).joined()
             var findings = zip(flaws, answers).filter { $1 == "t" }.map { $0.0.finding }
-            if try connection.isPooled() {
-                let fix = "For lower latency, connect to PostgreSQL directly, or lower postgres_outbox.poll_interval"
-                findings.append(check(.warning, "is behind a pooler, so the table is only polled", fix: fix))
+            let identity = "SELECT pg_postmaster_start_time(), current_database(), \(table)::regclass::oid"
+            if let twin = tables.updateValue(outbox.name, forKey: Array(try connection.query(identity).joined())) {
+                let problem = "has the same table as \(twin), so rows are published twice"
+                findings.append(check(.failed, problem, fix: "Remove one of the two"))
             }
-            return findings.isEmpty ? [check(.ok, "may read and delete the rows of \(sql.table)")] : findings
+            if try connection.isPooled() {
+                let fix = "Connect to PostgreSQL directly, or lower postgres_outbox.poll_interval"
+                findings.append(
+                    check(.warning, "is behind a pooler, so a row after a pause waits for a poll", fix: fix)
+                )
+            }
+            return findings
         } catch {
             return [check(.failed, error.reason, fix: fix)]
         }
     }
 
     /// Each test is true in SQL if its finding applies.
-    private func flaws(of table: String, _ check: Check) -> [(test: String, finding: Finding)] {
-        [
+    private func flaws(of table: String) -> [(test: String, finding: Finding)] {
+        let notifying = """
+            SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+            WHERE tgrelid = \(table)::regclass AND tgenabled IN ('O', 'A') AND prosrc ILIKE '%notify%'
+            """
+        return [
             (
-                "NOT has_table_privilege(\(table), 'DELETE')",
-                check(.failed, "lacks the DELETE right", fix: "GRANT DELETE on the table to the role")
+                """
+                EXISTS (SELECT FROM pg_trigger WHERE tgrelid = \(table)::regclass AND tgenabled IN ('O', 'A')
+                AND tgtype & 9 = 9)
+                OR EXISTS (SELECT FROM pg_rewrite WHERE ev_class = \(table)::regclass AND ev_type = '4')
+                """,
+                check(.unchecked, "a trigger, rule or foreign key may keep a row from being deleted")
             ),
             (
                 """
@@ -59,7 +104,29 @@ struct PostgresChecks {
                 EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'created_at'
                 AND atttypid = 'timestamp'::regtype)
                 """,
-                check(.warning, "created_at has no time zone, so the lag may be wrong", fix: "Make it a timestamptz")
+                check(
+                    .warning,
+                    "created_at has no time zone, so the lag may be wrong",
+                    fix: "Make it a timestamptz. If rows from below feature level 6 may still wait, let them go first"
+                )
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+                WHERE attrelid = \(table)::regclass AND attname = 'payload' AND typname = 'bytea')
+                """,
+                check(.failed, "payload is a bytea, so every row fails", fix: "Make it a jsonb, json or text")
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'id'
+                AND NOT attnotnull)
+                """,
+                check(.warning, "id may be NULL, and such a row is never read", fix: "Make id the primary key")
+            ),
+            (
+                "EXISTS (SELECT FROM pg_class WHERE oid = \(table)::regclass AND relpersistence = 'u')",
+                check(.warning, "is unlogged, so a crash loses the waiting rows", fix: "ALTER TABLE with SET LOGGED")
             ),
             (
                 "current_setting('fsync') = 'off'",
@@ -67,15 +134,22 @@ struct PostgresChecks {
             ),
             (
                 """
-                NOT EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
-                WHERE tgrelid = \(table)::regclass AND tgenabled IN ('O', 'A') AND prosrc ILIKE '%notify%'
+                EXISTS (\(notifying)) AND NOT EXISTS (\(notifying)
                 AND position(convert_to(\(OutboxSQL.literal(outbox.channel)), getdatabaseencoding())
                     IN tgargs || convert_to(prosrc, getdatabaseencoding())) > 0)
                 """,
                 check(
                     .warning,
                     "no trigger notifies the channel \(outbox.channel), so the table is only polled",
-                    fix: "Run the output of `vencejo postgres schema`, or correct postgres_outbox.channel"
+                    fix: "Set postgres_outbox.channel to the trigger's channel"
+                )
+            ),
+            (
+                "current_setting('synchronous_standby_names') <> '' AND EXISTS (\(notifying))",
+                check(
+                    .warning,
+                    "with synchronous replication, the trigger's NOTIFY makes transactions commit one at a time",
+                    fix: "Drop the trigger. For ours, run the output of `vencejo postgres schema --no-trigger`"
                 )
             ),
         ]

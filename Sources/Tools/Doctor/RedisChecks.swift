@@ -21,7 +21,7 @@ struct RedisChecks {
                 let client = try BlockingRedisClient(endpoint)
                 let kind = kind(try ask(client, "HELLO", "2"), check)
                 guard kind.status == .ok, redis.topology == .cluster else {
-                    findings.append(kind)
+                    findings.append(kind.status == .ok ? try writes(client, check) ?? kind : kind)
                     continue
                 }
                 findings += try cluster(client, url, members: &members, check)
@@ -36,6 +36,19 @@ struct RedisChecks {
 
     private func ask(_ client: BlockingRedisClient, _ words: String...) throws(ImportSocketError) -> RESPValue {
         try client.ask([words.map { Array($0.utf8) }], seconds: 5)[0]
+    }
+
+    /// Redis checks permissions, memory and its disk when it queues a command, so nothing has to be written.
+    private func writes(_ client: BlockingRedisClient, _ check: Check) throws(ImportSocketError) -> Finding? {
+        guard try ask(client, "MULTI").errorText == nil else {
+            return check(.unchecked, "is a master, but refuses MULTI, so writes were not tried")
+        }
+        let publish = try ask(client, "PUBLISH", redis.channelPrefix + ":doctor", "")
+        let append = try ask(client, "XADD", redis.channelPrefix + ":stream:doctor", "*", "data", "")
+        _ = try ask(client, "DISCARD")
+        let fix = "Check the ACL of the user in redis.url, and the server's memory and disk"
+        if let error = publish.errorText { return check(.failed, "refuses to publish: \(error)", fix: fix) }
+        return append.errorText.map { check(.warning, "refuses to store messages: \($0)", fix: fix) }
     }
 
     /// HELLO needs no permission.

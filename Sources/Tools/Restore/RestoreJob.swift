@@ -95,6 +95,10 @@ package struct RestoreJob {
         )
         if let ownership { report.add(ownership, ["ownership": ownership]) }
         report.addMissing(from: restored)
+        let contacts: [String] = configuration.contacts.map { "\($0.setting): \($0.target)" }
+        let warning =
+            "Once started, it contacts the following. If it is a copy of a cluster that still runs, change them first:"
+        report.add(contacts.isEmpty ? nil : ([warning] + contacts).joined(separator: "\n  "), ["contacts": contacts])
         report.finish()
         if !isJSON { FoundingSteps.print(for: node, configuration, identity: restored.identity) }
     }

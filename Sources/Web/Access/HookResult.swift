@@ -2,7 +2,7 @@ import Primitives
 
 /// A decision that a node can leave to the application's backend. Centrifugo calls these proxies. The raw value is the
 /// setting with the backend's URL.
-package enum Hook: String, Sendable {
+package enum Hook: String, CaseIterable, Sendable {
     case connect = "auth.connect_url"
     case refresh = "auth.refresh_url"
     case subscribe = "namespace.subscribe_url"

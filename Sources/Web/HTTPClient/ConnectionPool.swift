@@ -153,11 +153,19 @@ final class ConnectionPool: @unchecked Sendable {
             } else if result.was_lost {
                 "\(name) has closed the connection without an answer"
             } else if result.timed_out {
-                "\(name) has not answered in time: \(String(cString: error))"
+                "\(name) has not answered in time: \(ConnectionPool.withoutDuration(String(cString: error)))"
             } else {
-                "\(name): \(String(cString: error))"
+                "\(name): \(ConnectionPool.withoutDuration(String(cString: error)))"
             }
         return .failure(HTTPClient.Failure(reason, wasSent: result.was_sent))
+    }
+
+    /// Drops the "after 4001 ms" of libcurl's messages, so that equal failures have equal reasons and can be counted.
+    static func withoutDuration(_ message: String) -> String {
+        guard let start = message.firstRange(of: " after ") else { return message }
+        let rest = message[start.upperBound...].drop(while: \.isNumber)
+        guard let unit = [" milliseconds", " ms"].first(where: rest.hasPrefix) else { return message }
+        return String(message[..<start.lowerBound] + rest.dropFirst(unit.count))
     }
 
     // MARK: Closing

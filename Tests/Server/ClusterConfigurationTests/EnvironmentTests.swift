@@ -96,12 +96,14 @@ import Testing
         #expect(!message.contains("s3cret"))
     }
 
-    @Test("the OTEL_ variables have the defaults of OpenTelemetry, and bounds")
+    @Test("the OTEL_ variables have the defaults of OpenTelemetry, and an invalid one gets a warning")
     func spanExport() throws {
-        func export(_ name: String, _ value: String) -> ClusterConfiguration.SpanExport? {
+        func load(_ name: String, _ value: String) -> ClusterConfiguration? {
             let text = EnvironmentTests.node + "opentelemetry.enabled = true"
-            let loaded = try? ClusterConfiguration.load(text: text, path: "c", environment: ["OTEL_\(name)": value])
-            return loaded?.openTelemetry.export
+            return try? ClusterConfiguration.load(text: text, path: "c", environment: ["OTEL_\(name)": value])
+        }
+        func export(_ name: String, _ value: String) -> ClusterConfiguration.SpanExport? {
+            load(name, value)?.openTelemetry.export
         }
         let usual = try #require(export("TRACES_SAMPLER", "always_off"))
         #expect(usual.timeout == .seconds(10) && usual.delay == .seconds(5))
@@ -112,8 +114,16 @@ import Testing
             ("BSP_MAX_QUEUE_SIZE", "1", "0"), ("BSP_MAX_QUEUE_SIZE", "1000000", "1000001"),
             ("BSP_MAX_EXPORT_BATCH_SIZE", "1", "0"), ("BSP_SCHEDULE_DELAY", "0", "600001"),
             ("EXPORTER_OTLP_TIMEOUT", "600000", "0"), ("EXPORTER_OTLP_HEADERS", "a=", "=a"),
-            ("EXPORTER_OTLP_ENDPOINT", "http://b", "b"), ("TRACES_EXPORTER", "otlp", "none"),
+            ("EXPORTER_OTLP_ENDPOINT", "http://b", "b"), ("EXPORTER_OTLP_PROTOCOL", "http/protobuf", "grpc"),
+            ("TRACES_SAMPLER", "always_on", "xray"),
         ]
-        for (name, good, bad) in cases { #expect(export(name, good) != nil && export(name, bad) == nil, "\(name)") }
+        for (name, good, bad) in cases {
+            let warnings: [Int?] = [good, bad].map {
+                load(name, $0)?.settingWarnings.count { $0.hasPrefix("OTEL_" + name) }
+            }
+            #expect(warnings == [0, 1], "\(name)")
+        }
+        #expect(export("BSP_MAX_QUEUE_SIZE", "0")?.queueSize == 2048 && export("TRACES_EXPORTER", "none") == nil)
+        #expect(export("EXPORTER_OTLP_CERTIFICATE", "ca.pem")?.certificate == "ca.pem")
     }
 }

@@ -16,10 +16,12 @@ extension Partition {
         claim: UInt64 = 1,
         batch: UInt64,
         floor: Int64 = 1,
-        command: [UInt8]? = nil
+        command: [UInt8]? = nil,
+        creation: OutboxCreation? = nil
     ) throws -> PublishOutcome? {
         let receipt = OutboxReceipt(id: row, digest: [UInt8](repeating: digest, count: 16), step: 1)
-        let stamp = OutboxStamp(outbox: 1, claim: claim, batch: batch, floor: floor, .step(number: number, receipt))
+        var stamp = OutboxStamp(outbox: 1, claim: claim, batch: batch, floor: floor, .step(number: number, receipt))
+        stamp.creation = creation
         let body = MessageBody(payload: Array("\(row)".utf8)[...]).encoded()
         return try send(
             stamp.encoded(before: command ?? PublishCommand(room: RoomName("a"), body: body[...]).encoded())
@@ -68,5 +70,30 @@ extension Partition {
             _ = try partition.step(2, row: 2, batch: batch)
         }
         #expect(try partition.read("a", from: 1).map(\.1) == ["2"])
+    }
+
+    /// Each case is how far `created_at` has moved in microseconds, the new columns, and whether it is the same row.
+    @Test(
+        arguments: [
+            (0, [1, 2, 1], true), (0, [1, 1, 2], true), (-19_800_000_000, [1, 2, 2], true),
+            (3_599_750_000, [1, 2, 2], true),
+            (0, [1, 1, 1], false), (0, [2, 1, 2], false), (1, [1, 2, 2], false), (600_000_000, [1, 2, 2], false),
+        ] as [(Int64, [UInt64], Bool)]
+    )
+    func `a row is recognized after a migration, but not a new one with its ID`(
+        shift: Int64,
+        columns: [UInt64],
+        isSame: Bool
+    ) throws {
+        var partition = try Partition(tail: 0)
+        try partition.claim(1)
+        let time: Int64 = 1_700_000_000_250_000
+        let before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        _ = try partition.step(1, row: 1, batch: 1, creation: before)
+        partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
+        let changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
+        let after = OutboxCreation(microseconds: time + shift, columns: changed)
+        _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: after)
+        #expect(try partition.read("a", from: 1).count == (isSame ? 1 : 2))
     }
 }

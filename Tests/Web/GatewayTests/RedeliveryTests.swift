@@ -4,6 +4,7 @@ import Primitives
 import Rooms
 import TestKit
 import Testing
+import Tracing
 
 @testable import Sessions
 
@@ -76,6 +77,10 @@ struct RedeliveryTests {
         #expect(await letters(node).map { $0.hasPrefix(start) } == [true, false])
         let metrics = await node.metrics
         #expect(metrics.redeliveries == 2 && metrics.deadLetters == 2 && metrics.acknowledged == 0)
+        let events = await node.onLoop { _, shard in
+            shard.edge.diagnostics.incidents.takeSummaries(at: .zero).map(\.text)
+        }
+        #expect(events.contains { $0.hasPrefix("consumers gave up on a message 2 times; reasons: cursor c (2)") })
         await node.stop()
     }
 

@@ -12,6 +12,8 @@ struct LossMeter {
         /// Retransmissions, except those that the receiver has reported as duplicates.
         var lost: UInt32 = 0
         var acknowledgedBytes: UInt32 = 0
+        /// Smoothed. Not a counter.
+        var roundTripMicroseconds: UInt32 = 0
     }
 
     static let interval = Interval.milliseconds(20)
@@ -28,6 +30,7 @@ struct LossMeter {
     private var nextRenewal = Instant.zero
 
     func isLossy(at now: Instant) -> Bool { now < lossyUntil }
+    var roundTrip: Interval { .microseconds(UInt64(last.roundTripMicroseconds)) }
 
     /// Whether to replace a connection that has come through the loss, which BBR takes for a rate limit that it may
     /// keep to for minutes. Transfers then start over, so loss that comes and goes must not cause this each time.
@@ -62,11 +65,12 @@ extension LossMeter.Sample {
         }
         let options = Int32(words[1] >> 8 & 0xff)
         guard options & TCPI_OPT_SACK != 0 else { return nil }
-        let (totalRetransmitted, bytesAcknowledged, dataSegmentsOut, duplicates) = (25, 30, 39, 54)
+        let (totalRetransmitted, bytesAcknowledged, dataSegmentsOut, duplicates, roundTrip) = (25, 30, 39, 54, 17)
         self.init(
             sent: words[dataSegmentsOut],
             lost: words[totalRetransmitted] &- words[duplicates],
-            acknowledgedBytes: words[bytesAcknowledged]
+            acknowledgedBytes: words[bytesAcknowledged],
+            roundTripMicroseconds: words[roundTrip]
         )
     }
 }

@@ -320,6 +320,7 @@ package final class Mesh: @unchecked Sendable {
             row.isDetour = state.link?.path == .detour
             row.problem = state.outage?.problem
             row.isFlapping = state.flaps.isFlapping(at: now) || paths.isLossy(index, at: now)
+            if state.link != nil { row.roundTrip = paths.roundTrip(index) }
             row.queuedBytes = state.link?.queuedBytes ?? 0
             row.bulkQueuedBytes = state.link?.bulk.bytes ?? 0
             row.bulkQueuedMessages = state.link?.bulk.count ?? 0

@@ -53,6 +53,7 @@ final class MeshPaths {
     // MARK: Packet loss
 
     func isLossy(_ index: Int, at now: Instant) -> Bool { paths[index].loss.isLossy(at: now) }
+    func roundTrip(_ index: Int) -> Interval { paths[index].loss.roundTrip }
 
     private func measureLoss(in mesh: Mesh) -> [NodeID]? {
         let now = mesh.now

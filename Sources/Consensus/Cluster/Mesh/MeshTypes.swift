@@ -127,6 +127,8 @@ package struct LinkStatistics: Equatable, Sendable {
     package var problem: String?
     /// See `LinkFlaps` and `LossMeter`.
     package var isFlapping = false
+    /// As TCP measures it. Zero without a link.
+    package var roundTrip = Interval.zero
     /// Bytes of the TCP streams, including handshakes.
     package var bytesIn: UInt64 = 0
     package var bytesOut: UInt64 = 0

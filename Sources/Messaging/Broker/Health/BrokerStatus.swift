@@ -51,6 +51,8 @@ package struct BrokerStatus: Sendable {
         /// Estimated.
         package var memory = 0
         package var maxMemory: Int64 = 0
+        /// The highest share of `maxmemory` among the partitions that can evict nothing. From 1 on, writes fail.
+        package var limitUsage = 0.0
         package var uses = KeyUseCounts()
         /// Invalidations from this shard that key partitions have yet to confirm.
         package var pendingInvalidations = 0

@@ -167,6 +167,7 @@ final class StatusReporter {
             for database in 0..<Keyspace.databaseCount { sum.count += keys.keyCount(database) }
             sum.memory += keys.memoryEstimate
             sum.maxMemory += keys.configuration.maxMemory
+            sum.limitUsage = max(sum.limitUsage, keys.limitUsage)
             sum.uses.add(keys.statistics.total)
             if replica.isServing { sum.pendingInvalidations += replica.keyOwner?.state.invalidationBacklog.count ?? 0 }
             if replica.isServing { sum.pendingMessages += keys.messages.count }

@@ -10,14 +10,41 @@ package enum ConditionCatalogue {
     package static let fewInodes = 256
     /// This many unclean restarts within ten minutes are a loop.
     package static let restartLoop = 3
+    /// The share of their limit at which Redis keys get a warning.
+    package static let keysNearLimit = 0.8
 
     private static let cluster: [Condition] = [
         Condition(
             "NodeUnreachable",
             .critical,
             "Node {peer} cannot be reached",
-            when: linkDown.unless(isolated).or(.failedScrapes),
+            when: linkDown.unless(linkUsable, on: "peer").unless(isolated).or(.failedScrapes),
             for: 120,
+            run: "vencejo status"
+        ),
+        Condition(
+            "LinkDegraded",
+            .warning,
+            "The link from {node} to {peer} is slow, loses packets or takes a detour",
+            when: linkDown.and(linkUsable, on: "peer").unless(isolated)
+                .or(.metric("mesh_link_round_trip_seconds").above(seconds("message_p95").times(0.5))),
+            for: 120,
+            run: "vencejo status"
+        ),
+        Condition(
+            "GossipBlocked",
+            .warning,
+            "The gossip of {node} is not answered over UDP",
+            when: .metric("gossip_udp_blocked").above(0).unless(linkDown),
+            for: 120,
+            run: "vencejo status"
+        ),
+        Condition(
+            "AddressLost",
+            .critical,
+            "The machine of {node} no longer has the node's address",
+            when: .metric("address_lost").above(0),
+            for: 30,
             run: "vencejo status"
         ),
         Condition(
@@ -107,6 +134,14 @@ package enum ConditionCatalogue {
             "Node {node} differs from most nodes in {setting}",
             when: .metric("secret_differs").above(0),
             for: 120,
+            run: "vencejo status"
+        ),
+        Condition(
+            "SettingsDiffer",
+            .warning,
+            "The settings of {node} differ from those of most nodes",
+            when: .metric("settings_differing").above(0),
+            for: 180,
             run: "vencejo status"
         ),
         Condition(
@@ -231,7 +266,7 @@ package enum ConditionCatalogue {
             "MemoryHigh",
             .critical,
             "Node {node} uses more than 85% of its memory",
-            when: .metric("process_resident_memory_bytes").over(.metric("process_memory_limit_bytes")).above(0.85),
+            when: memoryHigh,
             for: 60,
             run: "vencejo events --kind memory"
         ),
@@ -340,6 +375,38 @@ package enum ConditionCatalogue {
             run: "vencejo status"
         ),
         Condition(
+            "ClientsRefused",
+            .warning,
+            "Node {node} turns new clients away ({reason})",
+            when: .metric("clients_turned_away").above(0).unless(failing),
+            for: 60,
+            run: "vencejo status"
+        ),
+        Condition(
+            "HookFailing",
+            .warning,
+            "Most calls of {node} to {hook} fail",
+            when: .increase("hook_failures_total").above(5).above(.increase("hook_calls_total").times(0.5), on: "hook"),
+            for: 90,
+            run: "vencejo events --kind refusals"
+        ),
+        Condition(
+            "ConsumersStalled",
+            .info,
+            "Named consumers of the rooms of {node} exceed slo.consumer_idle",
+            when: .metric("consumers_stalled").above(0),
+            for: 60,
+            run: "vencejo status"
+        ),
+        Condition(
+            "DeadLettersGrowing",
+            .warning,
+            "Consumers or webhooks at {node} keep giving up on messages",
+            when: .increase("dead_letters_total").above(0).or(.increase("webhook_dead_letters_total").above(0)),
+            for: 120,
+            run: "vencejo events --kind dead_letters --kind webhook"
+        ),
+        Condition(
             "ReconnectStorm",
             .warning,
             "More than half of the clients of {node} reconnect every minute",
@@ -402,6 +469,14 @@ package enum ConditionCatalogue {
             run: "vencejo events --kind outbox"
         ),
         Condition(
+            "PostgresOutboxShared",
+            .critical,
+            "Something outside this cluster reads PostgreSQL outbox {outbox} too",
+            when: .metric("postgres_outbox_shared").above(0),
+            for: 0,
+            run: "vencejo events --kind outbox"
+        ),
+        Condition(
             "PostgresOutboxRowsFailed",
             .warning,
             "PostgreSQL outbox {outbox} had rows that can never be published",
@@ -419,6 +494,31 @@ package enum ConditionCatalogue {
             when: redisDown.or(.metric("backplane_breaker", ["state": ["open"]]).summed(over: "state").above(0)),
             for: 30,
             run: "vencejo events --kind redis"
+        ),
+        Condition(
+            "RedisCommandsDenied",
+            .warning,
+            "Node {node} denies more than 5% of Redis commands for lack of permission",
+            when: .increase("resp_clients_refused_total", ["reason": ["permission"]]).summed(over: "reason").above(5)
+                .above(.increase("total_commands_processed").times(0.05)),
+            for: 90,
+            run: "vencejo events --kind refusals"
+        ),
+        Condition(
+            "KeysMemoryHigh",
+            .warning,
+            "The Redis keys on {node} use more than 80% of the memory that they may have",
+            when: keysUsage.above(keysNearLimit).below(1),
+            for: 30,
+            run: "vencejo status"
+        ),
+        Condition(
+            "KeysMemoryFull",
+            .critical,
+            "Node {node} refuses writes, because the Redis keys have no memory left",
+            when: keysUsage.unless(keysUsage.below(1)).unless(memoryHigh),
+            for: 20,
+            run: "vencejo status"
         ),
         Condition(
             "KeysEvicted",
@@ -462,6 +562,7 @@ package enum ConditionCatalogue {
         "scheduled_messages", "keyed_rooms", "client_queues", "pending_requests", "mesh_queues",
     ]
     private static let linkDown = Signal.metric("mesh_link_up").below(1)
+    private static let linkUsable = Signal.metric("mesh_link_usable").above(0)
     /// Such a node cannot tell whether the others are well, so it must not blame them. With two members, either may be
     /// at fault.
     private static let isolated = Signal.metric("mesh_link_up").summed(over: "peer").below(1)
@@ -471,6 +572,9 @@ package enum ConditionCatalogue {
     private static let redisDown = Signal.metric("backplane_up").below(1).and(.metric("node_info", ["mode": ["redis"]]))
     private static let freeDisk = Signal.metric("disk_free_bytes")
     private static let diskFull = Signal.metric("disk_has_room").below(1)
+    private static let memoryHigh = Signal.metric("process_resident_memory_bytes")
+        .over(.metric("process_memory_limit_bytes")).above(0.85)
+    private static let keysUsage = Signal.metric("keys_memory_usage_ratio")
     private static let connections = Signal.metric("active_connections")
     private static let occupancy = connections.over(.metric("max_connections"))
     private static let socketsUnhealthy = Signal.metric("socket_health", ["check": ["loop", "queues"]]).below(1)

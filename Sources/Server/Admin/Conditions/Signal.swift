@@ -35,7 +35,7 @@ package indirect enum Signal: Sendable {
     func times(_ factor: Double) -> Signal { times(.constant(factor)) }
     func times(_ factor: Signal) -> Signal { .binary(self, .times, factor) }
     func over(_ divisor: Signal) -> Signal { .binary(self, .over, divisor) }
-    func and(_ other: Signal) -> Signal { .binary(self, .and, other) }
+    func and(_ other: Signal, on label: String? = nil) -> Signal { .binary(self, .and, other, on: label) }
     func unless(_ other: Signal, on label: String? = nil) -> Signal { .binary(self, .unless, other, on: label) }
     func or(_ other: Signal) -> Signal { .either(self, other) }
     func summed(over label: String) -> Signal { .sum(self, without: label) }

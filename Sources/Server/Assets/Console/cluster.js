@@ -9,7 +9,8 @@ import { measure, prefixes, quantile, rateBetween, replay, Scrape } from "./metr
  * @typedef {{name: string, severity: string, text: string, since: number, command: string, runbook: string}} Condition
  * @typedef {{id: number, owner?: string, term: number, replicas: string[], rooms: number, degraded: boolean,
  *   faulty: boolean, missingCopies?: number}} Partition
- * @typedef {{name: string, state: string, host: string, zone: string, admin?: string, owned: number}} Listing
+ * @typedef {{name: string, state: string, host: string, zone: string, admin?: string, owned: number,
+ *   hasStopped?: boolean}} Listing
  * @typedef {{role: string, generation: number, revision: number, peerID?: string, peerAddress: string,
  *   silenceMilliseconds?: number, problems: string[], progress: Record<string, number>}} Region
  * @typedef {{node: string, cluster: string, mode: string, version: string, uptimeSeconds: number, ready: boolean,
@@ -18,6 +19,7 @@ import { measure, prefixes, quantile, rateBetween, replay, Scrape } from "./metr
  *   advice?: string[], conditions?: Condition[], drain?: {state: string, clients: number}, region?: Region,
  *   causes?: {severity: string, text: string, runbook?: string}[], disk?: {freeBytes: number, totalBytes: number},
  *   process?: {openFiles?: number, openFilesLimit: number, certificateSecondsLeft?: number},
+ *   stalledConsumers?: {room: string, cursor: string, user: string, lag: number, since: number}[],
  *   load?: {partitions: {id: number, operations: number, hot: boolean}[]}}} Status
  * @typedef {Record<string, number>} Figures `ready` is 1 or 0, or -1 if the node does not answer.
  * @typedef {{time: number, reach: number, nodes: Map<string, Figures>, latency: Figures}} Point
@@ -109,7 +111,8 @@ export class Member {
 
   /** @param {string} error */
   #fail(error) {
-    Object.assign(this, { error, status: undefined, hasRates: false, figures: { ready: -1 }, scrape: new Scrape() });
+    const figures = { ready: this.listing.hasStopped ? 0 : -1 };
+    Object.assign(this, { error, status: undefined, hasRates: false, figures, scrape: new Scrape() });
     this.latencies.clear();
     this.failingWebhooks = [];
   }

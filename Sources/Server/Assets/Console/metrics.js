@@ -33,9 +33,10 @@ export class Scrape {
 
 /** The names of all metrics that the console reads start with one of these. */
 export const prefixes = [
-  "active_sessions", "backup_", "credentials_refused_total", "message_latency_seconds", "messages_dropped_total",
-  "messages_replayed_total", "process_", "publishes_", "region_lag_objective_seconds", "requests_failed_total",
-  "requests_refused_total", "send_errors_total", "slo_seconds", "socket_health", "webhook_receiver_",
+  "active_sessions", "backup_", "credentials_refused_total", "keys_memory_", "message_latency_seconds",
+  "messages_dropped_total", "messages_replayed_total", "postgres_outbox_", "process_", "publishes_",
+  "region_lag_objective_seconds", "requests_failed_total", "requests_refused_total", "send_errors_total", "slo_seconds",
+  "socket_health", "webhook_receiver_",
 ];
 
 /** Counters that went down were reset by a restart. @param {Scrape} scrape @param {Scrape} before */

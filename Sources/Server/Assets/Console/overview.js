@@ -1,6 +1,7 @@
 // The first screen: whether the cluster is healthy, and if not, why.
 
 import { drainButton } from "./actions.js";
+import { keys, outboxes, stalledConsumers } from "./backlogs.js";
 import { slowestClients } from "./clients.js";
 import { cluster } from "./cluster.js";
 import { badge, card, h, name, note, table } from "./dom.js";
@@ -13,6 +14,9 @@ import { largestRooms } from "./rooms.js";
 import { runbookLink } from "./runbook.js";
 
 const statuses = () => cluster.members.flatMap(({ status }) => status ?? []);
+/** Some nodes are down, and all of them have drained themselves first. */
+const isRestarting = () => cluster.members.some(({ listing }) => listing.hasStopped) &&
+  cluster.members.every(({ listing, error }) => listing.hasStopped || !error);
 const failingWebhooks = () => [...new Set(cluster.members.flatMap((member) => member.failingWebhooks))];
 
 /** What a failed check of `/health/socket` means. */
@@ -75,12 +79,14 @@ function findings() {
   const warning = (text, runbook) => (text ? [{ severity: "warning", text, runbook }] : []);
   const replication = regionState()?.trouble;
   const all = [
-    ...cluster.members.flatMap(({ name, error }) => warning(error && `${name} does not answer`, "nodeunreachable")),
+    ...cluster.members.flatMap(({ name, error, listing }) =>
+      warning(error && !listing.hasStopped && `${name} does not answer`, "nodeunreachable")),
     ...statuses().flatMap(({ causes = [] }) => causes).sort(bySeverity),
     ...statuses().flatMap(({ node, ready, drain, reason }) =>
       warning(!ready && !drain && `${node} is not ready: ${reason}`)),
     ...warning(statuses().find(({ health }) => health?.reason)?.health?.reason).map((finding) =>
-      (cluster.status?.degraded ? { ...finding, severity: "critical", runbook: "quorumlost" } : finding)),
+      (cluster.status?.degraded ? { ...finding, severity: "critical", runbook: "quorumlost" }
+        : isRestarting() ? { ...finding, severity: "info" } : finding)),
     // These become conditions only after a minute or more.
     ...cluster.members.flatMap(({ name, scrape, status }) => socketProblems.flatMap(([check, text]) => warning(
       !status?.degraded && scrape.by("socket_health", "check").get(check) === 0 && `${name} ${text}`,
@@ -97,6 +103,7 @@ export function verdict() {
   const found = [...conditions(), ...findings()].map(({ severity }) => severity);
   const [tone, word] = found.includes("critical") || cluster.status?.degraded ? ["critical", "Critical"]
     : found.includes("warning") ? ["warning", "Needs attention"]
+    : isRestarting() ? ["info", "In maintenance"]
     : statuses().length < cluster.members.length ? ["info", "Checking…"]
     : statuses().some(({ drain }) => drain) ? ["info", "In maintenance"] : ["good", "Healthy"];
   return { tone, word };
@@ -124,6 +131,7 @@ function conditionList() {
 
 /** @param {import("./cluster.js").Member} member */
 function nodeState({ status, error, listing }) {
+  if (listing.hasStopped) return badge("info", "stopped");
   if (error) return h("span", { title: error }, badge("critical", listing.state === "down" ? "down" : "no answer"));
   if (!status) return badge("info", "checking");
   if (status.drain) return badge("info", status.drain.state === "empty" ? "drained" : status.drain.state);
@@ -187,7 +195,11 @@ const plots = () => [
   },
   byNode("Clients", "clients"),
   byNode("Drops and errors per second", "problems"),
-  byNode("Memory", "memory", bytes),
+  {
+    ...byNode("Memory", "memory", bytes),
+    objective: ownScrape()?.sum("process_memory_limit_bytes"),
+    objectiveName: "limit per node",
+  },
 ];
 
 function webhooks() {
@@ -238,7 +250,8 @@ export function overview(query) {
       h("a", { href: `#overview?minutes=${range}`, "aria-current": range === minutes && "true" }, `${range} min`))),
     h("div.grid", {}, plots().map((each) => plot(each, minutes * 60_000, marks))),
     h("div.grid.halves", {}, partitionMap(), timeline(minutes * 60_000)),
-    h("div.grid.halves", {}, largestRooms(), slowestClients(), !isRedis && [webhooks(), backups()]),
+    h("div.grid.halves", {}, largestRooms(), slowestClients(),
+      !isRedis && [keys(), stalledConsumers(), outboxes(), webhooks(), backups()]),
     warnings(),
   ];
 }

@@ -8,7 +8,7 @@ import { bytes, clock, seconds } from "./format.js";
  * @typedef {import("./cluster.js").Point} Point
  * @typedef {{label: string, colour: string, value: (point: Point) => number}} Series
  * @typedef {{title: string, format: (value?: number) => string, headline: Series["value"], series: Series[],
- *   objective?: number}} Plot
+ *   objective?: number, objectiveName?: string}} Plot
  */
 
 /** @type {Point | undefined} */
@@ -54,7 +54,7 @@ export function availability(range) {
 }
 
 /** @param {Plot} plot @param {number} range In milliseconds. @param {number[]} marks Times of owner changes. */
-export function plot({ title, format, headline, series, objective = NaN }, range, marks) {
+export function plot({ title, format, headline, series, objective = NaN, objectiveName = "objective" }, range, marks) {
   const { end, points, span, x } = timeAxis(range);
   const highest = Math.max(0, ...series.map(({ value }) => Math.max(...points.map((point) => value(point) || 0))));
   const top = highest ? ceiling(highest, format === bytes ? 1024 : 1000) : 1;
@@ -88,7 +88,8 @@ export function plot({ title, format, headline, series, objective = NaN }, range
   const value = format(shown && headline(shown));
   return h("section.card.plot", {},
     h("div.spread", {}, h("h2", {}, title), h("strong", {}, value)),
-    h("div.axis", {}, h("span", {}, format(top)), objective > 0 && h("span", {}, `objective ${format(objective)}`)),
+    h("div.axis", {}, h("span", {}, format(top)),
+      objective > 0 && h("span", {}, `${objectiveName} ${format(objective)}`)),
     h("svg", {
       viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", tabindex: 0, "aria-label": `${title}: ${value}`,
       onpointermove, onkeydown, onpointerleave: leave, onblur: leave,

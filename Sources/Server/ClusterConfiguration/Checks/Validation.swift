@@ -410,6 +410,7 @@ extension ClusterConfiguration {
     /// Questionable settings that do not depend on the nodes.
     package var settingWarnings: [String] {
         var warnings = redisWarnings + secretWarnings + apiKeyWarnings + WebhookWarnings(configuration: self).all
+        warnings += openTelemetry.warnings
         if limits.redirectAbove > 0, mode != .cluster || !gossips {
             warnings.append(
                 "limits.redirect_above = \(limits.redirectAbove): has no effect without gossip, which tells "

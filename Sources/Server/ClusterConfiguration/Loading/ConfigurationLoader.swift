@@ -7,7 +7,7 @@ extension ClusterConfiguration {
     /// Variables that begin like an override but have another purpose: for commands, for building the program, and for
     /// its tests.
     package static let reservedVariables: Set<String> = [
-        "VENCEJO_BACKUP_KEY", "VENCEJO_CONFIG", "VENCEJO_NODE",
+        "VENCEJO_AWS_STRICT", "VENCEJO_BACKUP_KEY", "VENCEJO_CONFIG", "VENCEJO_NODE",
         "VENCEJO_OPTIMIZES", "VENCEJO_SANITIZED", "VENCEJO_SUITES", "VENCEJO_WARNINGS_AS_ERRORS",
         "VENCEJO_FUZZES", "VENCEJO_PLANTED", "VENCEJO_WITHOUT_REDIS",
         "VENCEJO_BIN", "VENCEJO_CENTRIFUGE_JS", "VENCEJO_LINT_TOOLS",
@@ -77,7 +77,7 @@ extension ClusterConfiguration {
         configuration.httpClient.readProxyVariables(environment)
         for section in SectionBinding.all { section.override(&variables, &configuration, &problems) }
         if configuration.redisEnabled { configuration.redis.readParameters(&problems) }
-        if reader == .node { configuration.openTelemetry.readVariables(environment, &problems) }
+        if reader == .node { configuration.openTelemetry.readVariables(environment) }
         // Decode the namespaces after the overrides, because they inherit the log's retention.
         configuration.decodeNamespaces(arrays, &variables, &problems)
         configuration.overrideHeartbeats(&variables, &problems)

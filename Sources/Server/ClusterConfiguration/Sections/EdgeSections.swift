@@ -141,6 +141,7 @@ extension ClusterConfiguration {
         package var clientRecovery = Interval.seconds(10)
         package var clusterRecovery = Interval.seconds(60)
         package var backupAge = Interval.seconds(26 * 3600)
+        package var consumerIdle = Interval.seconds(3600)
         package var errorRatio = 0.001
         package var sendErrorRatio = 0.01
         package var churnRatio = 0.05
@@ -607,6 +608,13 @@ extension ClusterConfiguration.ServiceLevels {
             \.backupAge,
             Interval.seconds(1)...Interval.seconds(3650 * 86_400),
             "Maximum age of the last successful backup. Applies once a backup has been taken."
+        ),
+        .duration(
+            "consumer_idle",
+            \.consumerIdle,
+            Interval.seconds(1)...Interval.seconds(3650 * 86_400),
+            zero: "no limit",
+            "How long a named consumer that has messages waiting may go without an acknowledgement."
         ),
         .number("error_ratio", \.errorRatio, 0...1, "Fraction of requests that may fail."),
         .number("send_error_ratio", \.sendErrorRatio, 0...1, "Fraction of sends that may fail."),

@@ -8,17 +8,19 @@ extension ClusterConfiguration {
         package var spansPerSecond = 1000
         /// Nil if the node exports no spans.
         package private(set) var export: SpanExport?
+        /// Platforms set the variables for all their programs, so those that are of no use here are only ignored.
+        private(set) var warnings: [String] = []
 
         package init() {}
 
-        mutating func readVariables(_ environment: [String: String], _ problems: inout ProblemList) {
+        mutating func readVariables(_ environment: [String: String]) {
             let given = environment.filter { !$0.value.isEmpty }
             guard isEnabled, given["OTEL_SDK_DISABLED"]?.lowercased() != "true",
                 given["OTEL_TRACES_EXPORTER"]?.lowercased() != "none"
             else { return }
-            var variables = OTELVariables(given: given, problems: problems)
+            var variables = OTELVariables(given: given)
             export = variables.read()
-            problems = variables.problems
+            warnings = variables.warnings
         }
     }
 
@@ -27,6 +29,8 @@ extension ClusterConfiguration {
         package let url: Secret
         package let headers: [String: Secret]
         package let resource: [String: String]
+        /// A file with further CAs for the collector.
+        package let certificate: String?
         /// The share of all traces that is sampled. With nil, each publisher decides.
         package let ratio: Double?
         package let timeout: Interval
@@ -58,17 +62,23 @@ extension ClusterConfiguration.OpenTelemetry {
 /// Reads the variables that OpenTelemetry's SDKs have in common.
 private struct OTELVariables {
     let given: [String: String]
-    var problems: ProblemList
+    private(set) var warnings: [String] = []
 
-    mutating func read() -> ClusterConfiguration.SpanExport {
+    mutating func read() -> ClusterConfiguration.SpanExport? {
         _ = choice(name(of: "PROTOCOL"), ["http/protobuf"], hint: ", which collectors accept on port 4318")
+        _ = choice("OTEL_TRACES_EXPORTER", ["otlp"], hint: " or none")
+        for name in ["CLIENT_CERTIFICATE", "CLIENT_KEY"].map(name(of:)) where given[name] != nil {
+            ignore(name, "client certificates are not supported")
+        }
+        guard let url = url() else { return nil }
         var resource = pairs("OTEL_RESOURCE_ATTRIBUTES")
         if let service = given["OTEL_SERVICE_NAME"] { resource["service.name"] = service }
         let queueSize = number("OTEL_BSP_MAX_QUEUE_SIZE", 1...1_000_000) ?? 2048
         return ClusterConfiguration.SpanExport(
-            url: Secret(url()),
+            url: Secret(url),
             headers: pairs(name(of: "HEADERS")).mapValues(Secret.init),
             resource: resource,
+            certificate: given[name(of: "CERTIFICATE")],
             ratio: ratio(),
             timeout: .milliseconds(UInt64(number(name(of: "TIMEOUT"), 1...600_000) ?? 10_000)),
             delay: .milliseconds(UInt64(number("OTEL_BSP_SCHEDULE_DELAY", 0...600_000) ?? 5000)),
@@ -83,10 +93,15 @@ private struct OTELVariables {
         return given[specific] != nil ? specific : "OTEL_EXPORTER_OTLP_" + option
     }
 
-    private mutating func url() -> String {
+    private mutating func ignore(_ name: String, _ reason: String) { warnings.append("\(name) is ignored: \(reason)") }
+
+    private mutating func url() -> String? {
         let name = name(of: "ENDPOINT")
         var url = given[name] ?? "http://localhost:4318"
-        if HTTPURL(url) == nil { problems.add(variable: name, text: url, "must be an http:// or https:// URL") }
+        guard HTTPURL(url) != nil else {
+            ignore(name, "it must be an http:// or https:// URL, so no spans are exported")
+            return nil
+        }
         if name == "OTEL_EXPORTER_OTLP_ENDPOINT" { url += url.hasSuffix("/") ? "v1/traces" : "/v1/traces" }
         return url
     }
@@ -105,7 +120,7 @@ private struct OTELVariables {
     private mutating func choice(_ name: String, _ allowed: [String], hint: String = "") -> String? {
         guard let text = given[name]?.lowercased() else { return nil }
         if !allowed.contains(text) {
-            problems.add(variable: name, text: text, "must be " + allowed.joined(separator: " or ") + hint)
+            ignore(name, "it must be " + allowed.joined(separator: " or ") + hint)
         }
         return text
     }
@@ -115,7 +130,7 @@ private struct OTELVariables {
     {
         guard let text = given[name] else { return nil }
         if let value = Value(text), range.contains(value) { return value }
-        problems.add(variable: name, text: text, "must be a number from \(range.lowerBound) to \(range.upperBound)")
+        ignore(name, "it must be a number from \(range.lowerBound) to \(range.upperBound)")
         return nil
     }
 
@@ -127,8 +142,8 @@ private struct OTELVariables {
             if parts.count == 2, !parts[0].isEmpty {
                 pairs[parts[0]] = parts[1]
             } else if parts != [""] {
-                problems.add(variable: name, "must have the form name=value,name=value")
-                break
+                ignore(name, "it must have the form name=value,name=value")
+                return [:]
             }
         }
         return pairs

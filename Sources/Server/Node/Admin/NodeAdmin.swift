@@ -26,7 +26,7 @@ struct NodeAdmin: Sendable {
         try await GatewayReadiness.open(backplane.edges) { await routes.ready(ReadinessPolicy()).isHealthy }
         let service = try await open(setup, routes, revocations: backplane.revocations)
         let watch = Task { await conditions.run(monitor, backplane.events, setup.logger) }
-        let judge = Task { await monitor.outcomes.run(setup, backplane) }
+        let judge = Task { await monitor.watch() }
         let admin = NodeAdmin(service: service, watch: watch, judge: judge)
         backplane.relay?.open(AdminDispatcher(routes))
         return admin
@@ -52,9 +52,7 @@ struct NodeAdmin: Sendable {
     ) -> AdminRoutes {
         let (report, gossip, sessions) = (backplane.report, backplane.gossip, backplane.sessions)
         @Sendable func currentStatus() async -> StatusReport {
-            var status = await monitor.status()
-            status.conditions = conditions.active
-            return status
+            await monitor.status(conditions: conditions.active)
         }
         var routes = AdminRoutes(
             node: setup.own.id,

@@ -17,7 +17,7 @@ actor NodeDiagnostics {
     nonisolated let spans: SpanExporter?
     private let events: EventLog
     /// Kept apart, so that clients cannot push out the history of the cluster.
-    private let clientEvents: EventLog
+    let clientEvents: EventLog
     private var incidents = ClientIncidents()
     private var surveys = 0
     private var recentSurveys = RecentSurveys()

@@ -29,6 +29,7 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
     private var measurements: [UInt64: Traffic] = [:]
     private var diagnostics: EdgeDiagnostics { gateway.edge.diagnostics }
     var shard: Shard { gateway.loop }
+    var hasClients: Bool { gateway.metrics.activeSessions > 0 }
 
     init(_ gateway: GatewayShard, hub: Hub, broker: Broker? = nil, resp: RESPShard? = nil, shards: Int) {
         (self.gateway, self.hub, self.broker, self.resp) = (gateway, hub, broker, resp?.edge)
@@ -60,7 +61,7 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
         gateway.loop.atEveryTick { [self] now, _ in
             guard now >= due else { return }
             due = now + .milliseconds(500)
-            let total = Outcomes(hub.outcomes, gateway.metrics)
+            let total = Outcomes(hub.outcomes, gateway.metrics, resp?.metrics)
             guard total != reported else { return }
             report(total.since(reported), now)
             reported = total
@@ -78,7 +79,9 @@ final class ShardProbe: PublishObserver, @unchecked Sendable {
 
     func exportSpans(to sink: any SpanSink, ratio: Double?) {
         shard.loop.execute { [self] in
-            diagnostics.spans = SpanTracer(gateway.edge, to: sink, ratio: ratio, hasOwners: broker != nil)
+            diagnostics.spans = SpanTracer(gateway.edge, to: sink, ratio: ratio, hasOwners: broker != nil) { [hub] in
+                hub.writeRefusal == nil
+            }
             updateAttachments()
         }
     }

@@ -3,6 +3,7 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import HTTP
+import HTTPClient
 import Logging
 
 extension SpanExporter {
@@ -22,7 +23,8 @@ extension SpanExporter {
         settings.spansPerSecond = section.spansPerSecond
         let warn: @Sendable (String) -> Void = { logger.warning("cannot export spans to \(url.origin): \($0)") }
         do {
-            let options = setup.configuration.httpClientOptions
+            var options = setup.configuration.httpClientOptions
+            options.caFile = export.certificate ?? options.caFile
             let exporter = try SpanExporter(url, settings, options: options, on: shard, warn: warn)
             for probe in probes { probe.exportSpans(to: exporter, ratio: export.ratio) }
             logger.notice("spans are exported to \(url.origin)")

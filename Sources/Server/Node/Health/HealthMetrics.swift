@@ -6,6 +6,8 @@ struct HealthMetrics {
     var isOutOfDescriptors: Bool
     var uncleanRestarts: Int
     var failedReloads: Int
+    var turnedAway: [Door.Reason] = []
+    var stalledConsumers = 0
 
     static var all: [Metric<HealthMetrics>] {
         [
@@ -19,15 +21,46 @@ struct HealthMetrics {
             Metric("reloads_failing", .gauge, "Certificates, signing keys and configuration that failed to reload.") {
                 $0.failedReloads
             },
+            Metric("clients_turned_away", .gauge, "1 while the node refuses nearly all new clients.", by: "reason") {
+                node -> [(String, Int)] in
+                Door.Reason.allCases.map { ($0.rawValue, node.turnedAway.contains($0) ? 1 : 0) }
+            },
+            Metric("consumers_stalled", .gauge, "Named consumers of rooms owned here that exceed slo.consumer_idle.") {
+                $0.stalledConsumers
+            },
         ]
     }
 
-    static var secrets: [Metric<[String]>] {
-        let help = "1 for each secret that differs from that of most nodes. Absent in Redis mode."
-        return [
-            Metric("secret_differs", .gauge, help, by: "setting") { settings -> [(String, Int)] in
-                settings.map { ($0, 1) }
+    static var keys: [Metric<KeyMemory>] {
+        [
+            Metric("keys_memory_usage_ratio", .gauge, "Share of maxmemory or of the node's memory. At 1, writes fail.")
+            {
+                $0.usage
             }
         ]
     }
+
+    /// Of the names of the settings that differ from those of most nodes.
+    static var settings: [Metric<[String]>] {
+        let help = "1 for each secret that differs from that of most nodes. Absent in Redis mode."
+        return [
+            Metric("secret_differs", .gauge, help, by: "setting") { settings -> [(String, Int)] in
+                settings.filter { SettingsAgreement.secrets.contains($0) }.map { ($0, 1) }
+            },
+            Metric("settings_differing", .gauge, "Other settings that differ from those of most nodes.") {
+                settings -> Int in
+                settings.count { !SettingsAgreement.secrets.contains($0) }
+            },
+        ]
+    }
+}
+
+/// How near the keys are to the two limits at which writes are refused.
+struct KeyMemory {
+    /// See `BrokerStatus.Keys.limitUsage`.
+    var ofSetting: Double
+    /// See `MemoryWatch.usage`.
+    var ofNode: Double
+
+    var usage: Double { max(ofSetting, ofNode) }
 }

@@ -1,10 +1,13 @@
+import Access
 import Admin
 import BackupEngine
 import Cluster
 import EventLoops
 import Hubs
 import LogStorage
+import PostgresOutbox
 import Primitives
+import Tracing
 
 /// Says in one line each what is wrong with a node, and how to cure it. Every method returns nothing if all is well.
 struct NodeCauses {
@@ -46,11 +49,80 @@ struct NodeCauses {
             let rest =
                 switch kind {
                 case .apiKey: "API calls: wrong API key. Give the backends and all nodes the same key"
-                case .token: "tokens: wrong signature. Compare auth.token_secret or auth.token_keys with the issuer's"
+                case .token: "tokens: wrong signature or unknown key. Compare the node's keys with the issuer's"
                 }
             let text = "\(node) refuses \(refused * 100 / (refused + accepted)) % of \(rest)"
             return Cause(.warning, text, see: "CredentialsRefused")
         }
+    }
+
+    /// The newest event of each active condition whose runbook begins with events.
+    func evidence(for conditions: [ActiveCondition], in events: [StatusReport.Event]) -> [Cause] {
+        conditions.compactMap { condition -> Cause? in
+            let kinds = condition.command.split(separator: " --kind ").dropFirst().map(String.init)
+            let event = events.last { kinds.contains($0.kind) && $0.time + 120_000 >= condition.since }
+            return event.map { Cause(.info, "At \(node), \($0.text)", see: condition.name) }
+        }
+    }
+
+    func door(_ troubles: [Door.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
+        let full: [String] = quotas.quotas.filter { $0.used >= $0.limit ?? .max }.map { "\($0.kind) of \($0.name)" }
+        let limit = full.isEmpty ? "a limit on connections" : "the quota \(full.prefix(3).joined(separator: ", "))"
+        return troubles.map { trouble in
+            var rest =
+                switch trouble.reason {
+                case .origin: "new clients: auth.origins does not list the origin of their pages"
+                case .credentials: "new clients: their tokens are missing, malformed or revoked"
+                case .claims: "signed tokens: they have expired, are not valid yet, or have another issuer or audience"
+                case .limit: "new clients: they exceed \(limit)"
+                case .redisCredentials: "new Redis clients: their passwords are wrong or missing"
+                case .redisLimit: "new Redis clients: it has reached resp.max_clients"
+                }
+            let differences = trouble.differences.joined(separator: ", ")
+            rest +=
+                differences.isEmpty
+                ? ". `vencejo events --kind refusals` has examples" : ". It differs from most nodes in \(differences)"
+            return Cause(.warning, "\(node) refuses \(trouble.percent) % of \(rest)", see: "ClientsRefused")
+        }
+    }
+
+    func hooks(_ recent: Outcomes) -> [Cause] {
+        Hook.allCases.compactMap { hook -> Cause? in
+            let (failed, calls) = (recent[.hookFailed(hook)], recent[.hookCalled(hook)])
+            guard failed >= NodeCauses.fewRequests, failed * 2 > calls else { return nil }
+            let reason = PrintableText.of(recent.hookFailures[hook] ?? hook.rawValue)
+            return Cause(.warning, "\(failed * 100 / calls) % of \(node)'s calls fail at \(reason)", see: "HookFailing")
+        }
+    }
+
+    // MARK: Work that waits
+
+    func outboxes(_ samples: [NodeOutbox.Sample]) -> [Cause] {
+        samples.flatMap { outbox -> [Cause] in
+            var causes: [Cause] = []
+            let subject = "PostgreSQL outbox \(outbox.name)"
+            if outbox.figures.hasOtherReader {
+                let text = "\(subject) has another reader besides \(node), which takes some of its rows. Stop that one"
+                causes.append(Cause(.warning, text, see: "PostgresOutboxShared"))
+            }
+            if outbox.figures.lag > .seconds(5), let reason = outbox.delay {
+                causes.append(
+                    Cause(.warning, "\(subject) is stalled at \(node): \(reason)", see: "PostgresOutboxStalled")
+                )
+            }
+            return causes
+        }
+    }
+
+    func consumers(_ findings: ConsumerWatch.Findings) -> [Cause] {
+        let worst: [String] = findings.worst.prefix(3).map { consumer in
+            let user = consumer.user.isEmpty ? "" : " of \(consumer.user)"
+            let since = UTCText.of(consumer.since)
+            return "\(consumer.cursor)\(user) in \(consumer.room), \(consumer.lag) behind since \(since)"
+        }
+        let more = findings.count > worst.count ? ", and \(findings.count - worst.count) more" : ""
+        let text = "Named consumers of \(node)'s rooms have stopped: \(worst.joined(separator: "; "))\(more)"
+        return worst.isEmpty ? [] : [Cause(.info, PrintableText.of(text), see: "ConsumersStalled")]
     }
 
     // MARK: The machine
@@ -76,6 +148,31 @@ struct NodeCauses {
             causes.append(Cause(.warning, text, see: "FlushFailing"))
         }
         return causes
+    }
+
+    func keys(_ memory: KeyMemory) -> [Cause] {
+        guard memory.usage > ConditionCatalogue.keysNearLimit else { return [] }
+        let (limit, cure) =
+            memory.ofSetting >= memory.ofNode
+            ? ("maxmemory", "Raise it, delete keys, or choose a policy that evicts")
+            : ("what its memory can hold", "Add memory, delete keys, or set maxmemory with a policy that evicts")
+        guard memory.usage < 1 else {
+            let text = "\(node) refuses writes to Redis keys with OOM: they have reached \(limit). \(cure)"
+            return [Cause(.warning, text, see: "KeysMemoryFull")]
+        }
+        let text =
+            "The Redis keys on \(node) use \(Int(memory.usage * 100)) % of \(limit); at 100 %, writes fail. \(cure)"
+        return [Cause(.warning, text, see: "KeysMemoryHigh")]
+    }
+
+    func gossip(_ faults: GossipFaults) -> [Cause] {
+        if let address = faults.lostAddress {
+            let text = "\(node)'s machine no longer has its address \(address). Give it back, or change the node's host"
+            return [Cause(.warning, text, see: "AddressLost")]
+        }
+        let text =
+            "\(node)'s gossip is answered only over TCP, so UDP is blocked. Open gossip_port for UDP on all nodes"
+        return faults.isUDPBlocked ? [Cause(.warning, text, see: "GossipBlocked")] : []
     }
 
     func restarts(_ count: Int) -> [Cause] {
@@ -104,8 +201,18 @@ struct NodeCauses {
 
     // MARK: The cluster
 
+    /// A message crosses a link at least twice.
+    func slowLinks(_ links: [LinkStatistics], objective: Interval) -> [Cause] {
+        links.filter { $0.roundTrip * 2 > objective }.map { link in
+            let text = "The link between \(node) and \(link.name) has a round trip of \(link.roundTrip.milliseconds) ms"
+            return Cause(.warning, text + ". Look for a saturated or rerouted network", see: "LinkDegraded")
+        }
+    }
+
     /// Both ends of a bad link see the same. A node whose links are all bad blames itself, as the others do.
-    func links(_ links: [LinkStatistics]) -> [Cause] {
+    ///
+    /// - Parameter stopped: the nodes that have drained themselves and exited.
+    func links(_ links: [LinkStatistics], stopped: [String] = []) -> [Cause] {
         let flapping = links.filter(\.isFlapping)
         let cure = "Check the network's MTU and packet loss"
         if links.count > 1, !flapping.isEmpty, !links.contains(where: \.isUp) {
@@ -118,7 +225,13 @@ struct NodeCauses {
             ]
         }
         let texts: [String] = flapping.map { "\($0.name)'s link to \(node) loses packets or keeps breaking. \(cure)" }
-        return (texts + NodeMesh.problems(of: links, at: node)).map { Cause(.warning, $0, see: "NodeUnreachable") }
+        let detours = NodeMesh.problems(of: links.filter(\.isDetour), at: node)
+        let lost = NodeMesh.problems(of: links.filter { !$0.isDetour && !stopped.contains($0.name) }, at: node)
+        return (texts + detours).map { Cause(.warning, $0, see: "LinkDegraded") }
+            + lost.map { Cause(.warning, $0, see: "NodeUnreachable") }
+            + stopped.map {
+                Cause(.info, "\($0) has stopped after a drain, and is not back yet", see: "NodeUnreachable")
+            }
     }
 
     func region(_ report: RegionReport?) -> [Cause] {
@@ -126,7 +239,8 @@ struct NodeCauses {
         let text =
             "As far as \(node) knows, no region accepts writes: its own is not the primary, and the other one is "
             + "silent. Run `vencejo region status` in both"
-        return [Cause(.warning, text, see: "NoRegionWritable")]
+        // A standby cannot tell a lost primary from a broken link. A primary knows that it has stopped writing.
+        return [Cause(report.role == .handingOver ? .critical : .warning, text, see: "NoRegionWritable")]
     }
 
     func backups(_ history: BackupHistory) -> [Cause] {

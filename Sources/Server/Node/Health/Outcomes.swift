@@ -1,5 +1,7 @@
+import Access
 import Admin
 import Hubs
+import RESPServer
 import Sessions
 
 /// Numbers of requests, by what became of them.
@@ -15,15 +17,22 @@ struct Outcomes: Equatable, Sendable {
         case accepted(Credential)
         /// The credential does not match the node's secrets.
         case refused(Credential)
+        /// For Redis clients, this includes the connections that are turned away.
+        case admitted(Door.Port)
+        case turnedAway(Door.Reason)
+        case hookCalled(Hook)
+        case hookFailed(Hook)
     }
 
     /// Has no zeros.
     private var counts: [Kind: UInt64]
+    /// Why the last failed call of each hook has failed.
+    var hookFailures: [Hook: String] = [:]
 
     init(_ counts: [Kind: UInt64] = [:]) { self.counts = counts.filter { $0.value > 0 } }
 
     /// All since a shard's start.
-    init(_ requests: RequestOutcomes, _ gateway: GatewayMetrics) {
+    init(_ requests: RequestOutcomes, _ gateway: GatewayMetrics, _ resp: RESPMetrics? = nil) {
         var counts: [Kind: UInt64] = [:]
         counts[.served] = requests.served
         for (failure, count) in requests.failed { counts[.failed(failure)] = count }
@@ -31,7 +40,15 @@ struct Outcomes: Equatable, Sendable {
         counts[.refused(.apiKey)] = gateway.apiKeys.refused
         counts[.accepted(.token)] = gateway.tokensAccepted
         counts[.refused(.token)] = gateway.tokensWithWrongSignature
+        counts[.admitted(.gateway)] = gateway.sessionsTotal
+        counts[.admitted(.redis)] = resp?.connectionsTotal
+        for reason in Door.Reason.allCases { counts[.turnedAway(reason)] = reason.count(gateway, resp) }
+        for (hook, metrics) in gateway.hooks {
+            counts[.hookCalled(hook)] = metrics.calls
+            counts[.hookFailed(hook)] = metrics.failures
+        }
         self.init(counts)
+        hookFailures = gateway.hooks.filter { $0.value.failures > 0 }.mapValues(\.lastFailure)
     }
 
     subscript(kind: Kind) -> UInt64 { counts[kind] ?? 0 }
@@ -41,9 +58,16 @@ struct Outcomes: Equatable, Sendable {
     /// The failures that another node might not have. Full disks, full memory and Redis are the same for all.
     var unanswered: UInt64 { self[.failed(.noQuorum)] + self[.failed(.timeout)] }
 
-    mutating func add(_ other: Outcomes) { counts.merge(other.counts) { $0 + $1 } }
+    mutating func add(_ other: Outcomes) {
+        counts.merge(other.counts) { $0 + $1 }
+        hookFailures.merge(other.hookFailures) { $1 }
+    }
 
-    func since(_ earlier: Outcomes) -> Outcomes { Outcomes(counts.merging(earlier.counts) { $0 - $1 }) }
+    func since(_ earlier: Outcomes) -> Outcomes {
+        var change = Outcomes(counts.merging(earlier.counts) { $0 - $1 })
+        change.hookFailures = hookFailures.filter { change[.hookFailed($0.key)] > 0 }
+        return change
+    }
 
     static var metrics: [Metric<Outcomes>] {
         [
@@ -65,6 +89,14 @@ struct Outcomes: Equatable, Sendable {
             Metric("credentials_refused_total", .counter, "Those that match no secret of this node.", by: "kind") {
                 outcomes -> [(String, UInt64)] in
                 Credential.allCases.map { ($0.rawValue, outcomes[.refused($0)]) }
+            },
+            Metric("hook_calls_total", .counter, "Calls of backend hooks.", by: "hook") {
+                outcomes -> [(String, UInt64)] in
+                Hook.allCases.map { ($0.rawValue, outcomes[.hookCalled($0)]) }
+            },
+            Metric("hook_failures_total", .counter, "Those without a usable answer. Excludes refusals.", by: "hook") {
+                outcomes -> [(String, UInt64)] in
+                Hook.allCases.map { ($0.rawValue, outcomes[.hookFailed($0)]) }
             },
         ]
     }

@@ -9,6 +9,7 @@ final class MemoryWatch: Sendable {
     private struct State {
         var nextCheck = Instant.zero
         var isShort = false
+        var roomForKeys = UInt64.max
         /// The bytes of each shard's largest partition of keys.
         var keyspaces: [Int: UInt64] = [:]
     }
@@ -37,11 +38,18 @@ final class MemoryWatch: Sendable {
             let largest = state.keyspaces.values.max() ?? 0
             let isShort = headroom.isShort(isStill: state.isShort, largestKeyspace: largest)
             defer { state.isShort = isShort }
+            state.roomForKeys = isShort ? 0 : max(1, headroom.roomForKeys(largestKeyspace: largest))
             state.nextCheck = now + headroom.checkInterval
             return (isShort, isShort != state.isShort)
         }
         if hasChanged { report(isShort, headroom) }
         return isShort
+    }
+
+    /// The share that keys of this size have of what the node's memory can hold. 1 while writes are refused.
+    func usage(ofKeys bytes: Int) -> Double {
+        let room = state.withLock { $0.roomForKeys }
+        return room == 0 ? 1 : min(0.99, Double(bytes) / (Double(bytes) + Double(room)))
     }
 
     private func report(_ isShort: Bool, _ headroom: MemoryHeadroom) {

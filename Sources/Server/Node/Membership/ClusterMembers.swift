@@ -81,6 +81,11 @@ final class ClusterMembers: @unchecked Sendable {
         known.withLock { known in known.list.nodes.first { $0.id == node }?.name } ?? "\(node)"
     }
 
+    /// Whether the node's last news by gossip were that it drains, or leaves the gossip to exit.
+    func isDraining(_ node: NodeID) -> Bool {
+        seen.contains { $0.node == node && ($0.metadata.isDraining || $0.state == .left) }
+    }
+
     // MARK: The control group
 
     /// Takes a list of members from the control group, whose state has reached `version`.

@@ -29,6 +29,7 @@ final class NodeGossip: @unchecked Sendable {
     /// The number of client connections of each shard, at the last count.
     private let connections: RankedLock<[Int]>
     private let isDraining = RankedLock(.registry, false)
+    private var currentFaults = GossipFaults()
 
     private static let interval = Interval.milliseconds(200)
     /// Replaces `interval` while the node is asleep and the members stay the same.
@@ -112,6 +113,8 @@ final class NodeGossip: @unchecked Sendable {
             throw NodeError.listen(what: "gossip", host: host, port: port, reason: NodeError.reason(error))
         }
         let shard = runtimes[0].shard
+        // This records that the address is local.
+        _ = await faults
         try await shard.loop.submit { [self] in shard.atEveryTick { now, _ in self.tick(now) } }.get()
         for runtime in runtimes { runtime.post(.call(reportConnections)) }
         guard node.storage.keyring == nil else { return }
@@ -145,6 +148,8 @@ final class NodeGossip: @unchecked Sendable {
         node.members.see(members)
         announce(now)
         followOwnName(now)
+        let counters = gossip.node.counters
+        currentFaults.note(streamAcks: counters.streamAcks, datagramAcks: counters.datagramAcks, at: now)
         let alive = members.filter(\.state.isLive)
         runtimes[0].broker.onNodesSeen(
             alive.map { member in
@@ -265,6 +270,17 @@ final class NodeGossip: @unchecked Sendable {
     // MARK: Queries
 
     func keys(_ request: GossipKeysRequest) async -> GossipKeysAnswer { await gossip.answer(request, node: node.name) }
+
+    var faults: GossipFaults {
+        get async {
+            let query = runtimes[0].shard.loop.submit { [self] in
+                let announced = gossip.node.me.address.host
+                currentFaults.note(announced: announced, isLocal: OwnAddresses.isLocal(announced))
+                return currentFaults
+            }
+            return (try? await query.get()) ?? GossipFaults()
+        }
+    }
 
     func figures() async -> NodeMetrics.GossipFigures? {
         try? await runtimes[0].shard.loop.submit { NodeMetrics.GossipFigures(self.gossip) }.get()

@@ -34,8 +34,12 @@ struct BrokerJournal: Sendable {
         case .controlLeader(let leader, let term):
             events.append(kind: "control", "\(label(leader)) leads the control group in term \(term)")
             logger.info("control leader", metadata: ["leader": "\(label(leader))", "term": "\(term)"])
+        case .peerSuspected(let peer, _) where members.isDraining(peer):
+            events.append(kind: "peer", "\(label(peer)) has stopped after a drain")
+            logger.info("peer stopped", metadata: ["peer": "\(label(peer))"])
         case .peerSuspected(let peer, let silent):
-            events.append(kind: "peer", "\(label(peer)) is suspected after \(silent.milliseconds) ms of silence")
+            let reason = silent == .zero ? "its link has closed" : "\(silent.milliseconds) ms of silence"
+            events.append(kind: "peer", "\(label(peer)) is suspected after \(reason)")
             logger.warning("peer suspected", metadata: ["peer": "\(label(peer))"])
         case .peerRecovered(let peer):
             events.append(kind: "peer", "\(label(peer)) is heard again")

@@ -1,5 +1,6 @@
 import Admin
 import Cluster
+import Primitives
 import RESPServer
 import SWIM
 
@@ -100,6 +101,17 @@ extension NodeMetrics {
                 "1 while the direct link to the peer is up, unless it loses packets or keeps breaking."
             ) {
                 $0.isUp ? 1 : 0
+            },
+            peers(
+                "mesh_link_usable",
+                .gauge,
+                "1 while the peer can be reached at all, if only by a detour or with losses."
+            ) {
+                $0.node != nil || $0.isFlapping ? 1 : 0
+            },
+            Metric("mesh_link_round_trip_seconds", .gauge, "Round trip to the peer, as TCP measures it.", by: "peer") {
+                mesh -> [(String, Double)] in
+                mesh.links.map { ($0.name, $0.roundTrip.seconds) }
             },
             peers("mesh_link_bytes_in_total", .counter, "Bytes from the peer.", \.bytesIn),
             peers("mesh_link_bytes_out_total", .counter, "Bytes to the peer.", \.bytesOut),

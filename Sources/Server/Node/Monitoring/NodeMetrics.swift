@@ -31,7 +31,7 @@ package enum NodeMetrics {
             (
                 "Health",
                 [
-                    HealthMetrics.all.map(\.description), HealthMetrics.secrets.map(\.description),
+                    HealthMetrics.all.map(\.description), HealthMetrics.settings.map(\.description),
                     Outcomes.metrics.map(\.description),
                 ]
                 .flatMap { $0 }
@@ -49,10 +49,10 @@ package enum NodeMetrics {
             ("PostgreSQL outboxes", NodeOutbox.metrics.map(\.description)),
             ("Backups", ClusterMetrics.backups.map(\.description)),
             ("The log", log.map(\.description)),
-            ("Keys", keys.map(\.description)),
+            ("Keys", keys.map(\.description) + HealthMetrics.keys.map(\.description)),
             ("Redis clients", redisClients.map(\.description) + RedisInfoMetrics.all.map(\.description)),
             ("Links between nodes", links.map(\.description)),
-            ("Gossip", gossip.map(\.description)),
+            ("Gossip", gossip.map(\.description) + GossipFaults.metrics.map(\.description)),
             ("OpenTelemetry", SpanExporter.metrics.map(\.description)),
             ("An external Redis", RedisBridge.metrics.map(\.description)),
         ]

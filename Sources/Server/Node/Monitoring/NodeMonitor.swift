@@ -7,6 +7,7 @@ import PeerProtocol
 import Primitives
 import RESPGateway
 import RESPServer
+import SWIM
 
 /// Collects all metrics of a node and judges its health, in any mode.
 struct NodeMonitor: Sendable {
@@ -14,6 +15,7 @@ struct NodeMonitor: Sendable {
     private static let unanswered = "most requests at this node go unanswered"
 
     let outcomes = OutcomeWatch()
+    private let consumers = ConsumerWatch()
     private let setup: NodeSetup
     private let backplane: NodeBackplane
     private let drain: NodeDrain
@@ -22,6 +24,18 @@ struct NodeMonitor: Sendable {
         self.setup = setup
         self.backplane = backplane
         self.drain = drain
+    }
+
+    /// Runs until the task is cancelled.
+    func watch() async {
+        let (configuration, probes) = (setup.configuration, backplane.diagnostics.probes)
+        async let survey: Void = consumers.run(
+            probes,
+            partitions: configuration.cluster.partitions,
+            limit: configuration.slo.consumerIdle
+        )
+        await outcomes.run(setup, backplane)
+        await survey
     }
 
     /// Waits for every shard. It changes nothing, so any number of readers can call it.
@@ -36,7 +50,9 @@ struct NodeMonitor: Sendable {
             isFailing: judge.isFailing,
             isOutOfDescriptors: isOutOfDescriptors,
             uncleanRestarts: backplane.events.uncleanRestarts(),
-            failedReloads: setup.live.failures.count
+            failedReloads: setup.live.failures.count,
+            turnedAway: await doorTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
+            stalledConsumers: consumers.findings.count
         )
         metrics.add(HealthMetrics.all, of: causes)
         metrics.add(Outcomes.metrics, of: judge.total)
@@ -51,11 +67,29 @@ struct NodeMonitor: Sendable {
             metrics.add(NodeMetrics.rooms, of: await backplane.sessions.largestRooms(limit))
         }
         if let region = await backplane.region?.inspect() { metrics.add(RegionMetrics.all, of: region) }
-        var outboxes: [NodeOutbox.Sample] = []
-        for outbox in backplane.outboxes { if let sample = await outbox.sample() { outboxes.append(sample) } }
+        let outboxes = await outboxSamples()
         if !outboxes.isEmpty { metrics.add(NodeOutbox.metrics, of: outboxes) }
         if let gossip = await backplane.gossip?.figures() { metrics.add(NodeMetrics.gossip, of: gossip) }
+        if let faults = await backplane.gossip?.faults { metrics.add(GossipFaults.metrics, of: faults) }
         return metrics
+    }
+
+    private func outboxSamples() async -> [NodeOutbox.Sample] {
+        var samples: [NodeOutbox.Sample] = []
+        for outbox in backplane.outboxes { if let sample = await outbox.sample() { samples.append(sample) } }
+        return samples
+    }
+
+    private func doorTroubles(_ recent: Outcomes) async -> [Door.Trouble] {
+        var door = Door(recent: recent, differences: backplane.differingSettings?() ?? [], hasClients: false)
+        guard !door.troubles.isEmpty else { return [] }
+        // Gossip counts HTTP connections too, so a few say nothing.
+        let others = backplane.control?.members.seen.filter { $0.state.isLive && $0.metadata.name != setup.own.id }
+        door.hasClients = others?.contains { $0.metadata.connections > 5 } ?? false
+        for probe in backplane.diagnostics.probes where !door.hasClients {
+            door.hasClients = (try? await probe.run { $0.hasClients }) ?? false
+        }
+        return door.troubles
     }
 
     func readiness(_ policy: ReadinessPolicy = ReadinessPolicy()) async -> HealthReport {
@@ -73,7 +107,7 @@ struct NodeMonitor: Sendable {
         return policy.needsQuorum && outcomes.judge.isOut ? NodeMonitor.unanswered : nil
     }
 
-    func status() async -> StatusReport {
+    func status(conditions: [ActiveCondition]) async -> StatusReport {
         var status = await drain.complete(await backplane.report.status())
         status.region = await backplane.region?.inspect()?.report
         if status.ready, let reason = unreadiness(ReadinessPolicy()) { (status.ready, status.reason) = (false, reason) }
@@ -82,10 +116,20 @@ struct NodeMonitor: Sendable {
         var all = causes.descriptors(areExhausted: isOutOfDescriptors, limit: setup.descriptorLimit)
         all += causes.failures(recent, isFailing: judge.isFailing)
         all += causes.credentials(recent)
+        all += causes.door(await doorTroubles(recent), quotas: quotas())
+        all += causes.hooks(recent)
+        all += causes.outboxes(await outboxSamples())
+        all += causes.consumers(consumers.findings)
+        all += causes.gossip(await backplane.gossip?.faults ?? GossipFaults())
         all += causes.region(status.region)
         all += causes.reloads(setup.live.failures)
         all += causes.restarts(backplane.events.uncleanRestarts())
-        status.causes = all + (status.causes ?? [])
+        all += status.causes ?? []
+        let unexplained = conditions.filter { condition in !all.contains { $0.runbook == condition.runbook } }
+        let events = backplane.events.latest(200) + backplane.diagnostics.clientEvents.latest(20)
+        status.causes = all + causes.evidence(for: unexplained, in: events)
+        status.conditions = conditions
+        status.stalledConsumers = consumers.findings.count > 0 ? consumers.findings.worst : nil
         let usage = ProcessStatistics.read()
         status.process = StatusReport.Process(
             cpuSeconds: usage.userSeconds + usage.systemSeconds,

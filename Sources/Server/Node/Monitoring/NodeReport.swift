@@ -285,7 +285,11 @@ package struct NodeReport: NodeReporting {
             }
         )
         report.load = NodeReport.load(reports.map(\.broker), configuration)
-        report.causes = causes(links: reports.flatMap(\.links))
+        let stopped: [String] = members.filter { state($0.id) == "down" && node.members.isDraining($0.id) }.map(\.name)
+        for (index, member) in report.nodes.enumerated() where stopped.contains(member.name) {
+            report.nodes[index].hasStopped = true
+        }
+        report.causes = causes(links: reports.flatMap(\.links), reports.map(\.broker), stopped: stopped)
         report.disk = node.disk.space.map {
             StatusReport.Disk(path: $0.path, freeBytes: $0.freeBytes, totalBytes: $0.totalBytes)
         }
@@ -307,13 +311,24 @@ package struct NodeReport: NodeReporting {
     }
 
     /// The causes that only a node with a log can have. `NodeMonitor` adds the others.
-    private func causes(links: [LinkStatistics]) -> [Cause] {
+    private func causes(links: [LinkStatistics], _ brokers: [BrokerStatus], stopped: [String]) -> [Cause] {
         let causes = NodeCauses(node: node.name)
         var all = causes.disk(node.disk.space, flushError: node.writer.flushError)
         all += causes.secrets(differing: node.agreement.differingSecrets)
-        all += causes.links(links)
+        all += keyMemory(brokers).map(causes.keys) ?? []
+        all += causes.links(links, stopped: stopped)
+        all += causes.slowLinks(links, objective: node.configuration.slo.messageP95)
         all += causes.backups(node.records.backups.withLock { $0 })
         return all
+    }
+
+    /// Nil if the cluster has no keys.
+    private func keyMemory(_ brokers: [BrokerStatus]) -> KeyMemory? {
+        guard node.configuration.keys.partitions > 0 else { return nil }
+        return KeyMemory(
+            ofSetting: brokers.map(\.keys.limitUsage).max() ?? 0,
+            ofNode: node.memory.usage(ofKeys: brokers.sum(\.keys.memory))
+        )
     }
 
     // MARK: Metrics
@@ -337,10 +352,13 @@ package struct NodeReport: NodeReporting {
         let differences = brokers.flatMap(\.differences).map { (node.members.name(of: $0.node), $0.group, $0.count) }
         metrics.add(NodeMetrics.differences, of: differences)
         metrics.add(NodeMetrics.log, of: log)
-        if node.configuration.keys.partitions > 0 { metrics.add(NodeMetrics.keys, of: brokers) }
+        if let memory = keyMemory(brokers) {
+            metrics.add(NodeMetrics.keys, of: brokers)
+            metrics.add(HealthMetrics.keys, of: memory)
+        }
         metrics.add(NodeMetrics.redisClients, of: reports.map(\.resp))
         metrics.add(NodeMetrics.links, of: mesh)
-        metrics.add(HealthMetrics.secrets, of: node.agreement.differingSecrets)
+        metrics.add(HealthMetrics.settings, of: node.agreement.differingSettings)
         metrics.add(NodeMetrics.loops, of: shards)
         await redis?.addMetrics(to: &metrics)
         var sessions = SessionMetrics(reports.map(\.gateway), reports.compactMap(\.census), node.configuration)
@@ -348,17 +366,17 @@ package struct NodeReport: NodeReporting {
         metrics.add(SessionMetrics.all, of: sessions)
         metrics.add(ClusterMetrics.replication, of: ClusterMetrics(shards: brokers, members: node.members))
         metrics.add(ClusterMetrics.backups, of: node.records.backups.withLock { $0 })
-        let keyMemory = brokers.sum(\.keys.memory)
-        let info = RedisInfoMetrics(shards: reports.map(\.resp), server: reports[0].respNode, memory: keyMemory)
+        let keyBytes = brokers.sum(\.keys.memory)
+        let info = RedisInfoMetrics(shards: reports.map(\.resp), server: reports[0].respNode, memory: keyBytes)
         metrics.add(RedisInfoMetrics.all, of: info)
         let holders: [(String, Int)] = [
             ("client_queues", sessions.queuedBytes),
-            ("keys", keyMemory),
+            ("keys", keyBytes),
             ("keyed_rooms", brokers.sum(\.roomMemory.tables)),
             ("recent_messages", brokers.sum(\.roomMemory.recentMessages)),
             ("scheduled_messages", brokers.sum(\.roomMemory.scheduledMessages)),
             ("pending_requests", brokers[0].backlog.bytes),
-            ("mesh_queues", Int(metrics.sum("mesh_link_queue_bytes") ?? 0)),
+            ("mesh_queues", mesh.links.sum { $0.queuedBytes + $0.bulkQueuedBytes }),
         ]
         metrics.add(ProcessMetrics.memory, of: holders)
         return metrics

@@ -15,7 +15,12 @@ import Sessions
 /// Runs the reader of one `[[postgres_outbox]]` on the shard of its room for failed rows. Confined to that shard's
 /// loop, except for its asynchronous methods.
 final class NodeOutbox: @unchecked Sendable {
-    typealias Sample = (name: String, figures: OutboxReader.Figures)
+    struct Sample: Sendable {
+        let name: String
+        let figures: OutboxReader.Figures
+        /// Why rows have had to wait in the last seconds.
+        var delay: String?
+    }
 
     /// A starting node does not know the cluster's feature level yet.
     private static let patience = Interval.seconds(5)
@@ -26,12 +31,16 @@ final class NodeOutbox: @unchecked Sendable {
     private let logger: Logger
     /// Nil before the start and after the stop.
     private var reader: OutboxReader?
-    /// Since when this node should read, but cannot.
+    private let ownerCheck: OutboxOwnerCheck
+    /// Since when no node is known to read.
     private var idleSince: Instant?
+    private var lastDelay: (reason: String, time: Instant)?
+    private var otherReaderLine = LogThrottle()
     private var delayLine = LogThrottle()
     private var rowLine = LogThrottle()
 
-    private init(_ section: PostgresOutboxSection, _ runtime: ShardRuntime, _ node: NodeRuntime) {
+    private init(_ section: PostgresOutboxSection, _ runtime: ShardRuntime, _ node: NodeRuntime, _ relay: AdminRelay?) {
+        ownerCheck = OutboxOwnerCheck(name: section.name, on: runtime.shard, node.members, relay)
         self.section = section
         self.runtime = runtime
         events = node.events
@@ -39,13 +48,13 @@ final class NodeOutbox: @unchecked Sendable {
     }
 
     /// Call it when the shards can serve every method of the server API.
-    static func start(_ node: NodeRuntime, _ shards: BrokerShards) async throws -> [NodeOutbox] {
+    static func start(_ node: NodeRuntime, _ shards: BrokerShards, _ relay: AdminRelay?) async throws -> [NodeOutbox] {
         guard !node.setup.showsBackup else { return [] }
         let map = shards.runtimes[0].broker.settings.hub.map
         var outboxes: [NodeOutbox] = []
         for section in node.configuration.postgresOutboxes {
             let runtime = shards.runtimes[map.shard(of: map.partition(of: RoomName(section.failedRoom)))]
-            let outbox = NodeOutbox(section, runtime, node)
+            let outbox = NodeOutbox(section, runtime, node, relay)
             try await runtime.shard.loop.submit { outbox.begin() }.get()
             outboxes.append(outbox)
         }
@@ -56,15 +65,14 @@ final class NodeOutbox: @unchecked Sendable {
         _ = try? await runtime.shard.loop.submit { self.reader.take()?.stop() }.get()
     }
 
-    func sample() async -> Sample? {
-        guard let figures = try? await runtime.shard.loop.submit({ self.figures }).get() else { return nil }
-        return (section.name, figures)
-    }
+    func sample() async -> Sample? { try? await runtime.shard.loop.submit { self.currentSample }.get() }
 
-    private var figures: OutboxReader.Figures? {
+    private var currentSample: Sample? {
         guard var figures = reader?.figures else { return nil }
-        if !figures.isReading, let idleSince { figures.lag = MonotonicClock.now() - idleSince }
-        return figures
+        let now = MonotonicClock.now()
+        if let idleSince, now - idleSince > NodeOutbox.patience { figures.lag = now - idleSince }
+        let delay = lastDelay.flatMap { now - $0.time < .seconds(40) ? $0.reason : nil }
+        return Sample(name: section.name, figures: figures, delay: delay)
     }
 
     private func begin() {
@@ -89,9 +97,20 @@ final class NodeOutbox: @unchecked Sendable {
         guard let reader else { return }
         let isOwner = runtime.broker.owns(reader.settings.failedRoom)
         reader.tick(isOwner: isOwner)
-        idleSince = isOwner && !reader.figures.isReading ? idleSince ?? now : nil
-        if let idleSince, now - idleSince > NodeOutbox.patience {
-            log(.delayed("it needs feature level 5, rooms that are not in Redis, and a free session"))
+        let figures = reader.figures
+        var problem: String?
+        if isOwner {
+            problem =
+                figures.isReading ? nil : "it needs feature level 5, rooms that are not in Redis, and a free session"
+        } else if runtime.broker.acceptsWrites {
+            problem = ownerCheck.problem(with: runtime.broker.owner(of: reader.settings.failedRoom), at: now)
+        }
+        idleSince = problem == nil ? nil : idleSince ?? now
+        if let problem, let idleSince, now - idleSince > NodeOutbox.patience { log(.delayed(problem)) }
+        if figures.hasOtherReader, otherReaderLine.take(at: now) != nil {
+            let text = "PostgreSQL outbox \(section.name) has another reader, which takes some of its rows"
+            events.append(kind: "outbox", text)
+            logger.error("\(text)")
         }
     }
 
@@ -101,6 +120,7 @@ final class NodeOutbox: @unchecked Sendable {
         case .started: logger.notice("\(subject) is read by this node")
         case .stopped: logger.notice("\(subject) is no longer read by this node")
         case .delayed(let reason):
+            lastDelay = (reason, now)
             guard let unwritten = delayLine.take(at: now) else { return }
             events.append(kind: "outbox", "\(subject) is delayed: \(reason)")
             logger.warning("\(subject) is delayed", metadata: ["reason": "\(reason)", "since_last": "\(unwritten)"])
@@ -134,8 +154,11 @@ final class NodeOutbox: @unchecked Sendable {
             metric("rows_total", .counter, "Rows that this node has published.") { $0.rows },
             metric("failed_rows_total", .counter, "Rows that can never be published.") { $0.failedRows },
             metric("errors_total", .counter, "Attempts to read or publish that must be repeated.") { $0.errors },
-            metric("lag_seconds", .gauge, "Age of the oldest waiting row, on the reading node. Grows if reads fail.") {
+            metric("lag_seconds", .gauge, "Age of the oldest waiting row. Grows if reads fail, or no node reads.") {
                 $0.lag.seconds
+            },
+            metric("shared", .gauge, "1 while something outside this cluster reads the table too.") { figures -> Int in
+                figures.hasOtherReader ? 1 : 0
             },
         ]
     }

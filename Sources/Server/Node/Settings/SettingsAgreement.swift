@@ -15,7 +15,7 @@ final class SettingsAgreement: Sendable {
     /// An outdated file may differ in hundreds of namespaces.
     private static let shownMax = 20
     /// The compared settings with which clients, backends and nodes prove who they are.
-    private static let secrets: Set = [
+    static let secrets: Set = [
         "api_key", "auth.api_key", "auth.token_secret", "cluster.secret", "pusher_app", "resp.password",
     ]
 
@@ -83,8 +83,10 @@ final class SettingsAgreement: Sendable {
         return own.withLock { $0 }.differences(from: agreed)
     }
 
+    var differingSettings: [String] { differences.map(\.setting) }
+
     /// The names of the secrets whose fingerprints differ from those of most nodes.
-    var differingSecrets: [String] { differences.map(\.setting).filter { SettingsAgreement.secrets.contains($0) } }
+    var differingSecrets: [String] { differingSettings.filter { SettingsAgreement.secrets.contains($0) } }
 
     var warnings: [String] {
         let differences = self.differences

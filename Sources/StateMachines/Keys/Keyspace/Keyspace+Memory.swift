@@ -114,6 +114,14 @@ extension Keyspace {
     /// keys are evicted before the next commands, and by the owner's own entries.
     static let evictionLimit = 256
 
+    /// The share of `maxmemory` in use, or 0 if there is no limit, or keys can be evicted to stay below it.
+    package var limitUsage: Double {
+        let policy = configuration.maxMemoryPolicy
+        let hasExpiring = (0..<Keyspace.databaseCount).contains { expiringCount($0) > 0 }
+        guard configuration.maxMemory > 0, policy == .noEviction || policy.isVolatile && !hasExpiring else { return 0 }
+        return Double(memoryEstimate) / Double(configuration.maxMemory)
+    }
+
     static let outOfMemory = "OOM command not allowed when used memory > 'maxmemory'."
 
     /// Evicts keys before a logged command. Returns false if memory is still full and the command may need more.

@@ -34,6 +34,15 @@ package struct ConsumerProgress: Equatable, Sendable {
     }
 }
 
+/// A named consumer that has messages waiting, and has not acknowledged any for long.
+package struct IdleConsumer: Hashable, Sendable {
+    package let room: RoomName
+    /// See `ConsumerName`.
+    package let name: [UInt8]
+    /// When it last used its cursor.
+    package let since: Timestamp
+}
+
 /// Creates, moves and looks up the cursors of named consumers.
 extension PartitionState {
     /// Returns whether the cursor has moved or is new.
@@ -97,6 +106,20 @@ extension PartitionState {
             let attempts: Int = row.details.failures.count(at: row.offset &+ 1)
             return ConsumerProgress(name: row.consumer, offset: row.offset, lag: lag, attempts: attempts)
         }
+    }
+
+    /// The consumers that have not used their cursors since `time`, with their lags. The nodes' own are left out.
+    package func consumers(idleSince time: Timestamp) -> [(consumer: IdleConsumer, lag: UInt64)] {
+        var found: [(consumer: IdleConsumer, lag: UInt64)] = []
+        for slot in rooms.indices where rooms[slot].cursors.count > 0 {
+            let last: UInt64 = rooms[slot].next - 1
+            for row in rooms[slot].cursors.rows
+            where row.lastTime < time && row.offset < last && row.consumer.last != ConsumerName.separator {
+                let consumer = IdleConsumer(room: rooms[slot].name, name: row.consumer, since: row.lastTime)
+                found.append((consumer, last - row.offset))
+            }
+        }
+        return found
     }
 
     package func cursorDetails(_ consumer: [UInt8], in room: RoomName) -> CursorDetails {

@@ -43,7 +43,9 @@ package enum RoomOperation: Equatable, Sendable {
 
     /// Whether a command of a relay's stream only removes data. It may be a room operation or a change to a table.
     package static func onlyRemoves(_ command: ArraySlice<UInt8>) -> Bool {
-        command.withUnsafeBytes { raw in
+        // The reader of a PostgreSQL outbox needs its claim for a removal.
+        if let content = OutboxStamp.content(of: command) { return content.isEmpty || onlyRemoves(content) }
+        return command.withUnsafeBytes { raw in
             guard isEncoded(in: raw) else {
                 guard let change = try? PublishCommand(decoding: raw, of: command) else { return false }
                 return change.terms != nil && MessageBody.isRemoval(change.body)

@@ -3,6 +3,11 @@ import Primitives
 /// What a partition knows about the PostgreSQL outboxes: who reads each, and the outcomes of the steps whose rows may
 /// still be in its table. Nothing expires with time.
 struct OutboxLedger: Sendable {
+    private struct Step: Hashable {
+        let row: Int64
+        let number: UInt64
+    }
+
     private struct Outbox: Sendable {
         let name: UInt64
         var claim: UInt64 = 0
@@ -10,6 +15,9 @@ struct OutboxLedger: Sendable {
         /// The number of the batch's last step that was admitted.
         var steps: UInt64 = 0
         var receipts: [OutboxReceipt: PublishOutcome] = [:]
+        /// The same outcomes, for rows whose receipts a migration has changed. Of the rows that have had an ID, only
+        /// the last one is here.
+        var creations: [Step: (creation: OutboxCreation, outcome: PublishOutcome)] = [:]
         /// Derived: the lowest ID among the receipts.
         var lowest = Int64.max
 
@@ -19,12 +27,22 @@ struct OutboxLedger: Sendable {
             (batch, steps) = (stamp.batch, 0)
             guard lowest < stamp.floor else { return }
             receipts = receipts.filter { $0.key.id >= stamp.floor }
+            creations = creations.filter { $0.key.row >= stamp.floor }
             lowest = receipts.keys.reduce(Int64.max) { min($0, $1.id) }
         }
 
         mutating func add(_ receipt: OutboxReceipt, _ outcome: PublishOutcome) {
             receipts[receipt] = outcome
             lowest = min(lowest, receipt.id)
+        }
+
+        func outcome(of receipt: OutboxReceipt, _ creation: OutboxCreation?) -> PublishOutcome? {
+            guard let creation else { return receipts[receipt] }
+            let earlier = creations[Step(row: receipt.id, number: creation.step)]
+            let outcome =
+                receipts[receipt] ?? earlier.flatMap { creation.isMigration(of: $0.creation) ? $0.outcome : nil }
+            // A reader that sends the creation tries again after this refusal, and does not report the row as failed.
+            return outcome == .changeRefused(.tooManyErasures) ? nil : outcome
         }
     }
 
@@ -49,7 +67,7 @@ struct OutboxLedger: Sendable {
         if stamp.batch > outboxes[row].batch { outboxes[row].begin(stamp) }
         guard case .step(let number, let receipt) = stamp.action else { return .removed(0) }
         guard number == outboxes[row].steps + 1 else { return .deferred(.outOfOrder) }
-        let first = outboxes[row].receipts[receipt]
+        let first = outboxes[row].outcome(of: receipt, stamp.creation)
         // Only the table's first row can raise the floor, so it is always admitted.
         guard first != nil || outboxes[row].receipts.count < OutboxLedger.receiptLimit || receipt.id == stamp.floor
         else { return .deferred(.full) }
@@ -78,9 +96,11 @@ struct OutboxLedger: Sendable {
             let row = outboxes.firstIndex(where: { $0.name == stamp.outbox })
         else { return }
         outboxes[row].add(receipt, outcome)
+        guard let creation = stamp.creation else { return }
+        outboxes[row].creations[Step(row: receipt.id, number: creation.step)] = (creation, outcome)
     }
 
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter, format: UInt8) {
         writer.writeVarint(UInt64(outboxes.count))
         for outbox in outboxes {
             writer.writeVarints(outbox.name, outbox.claim, outbox.batch, outbox.steps, UInt64(outbox.receipts.count))
@@ -88,10 +108,19 @@ struct OutboxLedger: Sendable {
                 receipt.encode(into: &writer)
                 outcome.encode(into: &writer)
             }
+            guard format >= PartitionState.outboxCreationFormat else { continue }
+            writer.writeVarint(UInt64(outbox.creations.count))
+            for (step, known) in outbox.creations.sorted(by: {
+                ($0.key.row, $0.key.number) < ($1.key.row, $1.key.number)
+            }) {
+                writer.writeVarint(UInt64(bitPattern: step.row))
+                known.creation.encode(into: &writer)
+                known.outcome.encode(into: &writer)
+            }
         }
     }
 
-    init(from reader: inout ByteReader) throws(DecodeError) {
+    init(from reader: inout ByteReader, format: UInt8) throws(DecodeError) {
         for _ in 0..<(try reader.readCount(limit: OutboxLedger.outboxLimit, "outboxes")) {
             var outbox = Outbox(name: try reader.readVarint())
             outbox.claim = try reader.readVarint()
@@ -100,6 +129,12 @@ struct OutboxLedger: Sendable {
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "receipts")) {
                 let receipt = try OutboxReceipt(from: &reader)
                 outbox.add(receipt, try PublishOutcome(from: &reader))
+            }
+            let hasCreations = format >= PartitionState.outboxCreationFormat
+            for _ in 0..<(hasCreations ? try reader.readCount(limit: reader.remaining, "creations") : 0) {
+                let row = Int64(bitPattern: try reader.readVarint())
+                let creation = try OutboxCreation(from: &reader)
+                outbox.creations[Step(row: row, number: creation.step)] = (creation, try PublishOutcome(from: &reader))
             }
             outboxes.append(outbox)
         }
@@ -118,8 +153,8 @@ extension PartitionState {
         ordinal: inout UInt32,
         into effects: inout [Effect]
     ) {
-        adopt(PartitionState.outboxFormat)
         let stamp = command.stamp
+        adopt(stamp.creation == nil ? PartitionState.outboxFormat : PartitionState.outboxCreationFormat)
         switch command.content {
         case .nothing:
             applyOnce(in: RoomName(""), from: origin, into: &effects) { $0.outboxes.admit(stamp) ?? .removed(0) }

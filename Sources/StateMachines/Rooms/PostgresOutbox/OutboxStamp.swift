@@ -24,12 +24,23 @@ package struct OutboxStamp: Equatable, Sendable {
     /// The table had no row with a lower ID in this read.
     package var floor: Int64
     package var action: Action
+    /// Only for a step, and from feature level 6 on.
+    package var creation: OutboxCreation?
 
     package init(outbox: UInt64, claim: UInt64, batch: UInt64, floor: Int64, _ action: Action) {
         (self.outbox, self.claim, self.batch, self.floor, self.action) = (outbox, claim, batch, floor, action)
     }
 
     static func isEncoded(in command: UnsafeRawBufferPointer) -> Bool { command.first == tag }
+
+    /// Returns what follows the stamp at the start of a command, or nil if there is no stamp.
+    static func content(of command: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+        command.withUnsafeBytes { raw in
+            var reader = ByteReader(raw)
+            guard isEncoded(in: raw), (try? OutboxStamp(from: &reader)) != nil else { return nil }
+            return command.dropFirst(reader.position)
+        }
+    }
 
     /// - Parameter command: empty unless the action is a step.
     package func encoded(before command: [UInt8] = []) -> [UInt8] {
@@ -43,9 +54,10 @@ package struct OutboxStamp: Equatable, Sendable {
         case .probe: writer.write(UInt8(1))
         case .forget: writer.write(UInt8(2))
         case .step(let number, let receipt):
-            writer.write(UInt8(3))
+            writer.write(UInt8(creation == nil ? 3 : 4))
             writer.writeVarint(number)
             receipt.encode(into: &writer)
+            creation?.encode(into: &writer)
         }
         writer.writeRaw(command[...])
         return writer.bytes
@@ -62,9 +74,10 @@ package struct OutboxStamp: Equatable, Sendable {
         case 0: action = .claim
         case 1: action = .probe
         case 2: action = .forget
-        case 3:
+        case 3, 4:
             let number = try reader.readVarint()
             action = .step(number: number, try OutboxReceipt(from: &reader))
+            if kind == 4 { creation = try OutboxCreation(from: &reader) }
         default: throw .unknown(field: "outbox action", value: UInt64(kind))
         }
     }

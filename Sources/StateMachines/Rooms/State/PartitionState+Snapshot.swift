@@ -19,6 +19,7 @@ extension PartitionState {
     /// - 8 adds the folded messages of editable rooms.
     /// - 9 adds the erasures.
     /// - 10 adds the claims and receipts of PostgreSQL outboxes.
+    /// - 11 adds when the rows of those receipts were created.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -114,7 +115,7 @@ extension PartitionState {
         case .deduplication:
             relays.encode(into: &writer)
             if format >= PartitionState.forwardFormat { forwarded.encode(into: &writer) }
-            if format >= PartitionState.outboxFormat { outboxes.encode(into: &writer) }
+            if format >= PartitionState.outboxFormat { outboxes.encode(into: &writer, format: format) }
             writer.writeVarint(UInt64(rejected.count))
             for row in rejected {
                 writer.writeVarint(row.index)
@@ -247,7 +248,7 @@ extension PartitionState {
         if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
         relays = try RelayStreams(from: &reader)
         if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
-        if format >= PartitionState.outboxFormat { outboxes = try OutboxLedger(from: &reader) }
+        if format >= PartitionState.outboxFormat { outboxes = try OutboxLedger(from: &reader, format: format) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {
             rejected.append(
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))

@@ -37,7 +37,9 @@ package struct PartitionState: Sendable {
     static let erasureFormat: UInt8 = 9
     /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
     static let outboxFormat: UInt8 = 10
-    package static let newestFormat = outboxFormat
+    /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
+    static let outboxCreationFormat: UInt8 = 11
+    package static let newestFormat = outboxCreationFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {

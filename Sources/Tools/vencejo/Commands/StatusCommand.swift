@@ -16,7 +16,8 @@ struct StatusCommand: AsyncParsableCommand {
             Needs to reach only one node, which queries the others. Exits with 0 if all members respond and every \
             partition has all its replicas, with none diverging, so that a node can safely be stopped or replaced. \
             Exits with 1 otherwise, and also while full disks reject writes, every node is drained, the cluster is \
-            fenced, or a node cannot serve its clients. In Redis mode, exits with 1 while Redis cannot store messages.
+            fenced or hands over to a silent standby, or a node cannot serve its clients. In Redis mode, exits with 1 \
+            while Redis cannot store messages.
             """
     )
 

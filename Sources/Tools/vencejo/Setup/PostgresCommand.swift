@@ -22,12 +22,16 @@ struct PostgresCommand: AsyncParsableCommand {
         @Option(name: .long, help: "TABLE or SCHEMA.TABLE, as in postgres_outbox.table.")
         var table = PostgresOutboxSection.defaultTable
 
+        @Flag(name: .long, help: "Leave the trigger out, or drop it. Recommended with synchronous replication.")
+        var noTrigger = false
+
         func validate() throws {
             if let reason = PostgresOutboxSection.refusal(ofTable: table) { throw ValidationError("--table \(reason)") }
         }
 
         func run() async throws {
-            Output.line(OutboxSQL(table: table).schema(channel: PostgresOutboxSection.channel(ofTable: table)))
+            let channel = noTrigger ? nil : PostgresOutboxSection.channel(ofTable: table)
+            Output.line(OutboxSQL(table: table).schema(channel: channel))
         }
     }
 }

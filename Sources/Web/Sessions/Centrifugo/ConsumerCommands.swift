@@ -3,6 +3,7 @@ import ClientProtocol
 import Hubs
 import Primitives
 import Rooms
+import Tracing
 
 /// The commands `ack` and `nack`. Redelivers a message that a consumer has not acknowledged, and after the last attempt
 /// moves it to the namespace's dead-letter room. It keeps no messages for this: it reads them from the room's history.
@@ -214,6 +215,14 @@ final class ConsumerCommands: CommandHandler {
             return change(redeliveryIn: membership.room) { $0.postpone(at: edge.now) }
         }
         edge.metrics.deadLetters += 1
+        let reason = "cursor " + String(decoding: membership.cursor, as: UTF8.self)
+        edge.diagnostics.incidents.count(
+            .deadLetters,
+            reason,
+            user: identity.user,
+            address: identity.address,
+            room: membership.name
+        )
         advance(membership, to: known.settled + 1, as: .givenUp)
     }
 

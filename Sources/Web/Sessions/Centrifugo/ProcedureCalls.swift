@@ -69,7 +69,7 @@ struct ProcedureCalls: CommandHandler {
         }
         let caller = session.gate.caller(withHeaders: edge.configuration.forwardsHeadersToRPC)
         session.asked()
-        edge.backends.call(backend, HookRequest(caller: caller, method: method, data: data)) { answer in
+        edge.backends.call(backend, as: .rpc, HookRequest(caller: caller, method: method, data: data)) { answer in
             guard !session.hasEnded else { return }
             switch answer {
             case .success(let result): send(result.data ?? [], to: id)

@@ -31,13 +31,14 @@ package final class HookBackends {
 
     func call(_ endpoint: HookEndpoint, _ request: HookRequest, _ done: @escaping (Answer) -> Void) {
         guard let backend = hooks[endpoint] else { preconditionFailure("backends are set before clients connect") }
-        call(backend, request, done)
+        call(backend, as: endpoint.hook, request, done)
     }
 
     /// `done` is called once, asynchronously.
-    func call(_ backend: any BackendHook, _ request: HookRequest, _ done: @escaping (Answer) -> Void) {
+    func call(_ backend: any BackendHook, as hook: Hook, _ request: HookRequest, _ done: @escaping (Answer) -> Void) {
         backend.call(request) { [self, identity = request.caller.identity] answer in
             context.readClocks()
+            context.metrics.count(answer, of: hook)
             if case .failure(let refusal) = answer, refusal.concernsOperators {
                 context.recordRefusal(.backend, refusal.cause, client: identity.logName)
             }

@@ -27,6 +27,14 @@ package struct ForwarderMetrics: Sendable {
     package var backlogBytes = 0
 }
 
+/// The calls of one kind of hook.
+package struct HookMetrics: Sendable {
+    package var calls: UInt64 = 0
+    /// Calls in which the backend has made no decision, and why it has not in the last of them.
+    package var failures: UInt64 = 0
+    package var lastFailure = ""
+}
+
 /// Counters of one shard since its start. They are a plain value, so the admin port gets a copy.
 package struct GatewayMetrics: Sendable {
     package var activeConnections = 0
@@ -91,6 +99,7 @@ package struct GatewayMetrics: Sendable {
     package var tokensAccepted: UInt64 = 0
     /// Requests of backends that presented an API key, or the signature of a Pusher app.
     package internal(set) var apiKeys: (accepted: UInt64, refused: UInt64) = (0, 0)
+    package private(set) var hooks: [Hook: HookMetrics] = [:]
     private var tokenRefusals = [UInt64](repeating: 0, count: TokenRefusal.Reason.allCases.count)
     private var clientRefusals = [UInt64](repeating: 0, count: ClientRefusal.allCases.count)
     private var policyRefusals = [UInt64](repeating: 0, count: PolicyRefusal.allCases.count)
@@ -130,4 +139,11 @@ package struct GatewayMetrics: Sendable {
     }
 
     mutating func countAPIKey(isValid: Bool) { if isValid { apiKeys.accepted += 1 } else { apiKeys.refused += 1 } }
+
+    mutating func count<Answer>(_ answer: Result<Answer, ConnectRefusal>, of hook: Hook) {
+        hooks[hook, default: HookMetrics()].calls += 1
+        guard case .failure(let refusal) = answer, refusal.isOutage else { return }
+        hooks[hook]?.failures += 1
+        hooks[hook]?.lastFailure = refusal.cause
+    }
 }

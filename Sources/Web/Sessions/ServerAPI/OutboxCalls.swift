@@ -40,15 +40,19 @@ package final class OutboxCalls: OutboxAPI, APICaller {
         }
         guard let method = ServerMethod(rawValue: row.method) else { return refuse("unknown method") }
         guard !row.isTruncated else { return refuse("payload too large: the limit is that of an HTTP request's body") }
+        guard row.key.isReadable else { return refuse("the payload has a character that UTF-8 lacks") }
         let call: ServerCall
         do { call = try ServerAPI.decode(method, row.payload[...], limits: edge.protocolLimits) } catch {
             return refuse(error.message)
         }
         edge.readClocks()
         let steps = call.steps.map { (step: ServerCall) -> OutboxStep in
-            // In an editable room, an erasure first sends a removal, which has no stamp to keep it in order.
-            let waits: Bool = if case .erase = step { true } else { false }
-            return OutboxStep(room: step.writtenRoom, waits: waits) { self.start(step, $0) }
+            // In an editable room, an erasure first sends a removal, which has no stamp to keep it in order. It may
+            // also be refused for a while, and must not be overtaken then.
+            let isErasure: Bool = if case .erase = step { true } else { false }
+            return OutboxStep(room: step.writtenRoom, runsAlone: isErasure, onlyRemoves: step.onlyRemoves) {
+                self.start(step, $0)
+            }
         }
         return .success(steps)
     }
@@ -92,6 +96,15 @@ extension ServerCall {
             case .read, .readKey, .count: return nil
             }
         default: return nil
+        }
+    }
+
+    /// Whether the step only frees space.
+    fileprivate var onlyRemoves: Bool {
+        switch self {
+        case .historyRemove, .unschedule, .erase: return true
+        case .table(let call): return call.method == .mapRemove || call.method == .mapClear
+        default: return false
         }
     }
 }

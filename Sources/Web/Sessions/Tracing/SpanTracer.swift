@@ -15,13 +15,21 @@ package final class SpanTracer: PublishObserver {
     private let sink: any SpanSink
     private let ratio: Double?
     private let hasOwners: Bool
+    private let isPrimary: () -> Bool
     private var pending: [RequestToken: [Span]] = [:]
     private var pendingCount = 0
 
     /// - Parameters:
     ///   - ratio: see `TraceParent.isSampled`.
     ///   - hasOwners: false in Redis mode, where the answer to a publish is the only sign of its commit.
-    package init(_ edge: ClientEdge, to sink: any SpanSink, ratio: Double?, hasOwners: Bool) {
+    package init(
+        _ edge: ClientEdge,
+        to sink: any SpanSink,
+        ratio: Double?,
+        hasOwners: Bool,
+        isPrimary: @escaping () -> Bool = { true }
+    ) {
+        self.isPrimary = isPrimary
         context = edge.context
         (self.sink, self.ratio, self.hasOwners) = (sink, ratio, hasOwners)
     }
@@ -86,6 +94,8 @@ package final class SpanTracer: PublishObserver {
         var span = span
         (span.id, span.end) = (context.loop.randomNumber() | 1, time ?? context.loop.wall)
         span.numbers["vencejo.shard"] = context.configuration.shard
+        // The nodes of both regions may have the same names.
+        if !isPrimary() { span.texts["vencejo.region"] = "standby" }
         sink.add(span)
     }
 }

@@ -17,6 +17,9 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     /// Every publish is answered with a lasting refusal.
     var isFull = false
     var isStandbyAway = false
+    /// The IDs of the rows that cannot be deleted.
+    var locked: Set<Int64> = []
+    var hasOtherReader = false
     private(set) var reads = 0
     /// By the last read.
     private(set) var skipped = 0
@@ -96,9 +99,12 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         exchanges.append { [self] in
             if failsReads { return done(.failure(OutboxFailure(reason: "away"))) }
             if isDown, !request.deleting.isEmpty { return done(.failure(OutboxFailure(reason: "down"))) }
-            table.removeAll { request.deleting.contains($0.key) }
-            let rows = table.filter { !request.skipping.contains($0.key.id) }.prefix(request.limit)
-            done(.success(OutboxPage(rows: Array(rows), lowestID: table.first?.key.id)))
+            table.removeAll { request.deleting.contains($0.key) && !locked.contains($0.key.id) }
+            let undeleted = locked.intersection(request.deleting.map(\.id))
+            let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
+            var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
+            (page.undeleted, page.hasOtherReader) = (undeleted, hasOtherReader)
+            done(.success(page))
         }
     }
 }
@@ -148,6 +154,39 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.run(reader, milliseconds: 2000)
         #expect(try scene.messages(in: "a") == ["1", "2", "3", "4", "6"])
         #expect(scene.table.isEmpty && scene.skipped == 0)
+    }
+
+    @Test func `a locked row holds up no other, and is deleted once it is free`() throws {
+        let scene = try OutboxScene(["a", "a", "a"])
+        let reader = scene.makeReader(seed: 1, batchSize: 1)
+        scene.locked = [1]
+        scene.run(reader, milliseconds: 3000)
+        #expect(scene.table.map(\.key.id) == [1] && scene.reads < 60)
+        scene.locked = []
+        scene.run(reader, milliseconds: 2000)
+        #expect(scene.table.isEmpty && reader.figures.rows == 3)
+        #expect(try scene.messages(in: "a") == ["1", "2", "3"])
+    }
+
+    @Test func `another reader is reported if it keeps showing, and forgotten once it has stopped`() throws {
+        let scene = try OutboxScene([])
+        let reader = scene.makeReader(seed: 1)
+        let reports: [Bool] = [(true, 6000), (true, 4000), (false, 80_000), (false, 12_000)].map { isThere, time in
+            scene.hasOtherReader = isThere
+            scene.run(reader, milliseconds: time)
+            return reader.figures.hasOtherReader
+        }
+        #expect(reports == [false, true, true, false])
+    }
+
+    @Test func `without notifications, a reader asks quickly while rows come, and as rarely as ever once they stop`() {
+        var pace = PollPace(pollInterval: .milliseconds(300))
+        let start = Instant.zero + .seconds(100)
+        pace.noteRows(at: start)
+        let pauses: [UInt64] = [0, 100, 5000].map { pace.pause(at: start + .milliseconds($0)).milliseconds }
+        #expect(pauses == [5, 25, 300])
+        pace.noteNotification(at: start)
+        #expect(pace.pause(at: start) == .milliseconds(300))
     }
 
     @Test("a refusal that has a receipt is final, even if a client could try again")
@@ -239,6 +278,48 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
     }
 
+    @Test func `after a full disk, the next batch sends only removals`() {
+        let scene = HubScene()
+        let lanes = OutboxPartitions(name: "shop", hub: scene.hub, session: scene.session, seed: 1)
+        lanes.claim(at: .zero)
+        lanes.receive(.success(nil), to: 1)
+        let full = OutboxAnswer.failure(OutboxRefusal("full", isTemporary: true, cause: .diskFull))
+        for expected in [[false, true], [true], [false, true]] {
+            var sent: [(command: UInt64, onlyRemoves: Bool)] = []
+            lanes.beginBatch()
+            for (number, onlyRemoves) in [false, true].enumerated() {
+                let step = OutboxStep(room: scene.room, onlyRemoves: onlyRemoves) { token in
+                    scene.hub.publish(token, room: scene.room, body: MessageBody(payload: [49]).encoded()[...])
+                    sent.append((token.command, onlyRemoves))
+                    return nil
+                }
+                lanes.perform(step, as: OutboxReceipt(id: 1, digest: [], step: number)) { _ in }
+            }
+            #expect(sent.map(\.onlyRemoves) == expected)
+            for (command, onlyRemoves) in sent { lanes.receive(onlyRemoves ? .success(nil) : full, to: command) }
+        }
+    }
+
+    @Test(arguments: [FeatureLevel.edits, FeatureLevel.outboxCreations])
+    func `an erasure that has to wait is repeated, if the partition would not repeat its refusal`(level: UInt16) {
+        let scene = HubScene()
+        scene.hub.follow(featureLevel: level)
+        let lanes = OutboxPartitions(name: "shop", hub: scene.hub, session: scene.session, seed: 1)
+        lanes.claim(at: .zero)
+        lanes.receive(.success(nil), to: 1)
+        lanes.beginBatch()
+        let step = OutboxStep(room: scene.room) { token in
+            scene.hub.publish(token, room: scene.room, body: MessageBody(payload: [49]).encoded()[...])
+            return nil
+        }
+        var isTemporary: Bool?
+        let creation = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        lanes.perform(step, as: OutboxReceipt(id: 1, digest: [], step: 1), creation) { isTemporary = $0?.isTemporary }
+        let refusal = OutboxRefusal("", isTemporary: true, cause: .refused(.changeRefused(.tooManyErasures)))
+        lanes.receive(.failure(refusal), to: 2)
+        #expect(isTemporary == (level == FeatureLevel.outboxCreations))
+    }
+
     @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")
     func firstPages() throws {
         let scene = try OutboxScene(Array(repeating: "a", count: 400))
@@ -255,10 +336,10 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
     }
 
-    @Test("a page doubles only if it was full and quick")
+    @Test("a page doubles only if it was full and quick, and halves if it was slow")
     func pageSize() {
         var size = OutboxPageSize(maximum: 1000)
-        let pages: [(Int, UInt64, Int)] = [(15, 1, 16), (16, 250, 32), (32, 251, 36), (36, 1, 72)]
+        let pages: [(Int, UInt64, Int)] = [(15, 1, 16), (16, 250, 32), (32, 251, 36), (36, 1, 72), (72, 2001, 36)]
         for (count, time, next) in pages {
             size.notePage(of: count, took: .milliseconds(time))
             expectSame(size.rows, next)

@@ -17,6 +17,9 @@ extension RealProcesses {
         @Test("the console has a history, follows a failover, shows rooms as text, and keeps to its user's rights")
         func failover() async throws { try await run("failover", "permissions") }
 
+        @Test("the console shows full keys, stalled consumers and outboxes, and a planned restart as planned")
+        func backlogs() async throws { try await run("backlogs", "planned_restart") }
+
         @Test(
             "the console notices a frozen node, an outage of Redis and a failing webhook",
             .thorough,

@@ -59,6 +59,9 @@ extension RealProcesses {
         @Test("every dashboard query returns data, probes come back, and clients have round trips", .thorough)
         func dashboards() async throws { try await run("dashboards") }
 
+        @Test("the overview dashboard tells a healthy cluster from a degraded and a dead one", .thorough)
+        func outage() async throws { try await run("outage") }
+
         /// Both mostly wait. Without `--seconds`, the healthy drill lasts an hour.
         @Test("each incident fires its own alert, and healthy load with a rolling restart fires none", .thorough)
         func incidents() async throws {

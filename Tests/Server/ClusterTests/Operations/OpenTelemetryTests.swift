@@ -51,8 +51,7 @@ import Tracing
         let grpc = ["OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"]
         #expect(try export(grpc, isOn: false) == nil)
         #expect(try export(["OTEL_SDK_DISABLED": "TRUE"]) == nil)
-        let error = #expect(throws: ConfigurationError.self) { try export(grpc) }
-        #expect(error?.description.contains("must be http/protobuf") == true)
+        #expect(try export(grpc) != nil)
         #expect(try export(["OTEL_TRACES_SAMPLER": ""])?.url.text == "http://127.0.0.1:1/v1/traces")
         let given = try export([
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": "http://127.0.0.1:2/t", "OTEL_RESOURCE_ATTRIBUTES": "a = b%2C=, c=%",

@@ -20,6 +20,12 @@ extension RealProcesses {
             try await run("wrong_password", "doctor", "quoted_table", "low_level", "redis_mode", "no_library")
         }
 
+        @Test("a migration repeats no row, a locked or unreadable one holds up no other, and polling works")
+        func tables() async throws { try await run("migrated_rows", "locked_row", "unreadable_row", "without_trigger") }
+
+        @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
+        func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }
+
         @Test("100,000 rows arrive once and in order while nodes are killed and PostgreSQL restarts", .thorough)
         func faults() async throws { try await run("faults") }
 

@@ -47,6 +47,9 @@ struct ConditionExample {
 
     private static let all: [String: String] = [
         "NodeUnreachable": "mesh_link_up,peer=n2 1 0; replication_lag_entries,peer=n2 0 900; log_entries_total +30",
+        "LinkDegraded": "mesh_link_up,peer=n2 1 0; mesh_link_usable,peer=n2 1",
+        "GossipBlocked": "gossip_udp_blocked 0 1; mesh_link_up,peer=n2 1",
+        "AddressLost": "address_lost 0 1",
         "NodeIsolated": "mesh_link_up,peer=n2 1 0; mesh_link_up,peer=n3 1 0; cluster_members 3",
         "NodeFailing": "node_failing,reason=descriptors 0 1; node_failing,reason=unanswered_requests 0",
         "RestartLoop": "unclean_restarts 2 3",
@@ -61,6 +64,7 @@ struct ConditionExample {
         "SplitBrain": "split_brain_nodes 0 1",
         "ClockSkewed": "clock_skew_seconds 0.9 -1.1",
         "SecretsDiffer": "secret_differs,setting=auth.api_key 0 1",
+        "SettingsDiffer": "settings_differing 0 1",
         "ReloadFailed": "reloads_failing 0 1",
         "BackupFailed": "backup_last_run_failed 0 1",
         "BackupOverdue": "backup_last_success_timestamp_seconds 0 100; slo_seconds,objective=backup_age 300",
@@ -104,6 +108,13 @@ struct ConditionExample {
         credentials_refused_total,kind=api_key +9 +11; credentials_accepted_total,kind=api_key +10
         credentials_accepted_total,kind=token +1000
         """,
+        "ClientsRefused": "clients_turned_away,reason=origin 0 1; clients_turned_away,reason=limit 0",
+        "HookFailing": """
+        hook_failures_total,hook=auth.connect_url +9 +11; hook_calls_total,hook=auth.connect_url +20
+        hook_calls_total,hook=gateway.rpc_url +1000
+        """,
+        "ConsumersStalled": "consumers_stalled 0 1",
+        "DeadLettersGrowing": "dead_letters_total +0 +1",
         "ReconnectStorm": "connection_churn_rate 0.04 2; handshake_attempts_total +99; slo_ratio,objective=churn 0.05",
         "ChurnHigh": "connection_churn_rate 0.04 0.06; handshake_attempts_total +99; slo_ratio,objective=churn 0.05",
         "SlowClients": "reconnects_total,cause=slow 0 1; reconnects_total,cause=deploy +5",
@@ -114,8 +125,12 @@ struct ConditionExample {
         webhook_receiver_events_total,webhook=b +5
         """,
         "PostgresOutboxStalled": "postgres_outbox_lag_seconds,outbox=a 29 31",
+        "PostgresOutboxShared": "postgres_outbox_shared,outbox=a 0 1",
         "PostgresOutboxRowsFailed": "postgres_outbox_failed_rows_total,outbox=a 3 4",
         "RedisUnavailable": "backplane_up 1 0; node_info,mode=redis 1; backplane_breaker,state=open 0 1",
+        "RedisCommandsDenied": "resp_clients_refused_total,reason=permission +49 +51; total_commands_processed +1000",
+        "KeysMemoryHigh": "keys_memory_usage_ratio 0.79 0.81",
+        "KeysMemoryFull": "keys_memory_usage_ratio 0.79 1",
         "KeysEvicted": "keys_evicted_total +240 +260; keys 10000",
         "RedisClientsGrowing": "connected_clients 200 +20",
         "ChannelsGrowing": "pubsub_channels 500 +100; connected_clients 10",

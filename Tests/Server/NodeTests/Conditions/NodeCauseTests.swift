@@ -1,3 +1,4 @@
+import Access
 import Admin
 import Cluster
 import ClusterConfiguration
@@ -51,7 +52,9 @@ import Testing
         #expect(causes.failures(rare, isFailing: false).isEmpty)
         #expect(heads(causes.failures(rare, isFailing: true)).joined().contains("fails 1 %"))
         let tokens = Outcomes([.refused(.apiKey): 4, .refused(.token): 6, .accepted(.token): 2])
-        #expect(heads(causes.credentials(tokens)) == ["warning n3 refuses 75 % of tokens: wrong signature"])
+        #expect(
+            heads(causes.credentials(tokens)) == ["warning n3 refuses 75 % of tokens: wrong signature or unknown key"]
+        )
     }
 
     @Test func `both ends of links that keep breaking blame the node that has no good one`() {
@@ -68,6 +71,56 @@ import Testing
         #expect(heads(causes.links(atThird)) == ["warning n3's links to all other nodes lose packets or keep breaking"])
         let figures = NodeScene.figures(NodeMetrics.links, of: NodeMetrics.Mesh(links: atFirst, failedHandshakes: 0))
         #expect(figures["mesh_link_up n2"] == 1 && figures["mesh_link_up n3"] == 0)
+    }
+
+    @Test func `a hook is failing if most of its own calls fail`() {
+        var recent = Outcomes([.hookCalled(.connect): 10, .hookFailed(.connect): 6, .hookCalled(.rpc): 1000])
+        recent.hookFailures[.connect] = "auth.connect_url: status 500"
+        #expect(causes.hooks(recent).map(\.text) == ["60 % of n3's calls fail at auth.connect_url: status 500"])
+        #expect(causes.hooks(Outcomes([.hookCalled(.connect): 10, .hookFailed(.connect): 5])).isEmpty)
+    }
+
+    @Test func `a link is slow if two round trips miss the objective`() {
+        var link = LinkStatistics(name: "n1")
+        link.roundTrip = .milliseconds(251)
+        #expect(causes.slowLinks([link], objective: .milliseconds(502)).isEmpty)
+        let slow = heads(causes.slowLinks([link], objective: .milliseconds(500)))
+        #expect(slow == ["warning The link between n3 and n1 has a round trip of 251 ms"])
+    }
+
+    @Test func `keys are measured against the nearer of their two limits`() {
+        #expect(causes.keys(KeyMemory(ofSetting: 0.8, ofNode: 0.1)).isEmpty)
+        let near = heads(causes.keys(KeyMemory(ofSetting: 0.2, ofNode: 0.9)))
+        #expect(near == ["warning The Redis keys on n3 use 90 % of what its memory can hold; at 100 %, writes fail"])
+        let full = heads(causes.keys(KeyMemory(ofSetting: 1, ofNode: 0.9)))
+        #expect(full == ["warning n3 refuses writes to Redis keys with OOM: they have reached maxmemory"])
+    }
+
+    @Test func `an address is lost only if the machine once had it, and UDP is blocked only while TCP keeps helping`() {
+        var faults = GossipFaults()
+        let lost: [String?] = [false, true, false, true].map { (isLocal: Bool) in
+            faults.note(announced: "10.0.0.3", isLocal: isLocal)
+            return faults.lostAddress
+        }
+        #expect(lost == [nil, nil, "10.0.0.3", nil])
+        let blocked: [Bool] = [(1, 1), (2, 2), (3, 3), (4, 4), (4, 32)].map { (count: UInt64, second: UInt64) in
+            faults.note(streamAcks: count, datagramAcks: 0, at: .zero + .seconds(second))
+            return faults.isUDPBlocked
+        }
+        #expect(blocked == [false, false, false, true, false])
+        for count in 5...20 as ClosedRange<UInt64> {
+            faults.note(streamAcks: count, datagramAcks: count, at: .zero + .seconds(30 + count))
+        }
+        #expect(!faults.isUDPBlocked, "datagrams that are late are not blocked")
+    }
+
+    @Test func `a silent other region is critical only for a primary that has stopped writing`() {
+        let isCritical: [Bool] = [RegionReport(role: .standby), RegionReport(role: .handingOver)].flatMap { report in
+            var report = report
+            report.peerID = "peer"
+            return causes.region(report).map(\.isCritical)
+        }
+        #expect(isCritical == [false, true])
     }
 
     @Test func `only a paired region that is not the primary misses the other one`() {

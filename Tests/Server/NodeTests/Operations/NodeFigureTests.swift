@@ -235,7 +235,8 @@ import Testing
         let health = HealthMetrics(isFailing: true, isOutOfDescriptors: false, uncleanRestarts: 2, failedReloads: 3)
         expect(HealthMetrics.all, of: health, ["node_failing unanswered_requests": 1, "node_failing descriptors": 0])
         expect(HealthMetrics.all, of: health, ["unclean_restarts": 2, "reloads_failing": 3])
-        expect(HealthMetrics.secrets, of: ["api_key"], ["secret_differs api_key": 1])
+        let differing = ["auth.api_key", "auth.origins"]
+        expect(HealthMetrics.settings, of: differing, ["secret_differs auth.api_key": 1, "settings_differing": 1])
         let outcomes = Outcomes([.served: 1, .failed(.timeout): 2, .accepted(.token): 3, .refused(.token): 4])
         expect(Outcomes.metrics, of: outcomes, ["requests_served_total": 1, "credentials_accepted_total token": 3])
         expect(Outcomes.metrics, of: outcomes, ["requests_failed_total timeout": 2])

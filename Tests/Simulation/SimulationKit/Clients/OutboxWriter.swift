@@ -6,7 +6,8 @@ import Rooms
 import Sessions
 
 /// An application with a PostgreSQL outbox, and a model of its table. Transactions overlap, commit late or roll back.
-/// Until the faults end, the database has outages, loses replies and notifications, and uses IDs again.
+/// Until the faults end, the database has outages, loses replies and notifications, and uses IDs again. Rows are
+/// locked, and from feature level 6 on the table is migrated.
 final class OutboxWriter: Client {
     /// A reader's connection, in one life of its node.
     private final class Source: OutboxSource {
@@ -52,6 +53,12 @@ final class OutboxWriter: Client {
     private var table: [OutboxRow] = []
     private var lastID: Int64 = 0
     private var downUntil = Instant.zero
+    private var lock: (id: Int64, until: Instant)?
+    private var columns = OutboxColumns(table: 1, types: 1, revision: 1)
+    /// Whether all rows so far were published with their creations.
+    private lazy var mayMigrate = simulation.clusters.flatMap(\.nodes).allSatisfy { node in
+        node.brokers.allSatisfy { $0.hub.supportsOutboxCreations } && !node.brokers.isEmpty
+    }
     private var openTransactions = 0
     private var transactions: [Transaction] = []
     /// The transaction of each message, from `firstNumber` on.
@@ -109,8 +116,24 @@ final class OutboxWriter: Client {
         {
             lastID = 0
         }
+        if let first = table.first, random.chance(1, in: 20) {
+            lock = (first.key.id, simulation.now + random.milliseconds(100...2500))
+        }
+        // A migration waits for the writers' transactions.
+        if mayMigrate, openTransactions == 0, random.chance(1, in: 10) { migrate() }
         write()
         after(random.around(.milliseconds(60))) { [unowned self] in step() }
+    }
+
+    /// Changes the type of `created_at`, which moves it to another time zone, and changes every digest.
+    private func migrate() {
+        (columns.types, columns.revision) = (columns.types + 1, columns.revision + 1)
+        let shift: Int64 = columns.types.isMultiple(of: 2) ? 3_600_000_000 : -3_600_000_000
+        for row in table.indices {
+            table[row].key.digest = Array(SimulatedLoop.digest(table[row].key.digest).prefix(16))
+            table[row].creation?.microseconds += shift
+            table[row].creation?.columns = columns
+        }
     }
 
     private func write() {
@@ -134,7 +157,8 @@ final class OutboxWriter: Client {
             lastID += 1
             let key = OutboxRowKey(id: lastID, digest: Array(SimulatedLoop.digest(Array("\(message)".utf8)).prefix(16)))
             let bytes = Array(payload.utf8)
-            let row = OutboxRow(key: key, method: method, payload: bytes, isTruncated: false, ageMilliseconds: 0)
+            var row = OutboxRow(key: key, method: method, payload: bytes, isTruncated: false, ageMilliseconds: 0)
+            row.creation = OutboxCreation(microseconds: Int64(origins.count) * 10 + 1, columns: columns)
             rows.append((row, message, rooms))
         }
         simulation.after(random.around(.milliseconds(40))) { [unowned self, rows] in
@@ -161,10 +185,14 @@ final class OutboxWriter: Client {
     private func exchange(_ request: OutboxRequest, _ reply: @escaping (Result<OutboxPage, OutboxFailure>) -> Void) {
         simulation.after(delay()) { [unowned self] in
             guard simulation.now >= downUntil else { return reply(.failure(OutboxFailure(reason: "an outage"))) }
-            table.removeAll { request.deleting.contains($0.key) }
+            let locked: Int64? = lock.flatMap { simulation.now < $0.until ? $0.id : nil }
+            table.removeAll { request.deleting.contains($0.key) && $0.key.id != locked }
             if !isStopped, random.chance(1, in: 12) { return reply(.failure(OutboxFailure(reason: "a lost reply"))) }
-            let rows = table.filter { !request.skipping.contains($0.key.id) }.prefix(request.limit)
-            reply(.success(OutboxPage(rows: Array(rows), lowestID: table.first?.key.id)))
+            let undeleted = Set(table.filter { request.deleting.contains($0.key) }.map(\.key.id))
+            let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
+            var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
+            (page.undeleted, page.columns) = (undeleted, columns)
+            reply(.success(page))
         }
     }
 

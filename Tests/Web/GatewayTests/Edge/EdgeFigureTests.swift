@@ -13,7 +13,9 @@ import Tracing
 
     private struct Trail: DenialAudit, SpanSink {
         let lines = BackendTests.Lines()
-        func add(_ span: Span) { lines.add(span.failure == nil ? span.step.rawValue : "failed") }
+        func add(_ span: Span) {
+            lines.add(span.texts["vencejo.region"] ?? (span.failure == nil ? span.step.rawValue : "failed"))
+        }
         func note(refusal: String, _ text: String) { lines.add(refusal) }
         func note(_ identity: Identity, _ action: Action, _ room: RoomName, operation: String, refusal: PolicyRefusal?)
         { lines.add(refusal.map { "\($0)" } ?? operation) }
@@ -133,5 +135,15 @@ import Tracing
             tracer.observe(.published(.nobody, .failure(.busy)))
         }
         withExtendedLifetime(node) { #expect(trail.lines.all == ["failed", "accepted"]) }
+    }
+
+    @Test func `the spans of a standby say so`() {
+        let (node, trail) = (Node.quiet(), Trail())
+        let tracer = SpanTracer(node.edge, to: trail, ratio: nil, hasOwners: true) { false }
+        let tags = EdgePeer.bytes("{'traceparent':'00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'}")
+        let body = MessageBody(payload: [49], tags: tags[...]).encoded()
+        tracer.willPublish(body[...], to: RoomName("a"), .nobody, isAnswered: true)
+        tracer.observe(.published(.nobody, .failure(.busy)))
+        withExtendedLifetime(node) { #expect(trail.lines.all == ["standby"]) }
     }
 }

@@ -143,4 +143,11 @@ import Testing
         let taken = (0..<1100).count { _ in line.withUnsafeBytes { buffer.add(line: $0) } }
         #expect(taken == 1024)
     }
+
+    @Test func `timeouts that differ only in their duration have the same reason`() {
+        let texts = [
+            "Operation timed out after 4001 milliseconds with 0 bytes", "Operation timed out after 7 ms with 0 bytes",
+        ]
+        #expect(Set(texts.map(ConnectionPool.withoutDuration)) == ["Operation timed out with 0 bytes"])
+    }
 }

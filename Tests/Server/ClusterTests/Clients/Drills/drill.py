@@ -15,8 +15,10 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from incidents import DRILLS, WEBHOOK
+from incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
 from lab import DEPLOY, Client, Lab, until
+
+FORGED_TOKEN = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJldmUifQ." + "A" * 43
 
 
 def incident(lab, name):
@@ -37,6 +39,8 @@ def incident(lab, name):
     else:
         text = until(reported, "a node to report what the alert says", seconds=60, pause=3)[0]
         evidence += [("vencejo status", re.escape(text)), ("vencejo events", name)]
+        if name in ("RequestsRefused", "RedisCommandsDenied", "WebhookFailing"):
+            evidence.append(("vencejo status", drill.cause))
     for line, pattern in evidence:
         output = lab.run(line, check=False)
         assert re.search(pattern, output), f"{line} does not say /{pattern}/:\n{output[:3000]}"
@@ -58,8 +62,10 @@ def apply_load(lab, clients):
 
 
 def healthy(lab, seconds):
-    lab.cluster(3, tables=WEBHOOK)
+    lab.cluster(3, {"auth.origins": [ORIGIN], "auth.token_secret": "the secret of the drills' own tokens"}, WEBHOOK)
     apply_load(lab, clients=300)
+    for headers in {"Origin": "https://stranger.example.org"}, {"Authorization": "Bearer " + FORGED_TOKEN}:
+        lab.every(0.1, lambda headers=headers: Client(node=random.randint(1, 3), **headers))
     time.sleep(seconds / 4)
     for node in (1, 2, 3):
         lab.stop(node, gently=True)
@@ -68,8 +74,46 @@ def healthy(lab, seconds):
         lab.wait_for_replicas()
     time.sleep(seconds * 3 / 4)
     assert lab.query("sum(active_sessions) == 300 and sum(rate(messages_sent_total[1m])) > 50"), "the load has stopped"
-    assert not lab.ever_raised(), f"{lab.ever_raised()} fired"
+    assert not lab.query("max_over_time(node_failing[7d]) > 0"), "a node has left the balancer"
+    # Forged tokens look just like an issuer's new key, which is worth a warning but pages nobody.
+    fired = lab.ever_raised() - {"CredentialsRefused"}
+    assert not fired, f"{fired} fired"
     return f"nothing fired in {seconds} s"
+
+
+def expand(template):
+    variables = {"$job": "vencejo", "$node": ".*", "$__rate_interval": "5m", "$baseline": "1s"}
+    return re.sub(r"\$\w+", lambda name: variables[name[0]], template)
+
+
+def outage(lab):
+    """The overview's headline figures while all is well, without a majority, and without any node."""
+    panels = json.loads((DEPLOY / "grafana/overview.json").read_text())["panels"]
+    queries = {panel["title"]: panel["targets"][0]["expr"] for panel in panels if panel["type"] == "stat"}
+
+    def figures():
+        rows = {title: lab.query(expand(query.replace("$__rate_interval", "5s"))) for title, query in queries.items()}
+        return {title: float(found[0]["value"][1]) if found else None for title, found in rows.items()}
+
+    def shows(state, nodes, is_failing):
+        def matches():
+            found = figures()
+            failed = found["Requests that fail"] or 0
+            return (found["State"], found["Nodes that answer"], failed > 0.5) == (state, nodes, is_failing)
+
+        until(matches, lambda: f"state {state} with {nodes} nodes: {figures()}")
+
+    lab.configure(3)
+    for node in (1, 2, 3):
+        lab.start(node)
+    lab.monitor("1s")
+    for _ in range(4):
+        lab.every(0.2, lab.publish)
+    for victim, state, is_failing in (3, 2, False), (2, 1, False), (1, 0, True):
+        shows(state, victim, is_failing)
+        lab.stop(victim)
+    shows(0, 0, False)
+    return "the overview follows the outage"
 
 
 def dashboards(lab):
@@ -80,7 +124,7 @@ def dashboards(lab):
     lab.configure(4, settings | {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"})
     lab.start(4)
     lab.wait_for(4)
-    lab.configure(3, settings, tables)
+    lab.configure(3, settings, OUTBOX + tables)
     for node in (1, 2, 3):
         lab.start(node)
     lab.monitor("1s")
@@ -101,9 +145,7 @@ def dashboards(lab):
 
     panels = [panel for path in DEPLOY.glob("grafana/*.json") for panel in json.loads(path.read_text())["panels"]]
     queries = [target["expr"] for panel in panels for target in panel["targets"]]
-    variables = {"$job": "vencejo", "$node": ".*", "$__rate_interval": "5m", "$baseline": "1s"}
-    for template in queries:
-        query = re.sub(r"\$\w+", lambda name: variables[name[0]], template)
+    for query in map(expand, queries):
         until(lambda: any(row["value"][1] != "NaN" for row in lab.query(query)), query, seconds=60)
     assert queries
     return f"{len(queries)} queries return data"
@@ -114,8 +156,8 @@ def run_here(options, name):
     lab = Lab(options.vencejo, options.prometheus)
     try:
         lab.run("ip link set lo up")
-        others = {"healthy": lambda: healthy(lab, options.seconds), "dashboards": lambda: dashboards(lab)}
-        print(others[name]() if name in others else incident(lab, name))
+        others = {"healthy": lambda lab: healthy(lab, options.seconds), "dashboards": dashboards, "outage": outage}
+        print(others[name](lab) if name in others else incident(lab, name))
     except Exception:
         traceback.print_exc(limit=-2)
         for log in sorted(Path().glob("n?.log")):
@@ -145,7 +187,7 @@ def program(name):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    choices = [*DRILLS, "incidents", "healthy", "dashboards"]
+    choices = [*DRILLS, "incidents", "healthy", "dashboards", "outage"]
     parser.add_argument("names", nargs="+", choices=choices, metavar="NAME", help=", ".join(choices))
     parser.add_argument("--vencejo", type=program, default="vencejo")
     parser.add_argument("--prometheus", type=program, default="prometheus")

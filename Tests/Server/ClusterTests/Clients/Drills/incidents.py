@@ -15,6 +15,7 @@ from lab import BACKEND, Client, Lab, until
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}
 WEBHOOK = f'[[webhook]]\nname = "billing"\nurl = "{BACKEND}"\nroom = "orders"\n'
+ORIGIN = "https://app.example.org"
 DATABASE = "postgresql://postgres@127.0.0.1:5432/postgres"
 OUTBOX = f'[[postgres_outbox]]\nurl = "{DATABASE}"\n'
 
@@ -49,6 +50,33 @@ def kill_the_majority(lab):
     lab.cluster(3)
     lab.stop(2)
     lab.stop(3)
+
+
+def drop(lab: Lab, packets: str) -> None:
+    chain = "add table inet t; add chain inet t c { type filter hook input priority 0; }"
+    lab.run(f"nft '{chain}; add rule inet t c {packets} drop'")
+
+
+@drill("LinkDegraded", "routes through a third node")
+def block_a_link(lab: Lab) -> None:
+    """Only one of the two other nodes connects to n2's port."""
+    lab.cluster(3)
+    lab.wait_for_replicas()
+    drop(lab, "tcp dport 7956")
+
+
+@drill("GossipBlocked", "UDP is blocked")
+def block_udp(lab: Lab) -> None:
+    lab.cluster(3)
+    drop(lab, "meta l4proto udp")
+
+
+@drill("AddressLost", r"no longer has its address 10\.0\.0\.3", also=["NodeUnreachable", "NodeIsolated", "QuorumLost"])
+def remove_an_address(lab: Lab) -> None:
+    lab.run("ip address add 10.0.0.3/32 dev lo")
+    lab.hosts[3] = "10.0.0.3"
+    lab.cluster(3, {"auth.allow_anonymous_on_public": True, "resp.password": "the password of the drills"})
+    lab.run("ip address delete 10.0.0.3/32 dev lo")
 
 
 @drill("NodeFailing", "n1 refuses all new clients: .* 128 file descriptors", also=["OpenFilesHigh"])
@@ -153,6 +181,14 @@ def keep_an_old_key(lab: Lab) -> None:
     lab.cluster(3)
     lab.stop(3, gently=True)
     lab.start(3, VENCEJO_AUTH_API_KEY="the key of last year's drills")
+    lab.wait_for(3)
+
+
+@drill("SettingsDiffer", "n3: .* differs from the files of most nodes in limits.history_page")
+def keep_an_old_limit(lab: Lab) -> None:
+    lab.cluster(3)
+    lab.stop(3, gently=True)
+    lab.start(3, VENCEJO_LIMITS_HISTORY_PAGE="7")
     lab.wait_for(3)
 
 
@@ -310,6 +346,35 @@ def publish_with_another_key(lab: Lab) -> None:
     lab.every(0.5, lab.publish)
 
 
+@drill("ClientsRefused", r"n3 refuses 100 % of new clients: auth\.origins .* differs from most nodes in auth\.origins")
+def keep_an_old_origin(lab: Lab) -> None:
+    lab.cluster(3, {"auth.origins": [ORIGIN]})
+    lab.stop(3, gently=True)
+    lab.start(3, VENCEJO_AUTH_ORIGINS="https://old.example.org")
+    lab.wait_for(3)
+    lab.listeners(20, Origin=ORIGIN)
+    lab.every(0.5, lambda: Client(node=3, Origin=ORIGIN))
+
+
+@drill("HookFailing", "500", also=["ChurnHigh", "ReconnectStorm"])
+def break_the_connect_hook(lab: Lab) -> None:
+    lab.backend(status=500)
+    lab.cluster(1, {"auth.connect_url": BACKEND, "auth.origins": [ORIGIN]})
+    lab.every(0.5, Client)
+
+
+@drill("ConsumersStalled", r"billing in orders, 3 behind")
+def abandon_a_cursor(lab: Lab) -> None:
+    lab.cluster(1, {"slo.consumer_idle": "5s"})
+    client = Client(path="/connection/websocket")
+    client.send(id=1, connect={})
+    client.send(id=2, subscribe={"channel": "orders", "ack": {"cursor": "billing"}})
+    until(lambda: b'"subscribe"' in client.read(), "the subscription")
+    client.socket.close()
+    for _ in range(3):
+        lab.publish("orders")
+
+
 @drill("ReconnectStorm", r"reasons: .*users: flaky.*addresses: 127\.0\.0\.1")
 def reconnect_in_a_loop(lab):
     lab.cluster()
@@ -355,13 +420,20 @@ def break_the_receiver(lab):
     lab.publish("orders")
 
 
+@drill("DeadLettersGrowing", "billing.*400", also=["WebhookFailing"])
+def reject_every_event(lab: Lab) -> None:
+    lab.backend(status=400)
+    lab.cluster(tables=WEBHOOK + "give_up_on = [400]\n")
+    lab.every(5, lambda: lab.publish("orders"))
+
+
 @drill("PostgresOutboxStalled", "vencejo_outbox is delayed: .*refused")
 def omit_the_database(lab: Lab) -> None:
     lab.cluster(tables=OUTBOX)
 
 
-@drill("PostgresOutboxRowsFailed", "outbox-failed:vencejo_outbox")
-def insert_bad_rows(lab: Lab) -> None:
+def start_database(lab: Lab) -> str:
+    """Creates the outbox's table, and returns the command that runs SQL."""
     tools = max(Path("/usr/lib/postgresql").glob("*/bin/postgres")).parent
     as_user = f"unshare --map-user=1 --map-group=1 {tools}"  # PostgreSQL refuses to run as root.
     lab.run(f"{as_user}/initdb --no-sync --no-locale --auth=trust --username=postgres database")
@@ -370,6 +442,21 @@ def insert_bad_rows(lab: Lab) -> None:
     until(lambda: "(1 row)" in lab.run(f"{psql} -c 'SELECT 1'", check=False), "PostgreSQL")
     Path("schema.sql").write_text(lab.run("vencejo postgres schema"))
     lab.run(f"{psql} -f schema.sql")
+    return psql
+
+
+@drill("PostgresOutboxShared", "vencejo_outbox has another reader")
+def start_a_copy(lab: Lab) -> None:
+    start_database(lab)
+    lab.configure(1, tables=OUTBOX, first=2)
+    Path("cluster.toml").rename("staging.toml")
+    lab.spawn("n2", [lab.vencejo, "serve", "--config", "staging.toml", "--node", "n2"])
+    lab.cluster(tables=OUTBOX)
+
+
+@drill("PostgresOutboxRowsFailed", "outbox-failed:vencejo_outbox")
+def insert_bad_rows(lab: Lab) -> None:
+    psql = start_database(lab)
     lab.cluster(tables=OUTBOX)
     lab.every(5, lambda: lab.run(f"{psql} -c \"INSERT INTO vencejo_outbox (method, payload) VALUES ('no', '1')\""))
 
@@ -379,6 +466,29 @@ def kill_redis(lab):
     server = lab.redis_server()
     lab.cluster(1, {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"})
     server.kill()
+
+
+@drill("RedisCommandsDenied", "no permission for a key.*users: shop")
+def write_without_permission(lab: Lab) -> None:
+    lab.cluster()
+    connection = redis(lab, "ACL SETUSER shop on >secret ~shop:* +@all")
+    redis(lab, "AUTH shop secret", connection=connection)
+    lab.every(0.5, lambda: redis(lab, "SET cart 1", connection=connection))
+
+
+def fill_keys(lab: Lab, kibibytes: int) -> None:
+    lab.cluster(1, {"keys.max_memory": "10MiB", "keys.partitions": 1})
+    redis(lab, *(f"SETRANGE {key} 102400 x" for key in random_names(kibibytes // 100)))
+
+
+@drill("KeysMemoryHigh", r"use [89]\d % of maxmemory")
+def fill_most_of_the_memory_for_keys(lab: Lab) -> None:
+    fill_keys(lab, 9000)
+
+
+@drill("KeysMemoryFull", "n1 refuses writes to Redis keys with OOM: they have reached maxmemory")
+def fill_the_memory_for_keys(lab: Lab) -> None:
+    fill_keys(lab, 11000)
 
 
 @drill("KeysEvicted", r"maxmemory:1048576\b")

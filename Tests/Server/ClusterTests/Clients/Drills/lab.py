@@ -58,10 +58,11 @@ until = partial(common.until, seconds=120, pause=0.5, ignoring=[OSError, HTTPExc
 class Client:
     """A client of /ws that only reads when it is told to."""
 
-    def __init__(self, user="ann", room="lobby", node=1):
+    def __init__(self, user="ann", room="lobby", node=1, path="/ws", **headers):
         self.socket = socket.create_connection(("127.0.0.1", port(GATEWAY, node)), timeout=30)
+        fields = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         self.socket.sendall(
-            f"GET /ws?user={user}&room={room} HTTP/1.1\r\nHost: 127.0.0.1\r\nUpgrade: websocket\r\n"
+            f"GET {path}?user={user}&room={room} HTTP/1.1\r\nHost: 127.0.0.1\r\n{fields}Upgrade: websocket\r\n"
             f"Connection: Upgrade\r\nSec-WebSocket-Key: {'A' * 22}==\r\nSec-WebSocket-Version: 13\r\n\r\n".encode()
         )
         if b" 101 " not in self.read():
@@ -90,6 +91,8 @@ class Lab(ExitStack):
         super().__init__()
         self.vencejo, self.prometheus = vencejo, prometheus
         self.nodes = {}
+        # The nodes that do not have 127.0.0.1.
+        self.hosts = {}
 
     def spawn(self, name, command, **options):
         log = self.enter_context(open(f"{name}.log", "a"))
@@ -109,6 +112,7 @@ class Lab(ExitStack):
         ports = {"gateway": GATEWAY, "admin": ADMIN, "mesh": 7946, "resp": 6379, "region": 7950}
         for node in range(first, first + count):
             lines += ["[[node]]", f'id = "n{node}"', f'zone = "z{node}"', f'data_dir = "data/n{node}"']
+            lines += [f'host = "{self.hosts[node]}"'] if node in self.hosts else []
             lines += [f"{name}_port = {port(base, node)}" for name, base in ports.items()]
         Path("cluster.toml").write_text("\n".join([*lines, namespace(""), namespace("ticker", "best_effort"), tables]))
 

@@ -5,6 +5,7 @@ import signal
 import time
 import urllib.request
 from contextlib import suppress
+from socket import create_connection
 from threading import Thread
 from urllib.error import HTTPError
 from urllib.parse import quote
@@ -271,6 +272,36 @@ def webhook(starter):
     page.shows("[data-label=Cursor], [data-label=Lag]", "webhook shop", "1")
 
 
+def backlogs(starter):
+    """Keys near their limit, a consumer that has left, and an outbox without its database."""
+    outbox = f'[[postgres_outbox]]\nname = "shop"\nurl = "postgresql://{starter.host}:1/shop"'
+    settings = {"keys_max_memory": "1MiB", "keys_partitions": 1, "slo_consumer_idle": "1s", "cluster_partitions": 4}
+    starter.serve(outbox, nodes=3, auth_token_secret=SECRET, auth_api_key=API_KEY, **settings)
+    join(starter, "worker", MARKUP, ack={"cursor": "billing"}).close()
+    publish(starter, MARKUP)
+    with create_connection((starter.host, 6379)) as link:
+        link.sendall(b"SETRANGE large 900000 x\r\n")
+        assert link.recv(100) == b":900001\r\n"
+    page = Console(starter)
+    until(lambda: len(page.texts("[data-label=Full] .warning")), 3)
+    page.shows("[data-label=Consumer], [data-label=Behind]", "billing of worker", "1")
+    page.says(".findings", "PostgreSQL outbox shop is stalled")
+    until(lambda: len(page.texts("[data-label=Delay] .warning")), 1)
+    page.says(".plot:last-child", "limit per node")
+    assert page.run("!document.querySelector('main img')")
+
+
+def planned_restart(starter):
+    starter.serve(nodes=3, cluster_partitions=4)
+    page = Console(starter)
+    page.shows("h1", "Healthy")
+    starter.nodes[2].terminate()
+    page.shows(NODE_STATES, "ready", "ready", "stopped")
+    page.shows("h1", "In maintenance")
+    page.says(".events", "n3 has stopped after a drain")
+    assert "unreachable" not in " ".join(page.texts(".events"))
+
+
 def redis_mode(starter):
     redis = starter.spawn("redis-server", "--bind", starter.host, "--port", "7000", "--protected-mode", "no")
     url = f"redis://{starter.host}:7000"
@@ -289,4 +320,5 @@ def redis_mode(starter):
 
 
 if __name__ == "__main__":
-    main({test.__name__: (test, Starter) for test in (failover, permissions, webhook, redis_mode)})
+    TESTS = failover, permissions, webhook, backlogs, planned_restart, redis_mode
+    main({test.__name__: (test, Starter) for test in TESTS})

@@ -168,13 +168,13 @@ def blocked_link() -> None:
     refusal = shell(on(2, f"{VENCEJO} status --config ../cluster.toml || echo 'exit 1'"))
     assert "Do not stop" in refusal and "exit 1" in refusal, refusal
     if DRILL == "link":
-        until(lambda: "NodeUnreachable" in alerts(1), "the alert", seconds=240, pause=2)
+        until(lambda: "LinkDegraded" in alerts(1), "the alert", seconds=240, pause=2)
         check_delivery()
         assert drain_warns(2), "no warning for the node that carries the detour"
         assert not drain_warns(1), "a warning for an end of the detour"
     drop()
     await_health()
-    until(lambda: not any("NodeUnreachable" in alerts(node) for node in NODES), "the alert to clear", seconds=180)
+    until(lambda: not any("LinkDegraded" in alerts(node) for node in NODES), "the alert to clear", seconds=180)
     until(lambda: "cannot reach" not in status(1), "the cause to clear", pause=1)
     check_delivery()
 

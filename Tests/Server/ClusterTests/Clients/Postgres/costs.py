@@ -5,10 +5,13 @@ Usage: costs.py VENCEJO [--rows BACKLOG] [--samples COUNT] [--json]
 
 import argparse
 import json
+import random
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
+from itertools import islice
 from statistics import median
 
 from database import program
@@ -60,6 +63,21 @@ def latencies(shop: Shop, samples: int) -> list[float]:
     return [1000 * median(column) for column in zip(*times)]
 
 
+def polled_latency(shop: Shop, samples: int) -> float:
+    """Median milliseconds from the commit to a subscriber without the trigger, at 50 rows a second."""
+    shop.create_table("--no-trigger")
+    # The reader relies on notifications for this long after the last one.
+    time.sleep(11)
+    live, commits = subscribe(shop, "polled"), []
+    with shop.database.connect() as database, ThreadPoolExecutor(1) as pool:
+        arrivals = pool.submit(lambda: [time.monotonic() for _ in islice(live, samples)])
+        for number in range(samples):
+            time.sleep(random.uniform(0, 0.04))
+            publish(database, "polled", number)
+            commits.append(time.monotonic())
+        return 1000 * median(arrival - commit for arrival, commit in zip(arrivals.result(), commits, strict=True))
+
+
 def measure(shop: Shop, rows: int, samples: int) -> list[tuple[str, str, float, str]]:
     shop.create_table()
     filled = fill(shop, rows)
@@ -72,11 +90,14 @@ def measure(shop: Shop, rows: int, samples: int) -> list[tuple[str, str, float, 
     small, large = median(drain(shop, 1) for _ in range(3)), drain(shop, 10)
     same(sum(shop.api("history", room)["result"].get("offset", 0) for room in ROOMS), 13 * rows)
     same(messages(shop, FAILED), [])
+    shop.sql("VACUUM vencejo_outbox")
+    polled = polled_latency(shop, samples)
     return [
         ("direct_ms", "Direct publish to subscriber, p50 in ms", direct, ""),
         ("commit_sent_ms", "COMMIT sent to subscriber, p50 in ms", sent, ""),
         ("committed_ms", "Committed to subscriber, p50 in ms", committed, ""),
         ("added_ms", "Committed to subscriber, above direct, in ms", committed - direct, "at most 5"),
+        ("added_polled_ms", "The same without the trigger, at 50 rows/s", polled - direct, "at most 15"),
         ("fill_rate", f"{WRITERS} writers, rows/s", filled, ""),
         ("fill_rate_without_trigger", f"{WRITERS} writers without the trigger, rows/s", unnotified, ""),
         ("drain_rate", f"Backlog of {rows:,}, rows/s", rows / small, ""),

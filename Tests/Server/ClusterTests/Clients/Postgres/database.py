@@ -22,6 +22,7 @@ from starter import ROOT, SkippedError, until
 PASSWORD = "a-password-of-the-tests-only"
 PORT, BOUNCER_PORT = 5432, 6432
 SERVERS = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=lambda path: float(path.parts[-3]))
+SERVERS += [Path(folder, "postgres") for folder in [os.environ.get("DRILL_POSTGRES")] if folder]
 BOUNCERS = [path for top in (Path("/"), ROOT / ".build/pgbouncer") if (path := top / "usr/sbin/pgbouncer").exists()]
 # Both servers refuse to run as root.
 NOBODY = pwd.getpwnam("nobody") if os.geteuid() == 0 else None

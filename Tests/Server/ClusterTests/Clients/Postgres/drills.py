@@ -1,10 +1,14 @@
-"""Drills for the PostgreSQL outbox. Usage: drills.py VENCEJO [DRILL ...]"""
+"""Drills for the PostgreSQL outbox. Usage: drills.py VENCEJO [DRILL ...]
+
+DRILL_POSTGRES names the folder with the programs of another PostgreSQL than the system's.
+"""
 
 import json
 import os
 import shutil
 import sys
 import time
+from functools import partial
 from pathlib import Path
 
 from database import BOUNCER_PORT, PASSWORD, Database, program
@@ -125,6 +129,103 @@ def bad_rows(shop: Shop) -> None:
     until(lambda: metric(shop, "failed_rows_total") == len(bad), "the count of failed rows")
 
 
+def unreadable_row(shop: Shop) -> None:
+    """Windows-1252 has bytes that no character of Unicode stands for."""
+    with shop.database.connect(dbname="postgres") as connection:
+        connection.execute("ALTER DATABASE shop RENAME TO former")
+        connection.execute("CREATE DATABASE shop TEMPLATE template0 ENCODING 'WIN1252'")
+    shop.open()
+    shop.sql("SELECT vencejo_publish('orders', to_jsonb(chr(n))) FROM unnest('{241,129,98}'::int[]) AS n")
+    shop.await_empty()
+    same(messages(shop, "orders"), ["ñ", "b"])
+    same([each["id"] for each in messages(shop, FAILED)], [2])
+
+
+def locked_row(shop: Shop) -> None:
+    shop.create_table()
+    shop.commit("orders", 1, 2)
+    with shop.database.connect() as other, other.transaction():
+        other.execute("SELECT FROM vencejo_outbox WHERE id = 1 FOR UPDATE")
+        shop.open()
+        shop.await_messages("orders", [1, 2])
+        shop.commit("orders", *range(3, 50))
+        until(lambda: shop.waiting() == 1, "the other rows to go")
+    shop.await_empty()
+    same(messages(shop, "orders"), list(range(1, 50)))
+
+
+def without_trigger(shop: Shop) -> None:
+    """The function also works for a caller without a search path, and jsonb's spaces do not count."""
+    shop.sql("CREATE SCHEMA postgres")
+    shop.sql(shop.run("vencejo", "postgres", "schema"))
+    shop.sql("ALTER ROLE vencejo SUPERUSER; SET ROLE vencejo; SELECT postgres.vencejo_publish('orders', '0')")
+    shop.sql("ALTER ROLE vencejo NOSUPERUSER; DROP SCHEMA postgres CASCADE")
+    shop.create_table()
+    shop.create_table("--no-trigger")
+    same(shop.sql("SELECT FROM pg_trigger WHERE tgname = 'vencejo_notify'"), [])
+    shop.add_outbox()
+    shop.start()
+    with shop.database.connect(options="-c search_path=") as connection:
+        connection.execute("SELECT public.vencejo_publish('orders', '1')")
+    shop.commit("orders", [1] * 30_000)
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, [1] * 30_000])
+
+
+MIGRATIONS = [
+    "SET TIME ZONE 'Asia/Kathmandu'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp",
+    "SET TIME ZONE 'America/St_Johns'; ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz",
+    "ALTER TABLE vencejo_outbox ALTER payload TYPE json, ALTER method TYPE varchar(40), ALTER id TYPE integer",
+    "VACUUM FULL vencejo_outbox",
+    "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamptz(0)",
+    "ALTER TABLE vencejo_outbox ALTER payload TYPE jsonb, ALTER created_at TYPE timestamptz, ALTER id TYPE bigint",
+]
+
+
+def migrated_rows(shop: Shop) -> None:
+    """Each migration meets a row that is published, but not deleted."""
+    shop.open()
+    for number, migration in enumerate(MIGRATIONS):
+        allow_deletes = shop.refuse_deletes()
+        shop.commit("orders", number)
+        shop.await_messages("orders", list(range(number + 1)))
+        shop.sql(migration)
+        allow_deletes()
+        shop.sql("DROP FUNCTION refuse")
+        shop.await_empty()
+    same(messages(shop, "orders"), list(range(len(MIGRATIONS))))
+
+
+def migrations_under_traffic(shop: Shop) -> None:
+    shop.open(size=3)
+    with Writers(shop.database, writers=8, pause=0.02) as writers:
+        for migration in MIGRATIONS * 2:
+            writers.await_rows(writers.rows() + 500)
+            shop.sql(migration)
+    shop.await_empty()
+    writers.check(shop)
+    same(sum(metric(shop, "shared", node) for node in range(3)), 0)
+
+
+def reader_without_outbox(shop: Shop) -> None:
+    """The node that should read has a file without the outbox."""
+    shop.open(size=3)
+    reader = shop.reader()
+    shop.tables = shop.tables.partition("[[postgres_outbox]]")[0]
+    shop.write()
+    shop.kill_node(reader)
+    shop.restart_node(reader)
+
+    def is_reported() -> bool:
+        for partition in range(shop.settings["cluster.partitions"]):
+            shop.run("vencejo", "move", str(partition), f"n{reader + 1}", check=False)
+        return f"n{reader + 1} should read it" in status()
+
+    status = partial(shop.run, "vencejo", "status", check=False)
+    until(is_reported, status, pause=2)
+    assert metric(shop, "lag_seconds", (reader + 1) % 3) > 5
+
+
 def pgbouncer(shop: Shop) -> None:
     shop.database.start_bouncer()
     shop.open(url=shop.database.url(port=BOUNCER_PORT), batch_size=2)
@@ -217,6 +318,12 @@ def doctor(shop: Shop) -> None:
     expect("ok", "")
     shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp")
     expect("warning", "time zone")
+    shop.sql("ALTER TABLE vencejo_outbox SET UNLOGGED, ALTER payload TYPE bytea USING payload::text::bytea")
+    expect("warning", "unlogged")
+    expect("failed", "payload")
+    shop.add_outbox(name="twin", url=shop.database.url().replace("postgresql:", "postgres:"))
+    shop.write()
+    expect("failed", "same table")
     shop.sql("ALTER TABLE vencejo_outbox ENABLE ROW LEVEL SECURITY")
     expect("failed", "row-level security policy")
     shop.sql("ALTER ROLE vencejo BYPASSRLS")
@@ -235,6 +342,7 @@ def low_level(shop: Shop) -> None:
     shop.start()
     until(lambda: metric(shop, "lag_seconds") > 1, "the lag")
     same(metric(shop, "reading"), 0)
+    assert "is not read below feature level 5" in shop.run("vencejo", "doctor", "--node", "n1", check=False)
 
 
 def redis_mode(region: Region) -> None:
@@ -349,7 +457,8 @@ def switch_over(east: Shop) -> None:
 
 if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
-    drills += [low_level, faults, long_outage, reused_ids, standby, switch_over]
+    drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
+    drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

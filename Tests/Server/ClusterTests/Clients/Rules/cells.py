@@ -1,6 +1,7 @@
 """What a rule works with: a cell, which is one rule on one way in, and the nodes that cells share."""
 
 import json
+import re
 import sys
 import threading
 import time
@@ -13,10 +14,17 @@ from urllib.parse import quote
 
 import jwt
 import redis
-from ways import APPS, GATEWAY, PATIENCE, REDIS, Redis, Refusal, ServerAPI
+from ways import APPS, GATEWAY, PATIENCE, REDIS, Outbox, Redis, Refusal, ServerAPI
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Examples"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Postgres"))
 from starter import API_KEY, SECRET, Starter, until
+
+try:
+    import database
+except ImportError:
+    database = None
+HAS_POSTGRES = bool(database and database.SERVERS)
 
 ADMIN, BACKEND, BACKPLANE = 9000, 7000, 6500
 ORIGIN = "https://app.example.org"
@@ -64,6 +72,14 @@ class Site(Starter):
         if self.mode == "redis":
             self.spawn("redis-server", "--bind", self.host, "--port", str(BACKPLANE), "--save", "")
             settings |= {"cluster_backplane": "redis", "redis_url": f"redis://{self.host}:{BACKPLANE}"}
+        if outboxes := [cell.id for cell in self.cells.values() if cell.way is Outbox]:
+            self.database = self.enter_context(database.Database(self.host))
+            schema = self.run("vencejo", "postgres", "schema", "--table", "placeholder")
+            self.database.sql("".join(schema.replace("placeholder", table) for table in outboxes))
+        if outboxes and self.mode == "standalone":
+            text = re.sub(r'\[\[node]]\nid = "n[23]"\n(.+\n)+', "", self.base.read_text())
+            self.base = self.folder / "alone.toml"
+            self.base.write_text(text)
         tables = [HEARTBEAT] + [table for cell in self.cells.values() for table in cell.tables()]
         tables += [toml("pusher_app", id=app, key=app, secret=SECRET, room_prefix=APPS[app]) for app in APPS]
         self.serve(*tables, nodes=1 if self.mode == "standalone" else 3, **settings)
@@ -180,6 +196,9 @@ class Cell:
         yield toml("namespace", **{"prefix": self.prefix, "subscribe_roles": EVERYONE, "publish_roles": EVERYONE} | own)
         if self.way is ServerAPI:
             yield toml("api_key", name=self.id, key=self.id + SECRET, prefixes=[self.prefix])
+        if self.way is Outbox:
+            url = f"postgresql://postgres@{self.site.host}/shop"
+            yield toml("postgres_outbox", url=url, table=self.id, failed_room="failed:" + self.id)
         if self.rule.is_mirror:
             yield toml("mirror", key_prefix=self.id + ":", room=self.room)
         if self.rule.role:

@@ -8,6 +8,7 @@ from ways import (
     WAYS,
     DurableStream,
     EventSource,
+    Outbox,
     Plain,
     PusherAPI,
     PusherPresence,
@@ -63,6 +64,7 @@ EXEMPT = [
         "Reads of a stream are not extended: they end, and the next request is authorized again",
         "refresh_hook_extends_connection sub_refresh_hook_extends_subscription",
     ),
+    ([Outbox], "A row has the rights of the main API key", "grant_covers_only_its_rooms"),
     (BACKENDS, "A draining node still answers requests", "drain_refuses_new_clients"),
     (
         [DurableStream],
@@ -83,6 +85,7 @@ LACKS = [
     ([Plain, EventSource, *PUSHER, PusherAPI, Redis], "The protocol has no request for a room's history", "history"),
     ([*PUSHER, *TRUSTED], "They have signatures, keys or passwords, which carry neither times nor roles", "token"),
     (BACKENDS, "A backend is neither a user nor a guest. Its key is rotated, not revoked", "user guest"),
+    ([Outbox], "PostgreSQL decides who may insert a row, and a row gets no answer", "credentials http history"),
     ([Redis], "Redis clients have ACL users and CLIENT KILL, and do not speak HTTP", "guest http connection_api"),
     (TRUSTED, "Follows from their exemptions", "connect_hook subscribe_hook publish_hook namespace_rights"),
     (SIGNED, "Follows from the exemption of signed channels", "connect_hook subscribe_hook namespace_rights"),
@@ -95,7 +98,7 @@ LACKS = [
 MEANS = ("subscribe", "publish", "history", "any_room")
 
 # What a mode lacks, as in docs/reference/comparison.md#features-by-mode: ways in, and features.
-MODE_LACKS = {"redis": ([Redis, PusherPresence], "presence quotas own_log")}
+MODE_LACKS = {"redis": ([Redis, PusherPresence, Outbox], "presence quotas own_log")}
 
 # What nodes list as a route, a reason for refusals or a hook, and the table leaves out on purpose.
 ELSEWHERE = {

@@ -17,10 +17,10 @@ from fnmatch import fnmatch
 from importlib import import_module
 from pathlib import Path
 
-from cells import ADMIN, Cell, NotApplied, Site
+from cells import ADMIN, HAS_POSTGRES, Cell, NotApplied, Site
 from exemptions import ELSEWHERE, EXEMPT, LACKS, MEANS, MODE_LACKS
 from rules import RULES, SUBJECTS
-from ways import GATEWAY, WAYS, Refusal
+from ways import GATEWAY, WAYS, Outbox, Refusal
 
 MODES = ("standalone", "cluster", "redis")
 # How many cells run at once, besides those that mostly wait.
@@ -43,6 +43,8 @@ class Table:
         ways, features = MODE_LACKS.get(self.mode, ([], ""))
         if way in ways or set(rule.needs) & set(features.split()):
             absence = "Not available in this mode"
+        if way is Outbox and not HAS_POSTGRES:
+            absence = "This machine lacks PostgreSQL or psycopg"
         if absence:
             self.marks[rule.name, way] = self.note("-", absence)
         else:

@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 import json
+import re
 import socket
 import threading
 import time
@@ -427,6 +428,28 @@ class ServerAPI(Way):
         return self.call("history", channel=room, limit=10)
 
 
+class Outbox(Way):
+    """Each cell has a PostgreSQL table. A row that a limit delays counts as refused for the time being."""
+
+    name = "postgres-outbox"
+
+    def publish(self, room, data, tags=None):
+        site, table = self.cell.site, self.cell.id
+        statement = f"INSERT INTO {table} (method, payload) VALUES ('publish', %s) RETURNING id"
+        ((row,),) = site.database.sql(statement, json.dumps({"channel": room, "data": data, "tags": tags}))
+        deadline = time.monotonic() + PATIENCE
+        while site.database.sql(f"SELECT 1 FROM {table} WHERE id = %s", row):
+            assert time.monotonic() < deadline, "timed out waiting for the row to be published"
+            time.sleep(0.02)
+        for failure in site.api("history", channel="failed:" + table, limit=-1).get("publications", []):
+            if failure["data"]["id"] == row:
+                raise Refusal(failure["data"]["reason"], False)
+        delay = re.search(f"(quota|rate|too many).* outbox {table} is delayed", (site.folder / "log").read_text())
+        # All clients of a cell share its reader, so only the first is told.
+        if delay and self is self.cell.clients[0]:
+            raise Refusal(delay[0], True)
+
+
 class Redis(Way):
     """Speaks RESP3, so that one connection can subscribe and publish. Each user has the channels of the namespace."""
 
@@ -470,5 +493,5 @@ class Redis(Way):
 SDKS = [Centrifugo, CentrifugoStream, CentrifugoEvents]
 SIGNED = [PusherPrivate, PusherPresence]
 PUSHER = [PusherPublic, *SIGNED]
-BACKENDS = [PusherAPI, ServerAPI]
+BACKENDS = [PusherAPI, ServerAPI, Outbox]
 WAYS = [*SDKS, Plain, EventSource, DurableStream, *PUSHER, *BACKENDS, Redis]

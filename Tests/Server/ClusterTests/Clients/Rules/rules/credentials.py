@@ -3,7 +3,7 @@
 from rules import GUESTS, HANDSHAKE, rule
 
 
-@rule()
+@rule("credentials")
 def wrong_credentials_are_refused(cell):
     cell.enter(cell.user())
     with cell.refused():

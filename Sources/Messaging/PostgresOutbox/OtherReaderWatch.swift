@@ -1,0 +1,33 @@
+import Primitives
+import Rooms
+
+/// Notices that something outside this cluster reads the same table, such as a staging copy. Each row then reaches
+/// only one of the two.
+///
+/// The signs also appear for a moment when the cluster's own reader changes, so they count only if they keep coming.
+struct OtherReaderWatch {
+    private static let signsNeeded = 3
+    /// Signs that are closer together count as one.
+    private static let spacing = Interval.seconds(4)
+    /// Longer than the longest `poll_interval`.
+    private static let memory = Interval.seconds(90)
+
+    private var signs = 0
+    private var lastSign = Instant.zero
+    /// Those of the last exchange, unless that has failed.
+    private var columns: OutboxColumns?
+
+    func hasOtherReader(at now: Instant) -> Bool { signs >= OtherReaderWatch.signsNeeded && isRemembered(at: now) }
+
+    mutating func note(_ page: OutboxPage, at now: Instant) {
+        // Rows are also missed after a migration, and when their deletion is repeated.
+        let isTaken = exchange(&columns, with: page.columns) == page.columns && page.hasMissedRows
+        guard isTaken || page.hasOtherReader, signs == 0 || now - lastSign >= OtherReaderWatch.spacing else { return }
+        signs = isRemembered(at: now) ? signs + 1 : 1
+        lastSign = now
+    }
+
+    mutating func noteFailure() { columns = nil }
+
+    private func isRemembered(at now: Instant) -> Bool { now - lastSign <= OtherReaderWatch.memory }
+}

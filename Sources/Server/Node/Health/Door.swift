@@ -1,0 +1,82 @@
+import Access
+import RESPServer
+import Sessions
+
+/// Judges whether a node turns away the clients that it should serve.
+///
+/// Strangers can cause any number of refusals, and a node with long-lived clients sees few good handshakes. A high
+/// share of bad origins or credentials therefore only counts with a second sign: this node's settings differ from
+/// those of the others, or the whole cluster has no clients.
+struct Door {
+    enum Port: Sendable { case gateway, redis }
+
+    enum Reason: String, CaseIterable, Sendable {
+        case origin, credentials, limit
+        /// The signature is good, so the token does not come from a stranger.
+        case claims
+        case redisCredentials = "redis_credentials"
+        case redisLimit = "redis_limit"
+
+        func count(_ gateway: GatewayMetrics, _ resp: RESPMetrics?) -> UInt64? {
+            switch self {
+            case .origin: gateway.refused(ClientRefusal.origin)
+            case .credentials: gateway.refused(ClientRefusal.credentials)
+            case .limit: gateway.refused(ClientRefusal.limit)
+            case .claims:
+                [TokenRefusal.Reason.expired, .early, .audience, .issuer].reduce(0) { $0 + gateway.refused($1) }
+            case .redisCredentials: resp?.refusals[RESPRefusal.credentials.rawValue]
+            case .redisLimit: resp?.refusals[RESPRefusal.limit.rawValue]
+            }
+        }
+
+        /// The compared settings that decide on such refusals.
+        fileprivate var settings: [String] {
+            switch self {
+            case .origin: ["auth.origins"]
+            case .credentials:
+                ["auth.stage", "auth.token_audience", "auth.token_cookie", "auth.token_issuer", "auth.user_header"]
+            case .limit, .claims, .redisCredentials, .redisLimit: []
+            }
+        }
+    }
+
+    struct Trouble: Equatable {
+        let reason: Reason
+        let percent: UInt64
+        /// The settings for this reason in which the node differs from most others.
+        let differences: [String]
+    }
+
+    private static let fewRefusals: UInt64 = 5
+    private static let nearlyAll: UInt64 = 90
+    /// A limit may hit one tenant among many.
+    private static let many: UInt64 = 20
+
+    let recent: Outcomes
+    /// The settings in which the node differs from most others.
+    var differences: [String] = []
+    /// Whether any node has clients, as far as this one knows.
+    var hasClients: Bool
+
+    var troubles: [Trouble] { Reason.allCases.compactMap(trouble) }
+
+    private func trouble(_ reason: Reason) -> Trouble? {
+        var refused = recent[.turnedAway(reason)]
+        if reason == .credentials {
+            // These have causes of their own.
+            refused -= min(refused, recent[.refused(.apiKey)] + recent[.refused(.token)] + recent[.turnedAway(.claims)])
+        }
+        guard refused >= Door.fewRefusals else { return nil }
+        let attempts =
+            switch reason {
+            case .redisCredentials, .redisLimit: max(refused, recent[.admitted(.redis)])
+            case .claims: refused + recent[.accepted(.token)]
+            case .origin, .credentials, .limit: refused + recent[.admitted(.gateway)]
+            }
+        let threshold = reason == .limit || reason == .redisLimit ? Door.many : Door.nearlyAll
+        let differing = reason.settings.filter(differences.contains)
+        guard refused * 100 >= attempts * threshold, reason.settings.isEmpty || !differing.isEmpty || !hasClients
+        else { return nil }
+        return Trouble(reason: reason, percent: refused * 100 / attempts, differences: differing)
+    }
+}

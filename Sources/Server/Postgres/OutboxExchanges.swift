@@ -1,0 +1,113 @@
+import EventLoops
+import PostgresOutbox
+import Primitives
+import Rooms
+
+/// Carries out the requests of one reader, and makes pages of the answers.
+package struct OutboxExchanges {
+    /// For so long after trouble with a single row, rows are tried one by one.
+    private static let isolation = Interval.seconds(60)
+    private static let searchInterval = Interval.seconds(5)
+
+    private let sql: OutboxSQL
+    private let reader = UInt64.random(in: .min ... .max)
+    private var isolatesUntil = Instant.zero
+    private var nextSearch = MonotonicClock.now() + OutboxExchanges.searchInterval
+    /// Whether the role may see the sessions of the database. Nil until that was asked.
+    private var seesSessions: Bool?
+    /// A rule or a trigger can make a DELETE report no rows, although it works.
+    private var countsDeletions = false
+
+    package init(_ sql: OutboxSQL) { self.sql = sql }
+
+    package mutating func run(_ request: OutboxRequest, on connection: PostgresConnection) throws(OutboxFailure)
+        -> OutboxPage
+    {
+        let now = MonotonicClock.now()
+        var options = OutboxSQL.Options(isolatesRows: now < isolatesUntil)
+        // `vencejo doctor` reads no rows, and must not pass for a reader.
+        if request.limit > 0 { options.reader = reader }
+        if now >= nextSearch {
+            nextSearch = now + OutboxExchanges.searchInterval
+            if seesSessions == nil { seesSessions = try connection.query(OutboxSQL.seesSessions) == [["t"]] }
+            options.looksForOthers = seesSessions == true
+        }
+        do {
+            let page = try read(request, options, connection)
+            if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
+                isolatesUntil = now + OutboxExchanges.isolation
+            }
+            return page
+        } catch {
+            if error.mayBeOfOneRow { isolatesUntil = now + OutboxExchanges.isolation }
+            throw error
+        }
+    }
+
+    /// See `OutboxSQL.exchange` for the results, which differ in their number of columns.
+    private mutating func read(_ request: OutboxRequest, _ options: OutboxSQL.Options, _ connection: PostgresConnection)
+        throws(OutboxFailure) -> OutboxPage
+    {
+        var page = OutboxPage(rows: [], lowestID: nil)
+        var (hasHead, facts) = (false, [String]())
+        let deleted = try connection.run(sql.exchange(request, options)) { values in
+            func text(_ column: Int) -> String { String(cString: values[column]) }
+            switch values.count {
+            case 1: if let id = Int64(text(0)) { page.undeleted.insert(id) }
+            case 6: facts = values.indices.map(text)
+            case _ where !exchange(&hasHead, with: true): page.lowestID = Int64(text(0))
+            default: page.rows.append(OutboxExchanges.row(values, connection))
+            }
+        }
+        guard facts.first == "f" else {
+            throw OutboxFailure(reason: "the server is in recovery; connect to the primary")
+        }
+        let wanted = Set(request.deleting)
+        if let kept = page.rows.first(where: { wanted.contains($0.key) }) {
+            let reason = "DELETE has left row \(kept.key.id) in the table; check its rules and triggers"
+            throw OutboxFailure(reason: reason, mayBeOfOneRow: true)
+        }
+        countsDeletions = countsDeletions || deleted > 0
+        page.hasMissedRows = countsDeletions && !options.isolatesRows && deleted < wanted.count
+        page.hasOtherReader = facts[1] == "t"
+        let numbers: [UInt64] = facts[3...].map(OutboxSQL.hash)
+        let columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
+        page.columns = columns
+        for index in page.rows.indices {
+            page.rows[index].creation?.columns = columns
+            page.rows[index].fit(into: request.payloadLimit, isJSONB: facts[2] == "t")
+        }
+        return page
+    }
+
+    private static func row(_ values: [LibPQ.Text], _ connection: PostgresConnection) -> OutboxRow {
+        func number(_ column: Int) -> Int64 { Int64(String(cString: values[column])) ?? 0 }
+        var row = OutboxRow(
+            key: OutboxRowKey(id: number(0), digest: connection.bytes(values[2])),
+            method: String(decoding: connection.bytes(values[3]), as: UTF8.self),
+            payload: connection.bytes(values[4]),
+            isTruncated: String(cString: values[1]) == "t",
+            ageMilliseconds: UInt64(clamping: number(5))
+        )
+        row.key.isReadable = String(cString: values[7]) == "t"
+        row.creation = OutboxCreation(microseconds: number(6), columns: OutboxColumns(table: 0, types: 0, revision: 0))
+        return row
+    }
+}
+
+extension OutboxRow {
+    /// PostgreSQL prints jsonb with a space after each comma and colon. These must not count against any limit.
+    mutating func fit(into limit: Int, isJSONB: Bool) {
+        var (isInString, isEscaped) = (false, false)
+        if isJSONB {
+            payload = payload.filter { byte in
+                if !isEscaped, byte == UInt8(ascii: "\"") { isInString.toggle() }
+                isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
+                return isInString || byte != UInt8(ascii: " ")
+            }
+        }
+        guard payload.count > limit else { return }
+        payload.removeLast(payload.count - limit)
+        isTruncated = true
+    }
+}

@@ -1,0 +1,64 @@
+import Primitives
+
+/// The version of an outbox table's columns. The numbers are only ever compared.
+package struct OutboxColumns: Equatable, Sendable {
+    /// The table's OID, which a dump and restore changes too.
+    package var table: UInt64
+    package var types: UInt64
+    /// Changes with each `ALTER COLUMN`, even if a later one restores the type.
+    package var revision: UInt64
+
+    package init(table: UInt64, types: UInt64, revision: UInt64) {
+        self.table = table
+        self.types = types
+        self.revision = revision
+    }
+}
+
+/// When the row of a step was created. Since feature level 6.
+///
+/// A receipt identifies a row by its bytes, which a migration changes. This recognizes the row afterwards, and still
+/// tells it from a new row that reuses its ID.
+package struct OutboxCreation: Equatable, Sendable {
+    private static let second: UInt64 = 1_000_000
+    /// All time zones differ by multiples of this, and by at most 26 hours.
+    private static let zoneStep = 15 * 60 * second
+    private static let zoneSpan = 26 * 4 * zoneStep
+
+    /// The row's `created_at`, since 1970.
+    package var microseconds: Int64
+    package var columns: OutboxColumns
+    /// The number of the step within its row.
+    package var step: UInt64 = 0
+
+    package init(microseconds: Int64, columns: OutboxColumns) {
+        self.microseconds = microseconds
+        self.columns = columns
+    }
+
+    /// Whether a change of the columns may have turned `earlier` into this. It can move the time to another zone, and
+    /// round it to fewer digits.
+    func isMigration(of earlier: OutboxCreation) -> Bool {
+        let (old, new) = (earlier.columns, columns)
+        guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
+        var precision = OutboxCreation.second
+        while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
+        let shift = (microseconds &- earlier.microseconds).magnitude
+        let rest = shift % OutboxCreation.zoneStep
+        return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        step = try reader.readVarint()
+        microseconds = Int64(bitPattern: try reader.readVarint())
+        columns = try OutboxColumns(
+            table: reader.readVarint(),
+            types: reader.readVarint(),
+            revision: reader.readVarint()
+        )
+    }
+}
