@@ -132,7 +132,7 @@ def test_the_doctor_judges_names_and_files_as_the_systemd_unit_would():
 
 def redis(mode, role="master", **answers):
     """Starts a Redis server that has an answer for the last word of each command, and returns its port."""
-    answers = {"2": ["mode", mode, "role", role], "PING": "PONG"} | answers
+    answers = {"2": ["mode", mode, "role", role], "PING": "PONG", "MULTI": "OK", "": "QUEUED"} | answers
 
     def encode(value):
         if isinstance(value, list):
@@ -143,7 +143,8 @@ def redis(mode, role="master", **answers):
         def handle(self):
             while head := self.rfile.readline():
                 word = [self.rfile.readline() for _ in range(2 * int(head[1:]))][-1].decode().strip()
-                self.wfile.write(encode(answers[word]).encode() if word in answers else b"-WRONGPASS no\r\n")
+                answer = answers.get(word)
+                self.wfile.write(b"-WRONGPASS no\r\n" if answer is None else encode(answer).encode())
 
     return serve(Handler)
 
@@ -160,6 +161,7 @@ def test_the_doctor_compares_redis_servers_with_the_topology():
         return redis("cluster", INFO=info, SLOTS=[[0, 1, ["", port, str(port)]] for port in masters])
 
     master, closed = redis("standalone"), closed_port()
+    doctor("sharded", [redis("standalone", **{"": None}), closed], "redis {0}: failed: refuses to publish")
     doctor("sharded", [master, redis("standalone", "replica"), redis("sentinel"), shard(), closed], """
         redis {0}: ok: is a master
         redis {1}: failed: is a replica

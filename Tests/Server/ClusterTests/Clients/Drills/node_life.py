@@ -299,7 +299,7 @@ def workers_right_after_crash(cluster):
     cluster.await_status()
     start_workers(cluster, 2)
     cluster.nodes[2].kill()
-    cluster.nodes[2].wait()
+    cluster.nodes.pop(2).wait()
     # For the closed links to be noticed. The lease lasts ten times as long.
     time.sleep(0.5)
     check_jobs_stay(cluster)
@@ -458,10 +458,8 @@ def locked_out_while_away(cluster):
     cluster.nodes[2].terminate()
     cluster.nodes[2].wait()
     admin.execute_command("ACL", "SETUSER", "stopped", "off")
-    starting = Thread(target=cluster.start_node, args=[2])
-    starting.start()
+    cluster.start_node(2)
     answers["stopped"] = until(lambda: try_to_send("AUTH stopped p"), "the node to listen").recv(100)
-    starting.join()
     assert all(answer.startswith(b"-WRONGPASS") for answer in answers.values()), answers
 
 
