@@ -63,8 +63,11 @@ struct Outcomes: Equatable, Sendable {
         hookFailures.merge(other.hookFailures) { $1 }
     }
 
+    /// A count that has fallen has started again from zero, after `CONFIG RESETSTAT`.
     func since(_ earlier: Outcomes) -> Outcomes {
-        var change = Outcomes(counts.merging(earlier.counts) { $0 - $1 })
+        var growth = counts
+        for (kind, count) in counts where count >= earlier[kind] { growth[kind] = count - earlier[kind] }
+        var change = Outcomes(growth)
         change.hookFailures = hookFailures.filter { change[.hookFailed($0.key)] > 0 }
         return change
     }

@@ -35,6 +35,12 @@ import Testing
         #expect(reasons([.turnedAway(.redisCredentials): 9, .admitted(.redis): 11]).isEmpty)
     }
 
+    @Test func `counts that a Redis client has reset start again from zero`() {
+        let earlier = Outcomes([.admitted(.redis): 9, .turnedAway(.redisLimit): 7, .served: 1])
+        let change = Outcomes([.admitted(.redis): 2, .served: 4]).since(earlier)
+        #expect(change == Outcomes([.admitted(.redis): 2, .served: 3]))
+    }
+
     @Test func `wrong secrets are left to their own condition`() {
         #expect(reasons([.turnedAway(.credentials): 50, .refused(.token): 46], hasClients: false).isEmpty)
         #expect(reasons([.turnedAway(.credentials): 50], hasClients: false) == [.credentials])
