@@ -74,7 +74,7 @@ extension SimulatedCluster {
             }
             settings.featureLevel = node.supportedLevel
             settings.agreedFeatureLevel = node.agreedLevel
-            settings.lastAgreed = node.agreed
+            settings.lastAgreed = node.hasHadPeers ? node.agreed : nil
             if node.hasOldConfiguration {
                 settings.hub.namespaces = NamespaceTable([
                     NamespacePolicy(deliveryClass: .bestEffort, retentionCount: 1)
@@ -397,7 +397,9 @@ extension SimulatedCluster {
             node.directory.endDoubt()
             sometimes.note(.caughtUp)
         case .agreed(let agreed): if agreed.revision > node.agreed?.revision ?? 0 { node.agreed = agreed }
-        case .members(_, _, let level): node.agreedLevel = max(node.agreedLevel, level)
+        case .members(let members, _, let level):
+            node.agreedLevel = max(node.agreedLevel, level)
+            if members.count > 1 { node.hasHadPeers = true }
         case .records(let records, let overrules): node.records.adopt(records, overrules: overrules, at: node)
         case .cluster, .leave: break
         }

@@ -65,6 +65,8 @@ final class SimulatedNode {
     var supportedLevel: UInt16
     /// The feature level of the cluster, as the node keeps it for its next start.
     var agreedLevel: UInt16 = 1
+    /// The only member of a cluster starts with its own file, as in `BrokerShards`.
+    var hasHadPeers = false
     /// Milliseconds that the wall clock is off.
     var wallOffset: Int64 = 0
     /// `Fault.permanent` has left it broken.
