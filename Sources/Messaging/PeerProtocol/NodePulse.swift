@@ -18,6 +18,8 @@ package struct NodePulse: Equatable, Sendable {
     package var isShortOfMemory: Bool
     /// Whether the sender's links to most other nodes are lossy. False below feature level 5.
     package var hasLossyLinks: Bool
+    /// Whether the sender has been away, and waits for the cluster's newest records. False below feature level 6.
+    package var isCatchingUp: Bool
 
     package init(
         sent: Instant,
@@ -26,7 +28,8 @@ package struct NodePulse: Equatable, Sendable {
         held: Interval = .zero,
         hasDiskSpace: Bool = true,
         isShortOfMemory: Bool = false,
-        hasLossyLinks: Bool = false
+        hasLossyLinks: Bool = false,
+        isCatchingUp: Bool = false
     ) {
         self.sent = sent
         self.wall = wall
@@ -35,6 +38,7 @@ package struct NodePulse: Equatable, Sendable {
         self.hasDiskSpace = hasDiskSpace
         self.isShortOfMemory = isShortOfMemory
         self.hasLossyLinks = hasLossyLinks
+        self.isCatchingUp = isCatchingUp
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -42,7 +46,8 @@ package struct NodePulse: Equatable, Sendable {
         writer.writeVarint(wall)
         writer.writeVarint(echo.nanoseconds)
         writer.writeVarint(held.nanoseconds)
-        writer.write(UInt8(hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0) | (hasLossyLinks ? 4 : 0))
+        let resources: UInt8 = (hasDiskSpace ? 1 : 0) | (isShortOfMemory ? 2 : 0)
+        writer.write(resources | (hasLossyLinks ? 4 : 0) | (isCatchingUp ? 8 : 0))
     }
 }
 
@@ -53,7 +58,7 @@ extension PeerDecoder {
         let echo = Instant(nanoseconds: try reader.readVarint())
         let held = Interval(nanoseconds: try reader.readVarint())
         let flags = try reader.readByte()
-        guard flags < 8 else { throw .malformed("room") }
+        guard flags < 16 else { throw .malformed("room") }
         return NodePulse(
             sent: sent,
             wall: wall,
@@ -61,7 +66,8 @@ extension PeerDecoder {
             held: held,
             hasDiskSpace: flags & 1 != 0,
             isShortOfMemory: flags & 2 != 0,
-            hasLossyLinks: flags & 4 != 0
+            hasLossyLinks: flags & 4 != 0,
+            isCatchingUp: flags & 8 != 0
         )
     }
 }

@@ -225,7 +225,8 @@ struct RandomMessages {
                     held: Interval(nanoseconds: number()),
                     hasDiskSpace: flip(),
                     isShortOfMemory: flip(),
-                    hasLossyLinks: flip()
+                    hasLossyLinks: flip(),
+                    isCatchingUp: flip()
                 )
             )
         default:

@@ -12,6 +12,7 @@ final class Timekeeper {
     /// The last reading of this node's own wall clock.
     private var ownWall: Timestamp
     private var hasReportedSkew = false
+    private var wasCatchingUp = false
     private var nextPulse: Instant
     private var expectedPause = Interval.zero
 
@@ -70,8 +71,12 @@ final class Timekeeper {
     // MARK: Pulses
 
     private var sendsPulses: Bool { context.control.featureLevel >= FeatureLevel.pulses }
+    private var isCatchingUp: Bool {
+        context.absence.isHolding && context.featureLevel >= FeatureLevel.suspendedWaiters
+    }
 
     func tick() {
+        if exchange(&wasCatchingUp, with: isCatchingUp) != isCatchingUp { broadcastPulse() }
         guard nextPulse <= context.now, sendsPulses else { return }
         nextPulse = context.now + .seconds(1)
         clock.settle(wall: ownWall, at: context.now, members: context.control.members.map(\.id))
@@ -100,7 +105,8 @@ final class Timekeeper {
             held: peer.pulse.map { context.now - $0.at } ?? .zero,
             hasDiskSpace: context.disk != .full,
             isShortOfMemory: context.control.featureLevel >= FeatureLevel.memoryReports && context.isShortOfMemory,
-            hasLossyLinks: context.featureLevel >= FeatureLevel.lossyLinks && context.peers.hasLossyLinks
+            hasLossyLinks: context.featureLevel >= FeatureLevel.lossyLinks && context.peers.hasLossyLinks,
+            isCatchingUp: isCatchingUp
         )
         context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
     }

@@ -12,7 +12,8 @@ struct WaiterSuspension {
     /// Returns true if there are commands that will have to be resumed.
     func update() -> Bool {
         guard context.featureLevel >= FeatureLevel.suspendedWaiters else { return false }
-        let away = relays(suspended: false).filter { context.peers[$0.node].map { !$0.isUp || $0.isSuspected } == true }
+        let absent: [NodeID] = context.peers.filter { !$0.isUp || $0.isSuspected }.map(\.id)
+        let away = absent.isEmpty ? [] : relays(suspended: false).filter { absent.contains($0.node) }
         for row in away { owner.gather { $0.setSuspended(true, relay: row.relay) } }
         let suspended = relays(suspended: true)
         for row in suspended where hasCaughtUp(row.node) { owner.gather { $0.setSuspended(false, relay: row.relay) } }
@@ -27,11 +28,11 @@ struct WaiterSuspension {
         }
     }
 
-    /// A node that returns needs a moment to cancel the commands of clients that have left or were locked out.
+    /// A node that has caught up needs a moment to cancel the commands of clients that have left or were locked out.
     private func hasCaughtUp(_ node: NodeID) -> Bool {
         let moment = context.settings.suspectAfter
         guard owner.rollCall.age >= moment, owner.rollCall.present.contains(node) else { return false }
         guard let peer = context.peers[node] else { return true }
-        return !peer.isSuspected && context.now - max(peer.upSince, peer.recoveredAt) >= moment
+        return !peer.isSuspected && !peer.isCatchingUp && context.now - max(peer.upSince, peer.recoveredAt) >= moment
     }
 }

@@ -34,6 +34,7 @@ final class AbsenceHold {
 
     /// True if the shard may have clients that the cluster has locked out.
     var isBehind: Bool { context.now > inTouchUntil }
+    var isHolding: Bool { heldSince != nil }
 
     @inline(__always)
     func deliver(_ message: consuming HubMessage) {
@@ -83,9 +84,9 @@ final class AbsenceHold {
     }
 
     private func updateHub() {
-        let isHolding = heldSince != nil || inTouchUntil == .zero && context.now < linksDueAt
+        let defersInput = isHolding || inTouchUntil == .zero && context.now < linksDueAt
         context.hub.defersInputAfter =
-            isHolding ? .zero : context.control.members.count > 1 ? awakeUntil : .distantFuture
+            defersInput ? .zero : context.control.members.count > 1 ? awakeUntil : .distantFuture
     }
 
     private func release() {

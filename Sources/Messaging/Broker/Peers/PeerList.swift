@@ -14,12 +14,14 @@ struct Peer {
     var isShortOfMemory = false
     /// As the node last reported, even over an earlier link: its links to most others are lossy.
     var hasLossyLinks = false
+    /// As the node last reported: it has been away, and may still have clients that were locked out meanwhile.
+    var isCatchingUp = false
     /// When the peer sent its last pulse, by its own clock, and when it arrived here.
     var pulse: (sent: Instant, at: Instant)?
     var lastHeard = Instant.zero
     /// When the link was established. A node that has just started is still busy reading its log.
     var upSince = Instant.zero
-    /// When the peer was last found to be alive after a suspicion.
+    /// When the peer was last found to be alive after a suspicion, or had caught up.
     var recoveredAt = Instant.zero
 
     /// True if the node can take over a leadership.
@@ -92,6 +94,7 @@ struct PeerList: Sequence {
         peers[index].hasDiskSpace = pulse.hasDiskSpace
         peers[index].isShortOfMemory = pulse.isShortOfMemory
         peers[index].hasLossyLinks = pulse.hasLossyLinks
+        if exchange(&peers[index].isCatchingUp, with: pulse.isCatchingUp) { peers[index].recoveredAt = now }
         return peers[index]
     }
 

@@ -75,6 +75,24 @@ import Testing
         #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == (isCancelled ? ":10\r\n" : ":9\r\n"))
     }
 
+    @Test func `a worker gets no job until its node knows who was locked out during its absence`() throws {
+        let cluster = try MiniCluster.three()
+        let owner = try #require(cluster.keyOwner())
+        let node = cluster.others(than: owner).0
+        _ = block(cluster, on: node)
+        cluster.pause(node)
+        cluster.run(milliseconds: 2500)
+        #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == ":5\r\n")
+        cluster.isLost = { _, _, message in if case .recordsReply = message { true } else { false } }
+        cluster.resume(node)
+        cluster.reconnect(node)
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == ":10\r\n")
+        cluster.isLost = { _, _, _ in false }
+        cluster.run(milliseconds: 1000)
+        #expect(cluster.lengthAfterPushingFiveJobs(on: owner) == ":14\r\n")
+    }
+
     @Test func `no job goes to the workers from before a restart of the whole cluster`() throws {
         let cluster = try MiniCluster.three()
         for number in 1...3 { _ = block(cluster, on: number) }
