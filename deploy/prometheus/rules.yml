@@ -80,6 +80,17 @@ groups:
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#nodefailing"
 
+      - alert: VencejoNodeLeftDrained
+        expr: |-
+          drain_state{job="vencejo", state="empty"} > 0
+        for: 4m
+        labels:
+          severity: info
+        annotations:
+          summary: "Node {{ $labels.node }} was drained, and has been neither restarted nor undrained"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#nodeleftdrained"
+
       - alert: VencejoRestartLoop
         expr: |-
           unclean_restarts{job="vencejo"} > 2
@@ -229,6 +240,18 @@ groups:
           command: "vencejo events --kind backup"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#backupoverdue"
 
+      - alert: VencejoCertificatesRejected
+        expr: |-
+          (increase(tls_certificate_errors_total{job="vencejo"}[1m]) > 5)
+          > on (instance) group_left () (increase(tls_handshakes_total{job="vencejo"}[1m]) * 0.5)
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Most TLS handshakes at {{ $labels.node }} fail, because a certificate is rejected"
+          command: "vencejo doctor"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#certificatesrejected"
+
       - alert: VencejoCertificateExpiring
         expr: |-
           ((tls_certificate_seconds_left{job="vencejo"} < 604800)
@@ -340,6 +363,17 @@ groups:
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#flushfailing"
 
+      - alert: VencejoTelemetryDropped
+        expr: |-
+          increase(telemetry_dropped_total{job="vencejo"}[1m]) > 0
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} cannot write its output ({{ $labels.kind }}), and drops it"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#telemetrydropped"
+
       - alert: VencejoMemoryGrowing
         expr: |-
           (delta(memory_held_bytes{job="vencejo", holder=~"scheduled_messages|keyed_rooms|client_queues|pending_requests|mesh_queues"}[30m]) > 33554432)
@@ -386,6 +420,18 @@ groups:
           summary: "Shard {{ $labels.shard }} of {{ $labels.node }} is busy more than 80% of the time"
           command: "vencejo rooms --sort rate"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#shardsaturated"
+
+      - alert: VencejoNodeStalling
+        expr: |-
+          (increase(event_loop_stalled_seconds_total{job="vencejo"}[1m]) > 12)
+          unless on (instance) ((increase(event_loop_busy_seconds_total{job="vencejo"}[1m]) / 60) > 0.8)
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} stands still more than 20% of the time: it is paused, or lacks CPU time"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#nodestalling"
 
       - alert: VencejoScaleOutOverdue
         expr: |-
@@ -465,8 +511,9 @@ groups:
 
       - alert: VencejoRequestsRefused
         expr: |-
-          ((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m])) > 0)
-            or (increase(publishes_refused_total{job="vencejo"}[1m]) > 0))
+          (((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m])) > 0)
+              or (increase(publishes_refused_total{job="vencejo"}[1m]) > 0))
+            or (increase(api_calls_invalid_total{job="vencejo"}[1m]) > 0))
           > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
             * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"})
         for: 2m
@@ -531,6 +578,20 @@ groups:
           command: "vencejo events --kind refusals"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#hookfailing"
 
+      - alert: VencejoHookSlow
+        expr: |-
+          ((increase(hook_seconds_total{job="vencejo"}[1m]) > 1)
+            > on (instance, hook) group_left () (increase(hook_calls_total{job="vencejo"}[1m]) * 0.5))
+          unless on (instance, hook) ((increase(hook_failures_total{job="vencejo"}[1m]) > 5)
+            > on (instance, hook) group_left () (increase(hook_calls_total{job="vencejo"}[1m]) * 0.5))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Calls of {{ $labels.node }} to {{ $labels.hook }} take more than half a second on average"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#hookslow"
+
       - alert: VencejoConsumersStalled
         expr: |-
           consumers_stalled{job="vencejo"} > 0
@@ -541,6 +602,17 @@ groups:
           summary: "Named consumers of the rooms of {{ $labels.node }} exceed slo.consumer_idle"
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#consumersstalled"
+
+      - alert: VencejoConsumersLoseMessages
+        expr: |-
+          increase(consumer_missed_total{job="vencejo"}[5m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Named consumers at {{ $labels.node }} lose messages to retention"
+          command: "vencejo events --kind gaps"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#consumerslosemessages"
 
       - alert: VencejoDeadLettersGrowing
         expr: |-
@@ -583,8 +655,9 @@ groups:
 
       - alert: VencejoSlowClients
         expr: |-
-          ((sum without (profile) (congested_sessions{job="vencejo"}) > 0)
-            or (sum without (cause) (increase(reconnects_total{job="vencejo", cause="slow"}[5m])) > 0))
+          (((sum without (profile) (congested_sessions{job="vencejo"}) > 0)
+              or (sum without (cause) (increase(reconnects_total{job="vencejo", cause="slow"}[5m])) > 0))
+            or (sum without (reason) (increase(resp_clients_refused_total{job="vencejo", reason="slow"}[5m])) > 0))
           unless on (instance) (socket_health{job="vencejo", check=~"loop|queues"} < 1)
         for: 1m
         labels:
@@ -593,6 +666,17 @@ groups:
           summary: "Some clients of {{ $labels.node }} cannot keep up with their messages"
           command: "vencejo events --kind slow_clients"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#slowclients"
+
+      - alert: VencejoMessagesDropped
+        expr: |-
+          sum without (class) (increase(messages_dropped_total{job="vencejo", reason=~"size|overload"}[1m])) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.node }} drops messages for its clients ({{ $labels.reason }})"
+          command: "vencejo trace --problems --for 10s"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#messagesdropped"
 
       - alert: VencejoSocketsUnhealthy
         expr: |-
@@ -630,6 +714,18 @@ groups:
           summary: "Webhook {{ $labels.webhook }} cannot deliver its events"
           command: "vencejo events --kind webhook"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#webhookfailing"
+
+      - alert: VencejoWebhookLagging
+        expr: |-
+          (delta(webhook_receiver_backlog_bytes{job="vencejo"}[1m]) > 1024)
+          and on (instance, webhook) (increase(webhook_receiver_events_total{job="vencejo"}[1m]) > 0)
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The receiver of webhook {{ $labels.webhook }} is too slow, so its backlog keeps growing"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#webhooklagging"
 
       - alert: VencejoPostgresOutboxStalled
         expr: |-
@@ -677,6 +773,28 @@ groups:
           command: "vencejo events --kind redis"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#redisunavailable"
 
+      - alert: VencejoRedisServersDiffer
+        expr: |-
+          backplane_foreign_peers{job="vencejo"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Other nodes do not use the Redis server of {{ $labels.node }}, so their messages do not reach it"
+          command: "vencejo events --kind redis"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#redisserversdiffer"
+
+      - alert: VencejoRedisLostRooms
+        expr: |-
+          increase(backplane_resets_total{job="vencejo"}[5m]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The Redis server of {{ $labels.node }} has lost the history of rooms"
+          command: "vencejo events --kind redis"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#redislostrooms"
+
       - alert: VencejoRedisCommandsDenied
         expr: |-
           (sum without (reason) (increase(resp_clients_refused_total{job="vencejo", reason="permission"}[1m])) > 5)
@@ -688,6 +806,36 @@ groups:
           summary: "Node {{ $labels.node }} denies more than 5% of Redis commands for lack of permission"
           command: "vencejo events --kind refusals"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#rediscommandsdenied"
+
+      - alert: VencejoRedisCommandsFailing
+        expr: |-
+          ((increase(resp_commands_failed_total{job="vencejo"}[1m]) > 5)
+            > on (instance) group_left () (increase(total_commands_processed{job="vencejo"}[1m]) * 0.05))
+          unless on (instance) ((((partitions_degraded{job="vencejo"} > 0)
+                or (node_failing{job="vencejo"} > 0))
+              or (disk_has_room{job="vencejo"} < 1))
+            or (keys_memory_usage_ratio{job="vencejo"}
+              unless on (instance) (keys_memory_usage_ratio{job="vencejo"} < 1)))
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5% of the Redis commands at {{ $labels.node }} get an error"
+          command: "vencejo events --kind redis_errors"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#rediscommandsfailing"
+
+      - alert: VencejoRedisCommandsSlow
+        expr: |-
+          (increase(resp_commands_slow_total{job="vencejo"}[1m]) > 2)
+          unless on (instance) ((partitions_degraded{job="vencejo"} > 0)
+            or (node_failing{job="vencejo"} > 0))
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Redis commands at {{ $labels.node }} keep taking over 100 ms"
+          command: "vencejo events --kind slow_commands"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#rediscommandsslow"
 
       - alert: VencejoKeysMemoryHigh
         expr: |-

@@ -106,6 +106,23 @@ tests:
         eval_time: 510s
         exp_samples: [{labels: '{alertname="VencejoNodeFailing", node="n1"}', value: 1}]
 
+  - name: NodeLeftDrained
+    interval: 30s
+    input_series:
+      - series: 'drain_state{job="vencejo", instance="n1:9000", node="n1", state="empty"}'
+        values: 0+0x13 1+0x13
+      - series: 'drain_state{job="vencejo", instance="n1:9000", node="n1", state="serving"}'
+        values: 1+0x13 0+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 720s
+        exp_samples: [{labels: '{alertname="VencejoNodeLeftDrained", node="n1"}', value: 1}]
+
   - name: RestartLoop
     interval: 30s
     input_series:
@@ -307,6 +324,23 @@ tests:
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoBackupOverdue", node="n1"}', value: 1}]
 
+  - name: CertificatesRejected
+    interval: 30s
+    input_series:
+      - series: 'tls_certificate_errors_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+9x13 126+11x13
+      - series: 'tls_handshakes_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+20x13 280+20x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoCertificatesRejected", node="n1"}', value: 1}]
+
   - name: CertificateExpiring
     interval: 30s
     input_series:
@@ -460,6 +494,23 @@ tests:
         eval_time: 510s
         exp_samples: [{labels: '{alertname="VencejoFlushFailing", node="n1"}', value: 1}]
 
+  - name: TelemetryDropped
+    interval: 30s
+    input_series:
+      - series: 'telemetry_dropped_total{job="vencejo", instance="n1:9000", node="n1", kind="spans"}'
+        values: 0+0x13 0+1x13
+      - series: 'telemetry_dropped_total{job="vencejo", instance="n1:9000", node="n1", kind="log"}'
+        values: 7+0x13 7+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoTelemetryDropped", node="n1"}', value: 1}]
+
   - name: MemoryGrowing
     interval: 30s
     input_series:
@@ -529,6 +580,21 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 600s
         exp_samples: [{labels: '{alertname="VencejoShardSaturated", node="n1"}', value: 1}]
+
+  - name: NodeStalling
+    interval: 30s
+    input_series:
+      - series: 'event_loop_stalled_seconds_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+5.5x13 77+6.5x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoNodeStalling", node="n1"}', value: 1}]
 
   - name: ScaleOutOverdue
     interval: 30s
@@ -735,6 +801,23 @@ tests:
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoHookFailing", node="n1"}', value: 1}]
 
+  - name: HookSlow
+    interval: 30s
+    input_series:
+      - series: 'hook_seconds_total{job="vencejo", instance="n1:9000", node="n1", hook="auth.connect_url"}'
+        values: 0+9x13 126+11x13
+      - series: 'hook_calls_total{job="vencejo", instance="n1:9000", node="n1", hook="auth.connect_url"}'
+        values: 0+20x13 280+20x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoHookSlow", node="n1"}', value: 1}]
+
   - name: ConsumersStalled
     interval: 30s
     input_series:
@@ -749,6 +832,21 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoConsumersStalled", node="n1"}', value: 1}]
+
+  - name: ConsumersLoseMessages
+    interval: 30s
+    input_series:
+      - series: 'consumer_missed_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 3+0x13 4+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoConsumersLoseMessages", node="n1"}', value: 1}]
 
   - name: DeadLettersGrowing
     interval: 30s
@@ -820,6 +918,23 @@ tests:
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoSlowClients", node="n1"}', value: 1}]
 
+  - name: MessagesDropped
+    interval: 30s
+    input_series:
+      - series: 'messages_dropped_total{job="vencejo", instance="n1:9000", node="n1", class="best_effort", reason="size"}'
+        values: 0+0x13 0+1x13
+      - series: 'messages_dropped_total{job="vencejo", instance="n1:9000", node="n1", class="best_effort", reason="slow"}'
+        values: 0+1x13 14+1x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoMessagesDropped", node="n1"}', value: 1}]
+
   - name: SocketsUnhealthy
     interval: 30s
     input_series:
@@ -874,6 +989,23 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoWebhookFailing", node="n1"}', value: 1}]
+
+  - name: WebhookLagging
+    interval: 30s
+    input_series:
+      - series: 'webhook_receiver_backlog_bytes{job="vencejo", instance="n1:9000", node="n1", webhook="a"}'
+        values: 500+0x13 500+600x13
+      - series: 'webhook_receiver_events_total{job="vencejo", instance="n1:9000", node="n1", webhook="a"}'
+        values: 0+5x13 70+5x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 660s
+        exp_samples: [{labels: '{alertname="VencejoWebhookLagging", node="n1"}', value: 1}]
 
   - name: PostgresOutboxStalled
     interval: 30s
@@ -939,6 +1071,36 @@ tests:
         eval_time: 510s
         exp_samples: [{labels: '{alertname="VencejoRedisUnavailable", node="n1"}', value: 1}]
 
+  - name: RedisServersDiffer
+    interval: 30s
+    input_series:
+      - series: 'backplane_foreign_peers{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 1+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 540s
+        exp_samples: [{labels: '{alertname="VencejoRedisServersDiffer", node="n1"}', value: 1}]
+
+  - name: RedisLostRooms
+    interval: 30s
+    input_series:
+      - series: 'backplane_resets_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 3+0x13 4+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoRedisLostRooms", node="n1"}', value: 1}]
+
   - name: RedisCommandsDenied
     interval: 30s
     input_series:
@@ -955,6 +1117,38 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoRedisCommandsDenied", node="n1"}', value: 1}]
+
+  - name: RedisCommandsFailing
+    interval: 30s
+    input_series:
+      - series: 'resp_commands_failed_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+49x13 686+51x13
+      - series: 'total_commands_processed{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+1000x13 14000+1000x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoRedisCommandsFailing", node="n1"}', value: 1}]
+
+  - name: RedisCommandsSlow
+    interval: 30s
+    input_series:
+      - series: 'resp_commands_slow_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+1x13 14+2x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoRedisCommandsSlow", node="n1"}', value: 1}]
 
   - name: KeysMemoryHigh
     interval: 30s

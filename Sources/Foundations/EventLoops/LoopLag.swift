@@ -10,12 +10,17 @@ package struct LoopLag: Equatable, Sendable {
         .milliseconds(100), .milliseconds(250), .milliseconds(1000),
     ]
 
+    /// Less than the usual pause of a container that has used up its CPU quota.
+    private static let shortestStall = Interval.milliseconds(40)
+
     /// The number of ticks per bucket.
     package private(set) var counts: [UInt64] = Array(repeating: 0, count: bounds.count + 1)
     /// The sum of all delays.
     package private(set) var total = Interval.zero
     /// The largest delay.
     package private(set) var max = Interval.zero
+    /// The sum of the delays that no ordinary scheduling explains.
+    package private(set) var stalled = Interval.zero
 
     package init() {}
 
@@ -27,6 +32,9 @@ package struct LoopLag: Equatable, Sendable {
         counts[bucket] += 1
         total = Interval(nanoseconds: total.nanoseconds &+ lateness.nanoseconds)
         if lateness > max { max = lateness }
+        if lateness > LoopLag.shortestStall {
+            stalled = Interval(nanoseconds: stalled.nanoseconds &+ lateness.nanoseconds)
+        }
     }
 
     /// Returns the upper bound of the bucket that contains the given percentile, or `max` for the last bucket.

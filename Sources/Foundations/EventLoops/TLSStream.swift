@@ -1,5 +1,6 @@
 import Locks
 import Primitives
+import Synchronization
 import SystemOpenSSL
 
 /// The certificates presented to clients. They can be rotated at any time, which affects new connections.
@@ -7,6 +8,8 @@ package final class ClientTLS: Sendable {
     private let context: RankedLock<TLSContext>
     /// Remote clients must use TLS.
     let isRequired: Bool
+    private let begun = Atomic<UInt64>(0)
+    private let rejected = Atomic<UInt64>(0)
 
     package init(_ context: TLSContext, isRequired: Bool) {
         self.context = RankedLock(.registry, context)
@@ -15,6 +18,18 @@ package final class ClientTLS: Sendable {
 
     package func use(_ context: TLSContext) { self.context.withLock { $0 = context } }
     package var current: TLSContext { context.withLock { $0 } }
+
+    package var handshakes: UInt64 { begun.load(ordering: .relaxed) }
+    /// The handshakes in which one side has rejected the other's certificate.
+    package var certificateErrors: UInt64 { rejected.load(ordering: .relaxed) }
+
+    fileprivate func countHandshake() { begun.add(1, ordering: .relaxed) }
+
+    fileprivate func count(_ error: OpenSSLError) {
+        if error.reason.contains("certificate") || error.reason.contains("unknown ca") {
+            rejected.add(1, ordering: .relaxed)
+        }
+    }
 }
 
 /// A client connection that detects TLS from its first byte. A TLS handshake starts with 22, which no HTTP request or
@@ -88,6 +103,7 @@ package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked S
                 return false
             }
             security = .encrypted(session)
+            tls.countHandshake()
             return true
         }
         // Local clients may use plaintext: health checks, a proxy, and the command line.
@@ -106,6 +122,7 @@ package final class TLSStream: ByteStreamOutput, ByteStreamHandler, @unchecked S
         do throws(OpenSSLError) {
             try session.receive(bytes, into: &plain)
         } catch {
+            tls.count(error)
             // Sends the TLS alert, if there is one.
             stream.write(session.takeOutput())
             return stream.finish(linger: .seconds(1))

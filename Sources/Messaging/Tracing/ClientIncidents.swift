@@ -8,6 +8,9 @@ package struct ClientIncidents: Sendable {
         case slowClients = "slow_clients"
         case reconnects, refusals
         case deadLetters = "dead_letters"
+        case gaps
+        case redisErrors = "redis_errors"
+        case slowCommands = "slow_commands"
 
         /// Fewer incidents in a minute are not worth an event.
         fileprivate var threshold: Int { self == .reconnects ? 10 : 1 }
@@ -18,6 +21,9 @@ package struct ClientIncidents: Sendable {
             case .reconnects: "connections were lost or short-lived"
             case .refusals: "clients were refused"
             case .deadLetters: "consumers gave up on a message"
+            case .gaps: "retention removed messages before consumers got them"
+            case .redisErrors: "Redis commands failed"
+            case .slowCommands: "Redis commands took over 100 ms"
             }
         }
     }

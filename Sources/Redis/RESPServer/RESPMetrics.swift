@@ -64,6 +64,9 @@ package struct RESPMetrics: Sendable {
     package var batchesReadOnly: UInt64 = 0
     /// Replies that have reached a limit for big keys.
     package var bigReplies: UInt64 = 0
+    /// See `CommandTrouble`.
+    package var failedCommands: UInt64 = 0
+    package var slowCommands: UInt64 = 0
     /// Connections that were closed because the outcome of a write is not known.
     package var unknownOutcomes: UInt64 = 0
     /// Connections that were closed because they read too slowly, by class.
@@ -93,12 +96,13 @@ package struct RESPMetrics: Sendable {
     /// Names of the commands, in the order of `commands`.
     package static var commandNames: [String] { CommandRegistry.all.commands.map(\.name) }
 
-    /// Counts a command that has run. `reply` begins with its reply.
-    @inline(__always)
-    mutating func count(_ row: Int, microseconds: UInt64, reply: some Collection<UInt8>) {
+    /// Counts a command that has run. `reply` begins with its reply. Returns true if that is an error.
+    @inline(__always) @discardableResult
+    mutating func count(_ row: Int, microseconds: UInt64, reply: some Collection<UInt8>) -> Bool {
         let isFailed = reply.first == UInt8(ascii: "-")
         commands[row].called(microseconds: microseconds, failed: isFailed)
         if isFailed { countError(reply) }
+        return isFailed
     }
 
     /// Scripts can make up codes, so their number is bounded.
@@ -147,6 +151,8 @@ package struct RESPMetrics: Sendable {
         batches &+= other.batches
         batchesReadOnly &+= other.batchesReadOnly
         bigReplies &+= other.bigReplies
+        failedCommands &+= other.failedCommands
+        slowCommands &+= other.slowCommands
         unknownOutcomes &+= other.unknownOutcomes
         slowNormal &+= other.slowNormal
         slowSubscribers &+= other.slowSubscribers

@@ -1,3 +1,4 @@
+import Keys
 import Rooms
 import Tracing
 
@@ -28,12 +29,39 @@ extension RESPEdge {
 extension RESPConnection {
     /// Counts a slow or refused client for the node's events, and traces it.
     func reportIncident(_ kind: ClientIncidents.Kind, in room: RoomName?, _ reason: String) {
-        let host = String(client.address[..<(client.address.lastIndex(of: ":") ?? client.address.endIndex)])
-        shard.incidents.count(kind, reason, user: client.user.name, address: host, room: room)
+        countIncident(kind, in: room, reason)
         guard let tracer = shard.tracer else { return }
         let joined = subscriptions.names(of: .channel).map { shard.room(.channel, $0) }
         let subject = room.map(TraceSubject.room) ?? .connection(rooms: joined)
         tracer.record(kind == .slowClients ? .dropped : .refused, subject, self, reason)
+    }
+
+    private func countIncident(_ kind: ClientIncidents.Kind, in room: RoomName? = nil, _ reason: String) {
+        let host = String(client.address[..<(client.address.lastIndex(of: ":") ?? client.address.endIndex)])
+        shard.incidents.count(kind, reason, user: client.user.name, address: host, room: room)
+    }
+
+    /// Counts a command that has run on keys. `reply` begins with its reply.
+    @inline(__always)
+    func countKeyCommand(_ row: Int, microseconds: UInt64, reply: some Collection<UInt8>) {
+        if shard.metrics.count(row, microseconds: microseconds, reply: reply) { noteFailure(of: row, reply) }
+        if microseconds >= CommandTrouble.slowMicroseconds { noteSlowCommand(row) }
+    }
+
+    /// - Parameter row: nil if the command is unknown.
+    @inline(never)
+    func noteFailure(of row: Int?, _ reply: some Collection<UInt8>) {
+        guard client.isAuthenticated,
+            let reason = CommandTrouble.reason(reply, to: row.map { registry.commands[$0].name })
+        else { return }
+        shard.metrics.failedCommands += 1
+        countIncident(.redisErrors, reason)
+    }
+
+    @inline(never)
+    private func noteSlowCommand(_ row: Int) {
+        shard.metrics.slowCommands += 1
+        countIncident(.slowCommands, registry.commands[row].name)
     }
 
     func note(_ refusal: RESPRefusal, in room: RoomName? = nil, _ reason: @autoclosure () -> String) {

@@ -240,10 +240,10 @@ package struct StatusReport: AdminReport, Sendable {
     package struct Event: Codable, Sendable {
         /// All kinds of events.
         package static let kinds = [
-            "backup", "breaker", "clock", "condition", "control", "damage", "dead_letters", "disk", "drain", "gossip",
-            "health", "load",
-            "member", "memory", "node", "outbox", "owner", "peer", "placement", "quorum", "reconnects", "recovery",
-            "redis", "refusals", "region", "settings", "slow_clients", "snapshot", "webhook",
+            "backup", "breaker", "clock", "condition", "control", "damage", "dead_letters", "disk", "drain", "gaps",
+            "gossip", "health", "load", "member", "memory", "node", "outbox", "owner", "peer", "placement", "quorum",
+            "reconnects", "recovery", "redis", "redis_errors", "refusals", "region", "settings", "slow_clients",
+            "slow_commands", "snapshot", "webhook",
         ]
 
         /// Milliseconds since 1970.

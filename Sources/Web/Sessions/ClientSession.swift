@@ -275,6 +275,9 @@ class ClientSession: SessionDefaults {
             return close(.insufficientState)
         }
         let frame = form.frame(MessageLoss(gap, in: record.name, epoch: record.epoch))
+        for membership in memberships where membership.room == room {
+            edge.diagnostics.missed(gap, of: membership, for: self)
+        }
         guard !frame.isEmpty else { return }
         // The notice keeps its place among the room's messages, and is repeated with them if the queue is full.
         enqueue(

@@ -179,6 +179,7 @@ extension RESPConnection {
             writer.error(text)
             shard.metrics.commands[Int(row)].rejected += 1
             shard.metrics.countError(writer.bytes)
+            noteFailure(of: Int(row), writer.bytes)
         }
         answer(writer.bytes, commands: batch.rows.count)
         // A transaction that publishes holds back its client's messages.
@@ -218,7 +219,7 @@ extension RESPConnection {
             for (index, row) in batch.rows.enumerated() {
                 let end = index == batch.rows.count - 1 ? raw.count : ReplyScanner.end(raw, from: start) ?? raw.count
                 let reply = UnsafeRawBufferPointer(rebasing: raw[start..<end])
-                shard.metrics.count(Int(row), microseconds: each, reply: reply)
+                countKeyCommand(Int(row), microseconds: each, reply: reply)
                 if reply.count >= shortest {
                     let elements = ReplyScanner.elementCount(reply, at: 0)
                     if shard.settings.bigKeys.areReached(bytes: reply.count, elements: elements) {

@@ -242,7 +242,7 @@ extension RESPConnection {
         var next = 0
         for queued in queue where queued.isKeys && next < replies.count {
             if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
-            shard.metrics.count(queued.row, microseconds: each, reply: replies[next])
+            countKeyCommand(queued.row, microseconds: each, reply: replies[next])
             noteSlow(each, RESPConnection.shortened(queued.arguments))
             count(queued.row)
             next += 1

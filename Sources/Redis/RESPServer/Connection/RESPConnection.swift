@@ -274,6 +274,7 @@ final class RESPConnection: ByteStreamHandler {
         shard.metrics.commandsTotal += 1
         if let row, registry.commands[row].name == "exec" { abortTransaction(text) } else { reply.error(text) }
         shard.metrics.countError(reply.bytes)
+        noteFailure(of: row, reply.bytes)
         flushReply()
         return true
     }

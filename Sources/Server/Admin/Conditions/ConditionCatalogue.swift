@@ -12,6 +12,7 @@ package enum ConditionCatalogue {
     package static let restartLoop = 3
     /// The share of their limit at which Redis keys get a warning.
     package static let keysNearLimit = 0.8
+    package static let busyRoomsCommand = "vencejo rooms --sort rate"
 
     private static let cluster: [Condition] = [
         Condition(
@@ -61,6 +62,14 @@ package enum ConditionCatalogue {
             "Node {node} cannot serve its clients ({reason})",
             when: failing.unless(degraded),
             for: 30,
+            run: "vencejo status"
+        ),
+        Condition(
+            "NodeLeftDrained",
+            .info,
+            "Node {node} was drained, and has been neither restarted nor undrained",
+            when: .metric("drain_state", ["state": ["empty"]]).above(0),
+            for: 240,
             run: "vencejo status"
         ),
         Condition(
@@ -170,6 +179,16 @@ package enum ConditionCatalogue {
             run: "vencejo events --kind backup"
         ),
         Condition(
+            "CertificatesRejected",
+            .warning,
+            "Most TLS handshakes at {node} fail, because a certificate is rejected",
+            when: .increase("tls_certificate_errors_total").above(5).above(
+                .increase("tls_handshakes_total").times(0.5)
+            ),
+            for: 90,
+            run: "vencejo doctor"
+        ),
+        Condition(
             "CertificateExpiring",
             .warning,
             "A certificate of {node} has less than a week left",
@@ -254,6 +273,14 @@ package enum ConditionCatalogue {
             run: "vencejo status"
         ),
         Condition(
+            "TelemetryDropped",
+            .warning,
+            "Node {node} cannot write its output ({kind}), and drops it",
+            when: .increase("telemetry_dropped_total").above(0),
+            for: 90,
+            run: "vencejo status"
+        ),
+        Condition(
             "MemoryGrowing",
             .warning,
             "Memory on {node} is growing fast, held by {holder}",
@@ -282,9 +309,17 @@ package enum ConditionCatalogue {
             "ShardSaturated",
             .warning,
             "Shard {shard} of {node} is busy more than 80% of the time",
-            when: .increase("event_loop_busy_seconds_total").over(.constant(60)).above(0.8),
+            when: saturated,
             for: 120,
-            run: "vencejo rooms --sort rate"
+            run: busyRoomsCommand
+        ),
+        Condition(
+            "NodeStalling",
+            .warning,
+            "Node {node} stands still more than 20% of the time: it is paused, or lacks CPU time",
+            when: .increase("event_loop_stalled_seconds_total").above(12).unless(saturated),
+            for: 90,
+            run: "vencejo status"
         ),
         Condition(
             "ScaleOutOverdue",
@@ -324,7 +359,7 @@ package enum ConditionCatalogue {
             "Messages in namespace {namespace} miss slo.message_p95 on {node}",
             when: .p95("namespace_message_latency_seconds").above(seconds("message_p95")),
             for: 120,
-            run: "vencejo rooms --sort rate"
+            run: busyRoomsCommand
         ),
         Condition(
             "HandshakesSlow",
@@ -343,14 +378,14 @@ package enum ConditionCatalogue {
                 .and(.metric("process_uptime_seconds").above(180))
                 .unless(.delta("active_connections", window: 180).above(10).above(connections.times(0.2))),
             for: 30,
-            run: "vencejo rooms --sort rate"
+            run: busyRoomsCommand
         ),
         Condition(
             "RequestsRefused",
             .warning,
             "Node {node} refuses more requests than slo.error_ratio allows",
             when: .increase("requests_refused_total").summed(over: "reason").above(0)
-                .or(.increase("publishes_refused_total").above(0))
+                .or(.increase("publishes_refused_total").above(0)).or(.increase("api_calls_invalid_total").above(0))
                 .above(.increase("messages_received_total").times(ratio("errors"))),
             for: 120,
             run: "vencejo events --kind refusals"
@@ -386,9 +421,18 @@ package enum ConditionCatalogue {
             "HookFailing",
             .warning,
             "Most calls of {node} to {hook} fail",
-            when: .increase("hook_failures_total").above(5).above(.increase("hook_calls_total").times(0.5), on: "hook"),
+            when: hookFailing,
             for: 90,
             run: "vencejo events --kind refusals"
+        ),
+        Condition(
+            "HookSlow",
+            .warning,
+            "Calls of {node} to {hook} take more than half a second on average",
+            when: .increase("hook_seconds_total").above(1).above(.increase("hook_calls_total").times(0.5), on: "hook")
+                .unless(hookFailing, on: "hook"),
+            for: 120,
+            run: "vencejo status"
         ),
         Condition(
             "ConsumersStalled",
@@ -397,6 +441,14 @@ package enum ConditionCatalogue {
             when: .metric("consumers_stalled").above(0),
             for: 60,
             run: "vencejo status"
+        ),
+        Condition(
+            "ConsumersLoseMessages",
+            .warning,
+            "Named consumers at {node} lose messages to retention",
+            when: .increase("consumer_missed_total", window: 300).above(0),
+            for: 0,
+            run: "vencejo events --kind gaps"
         ),
         Condition(
             "DeadLettersGrowing",
@@ -429,9 +481,18 @@ package enum ConditionCatalogue {
             "Some clients of {node} cannot keep up with their messages",
             when: .metric("congested_sessions").summed(over: "profile").above(0)
                 .or(.increase("reconnects_total", ["cause": ["slow"]], window: 300).summed(over: "cause").above(0))
+                .or(slowRedisClients)
                 .unless(socketsUnhealthy),
             for: 60,
             run: "vencejo events --kind slow_clients"
+        ),
+        Condition(
+            "MessagesDropped",
+            .warning,
+            "Node {node} drops messages for its clients ({reason})",
+            when: .increase("messages_dropped_total", ["reason": ["size", "overload"]]).summed(over: "class").above(0),
+            for: 120,
+            run: "vencejo trace --problems --for 10s"
         ),
         Condition(
             "SocketsUnhealthy",
@@ -459,6 +520,17 @@ package enum ConditionCatalogue {
                 .or(.increase("webhook_receiver_missed_total", window: 300).above(0)),
             for: 90,
             run: "vencejo events --kind webhook"
+        ),
+        Condition(
+            "WebhookLagging",
+            .warning,
+            "The receiver of webhook {webhook} is too slow, so its backlog keeps growing",
+            when: .delta("webhook_receiver_backlog_bytes").above(1024).and(
+                .increase("webhook_receiver_events_total").above(0),
+                on: "webhook"
+            ),
+            for: 180,
+            run: "vencejo status"
         ),
         Condition(
             "PostgresOutboxStalled",
@@ -496,6 +568,22 @@ package enum ConditionCatalogue {
             run: "vencejo events --kind redis"
         ),
         Condition(
+            "RedisServersDiffer",
+            .warning,
+            "Other nodes do not use the Redis server of {node}, so their messages do not reach it",
+            when: .metric("backplane_foreign_peers").above(0),
+            for: 60,
+            run: "vencejo events --kind redis"
+        ),
+        Condition(
+            "RedisLostRooms",
+            .warning,
+            "The Redis server of {node} has lost the history of rooms",
+            when: .increase("backplane_resets_total", window: 300).above(0),
+            for: 0,
+            run: "vencejo events --kind redis"
+        ),
+        Condition(
             "RedisCommandsDenied",
             .warning,
             "Node {node} denies more than 5% of Redis commands for lack of permission",
@@ -503,6 +591,24 @@ package enum ConditionCatalogue {
                 .above(.increase("total_commands_processed").times(0.05)),
             for: 90,
             run: "vencejo events --kind refusals"
+        ),
+        Condition(
+            "RedisCommandsFailing",
+            .warning,
+            "More than 5% of the Redis commands at {node} get an error",
+            when: .increase("resp_commands_failed_total").above(5).above(
+                .increase("total_commands_processed").times(0.05)
+            ).unless(degraded.or(failing).or(diskFull).or(keysFull)),
+            for: 90,
+            run: "vencejo events --kind redis_errors"
+        ),
+        Condition(
+            "RedisCommandsSlow",
+            .warning,
+            "Redis commands at {node} keep taking over 100 ms",
+            when: .increase("resp_commands_slow_total").above(2).unless(degraded.or(failing)),
+            for: 120,
+            run: "vencejo events --kind slow_commands"
         ),
         Condition(
             "KeysMemoryHigh",
@@ -516,7 +622,7 @@ package enum ConditionCatalogue {
             "KeysMemoryFull",
             .critical,
             "Node {node} refuses writes, because the Redis keys have no memory left",
-            when: keysUsage.unless(keysUsage.below(1)).unless(memoryHigh),
+            when: keysFull.unless(memoryHigh),
             for: 20,
             run: "vencejo status"
         ),
@@ -575,8 +681,19 @@ package enum ConditionCatalogue {
     private static let memoryHigh = Signal.metric("process_resident_memory_bytes")
         .over(.metric("process_memory_limit_bytes")).above(0.85)
     private static let keysUsage = Signal.metric("keys_memory_usage_ratio")
+    private static let keysFull = keysUsage.unless(keysUsage.below(1))
+    private static let saturated = Signal.increase("event_loop_busy_seconds_total").over(.constant(60)).above(0.8)
+    private static let hookFailing = Signal.increase("hook_failures_total").above(5).above(
+        .increase("hook_calls_total").times(0.5),
+        on: "hook"
+    )
     private static let connections = Signal.metric("active_connections")
     private static let occupancy = connections.over(.metric("max_connections"))
+    private static let slowRedisClients = Signal.increase(
+        "resp_clients_refused_total",
+        ["reason": ["slow"]],
+        window: 300
+    ).summed(over: "reason").above(0)
     private static let socketsUnhealthy = Signal.metric("socket_health", ["check": ["loop", "queues"]]).below(1)
     private static let storm = Signal.metric("connection_churn_rate").above(0.5)
         .and(.increase("handshake_attempts_total").above(60))

@@ -9,15 +9,15 @@ package struct StalledConsumer: Codable, Equatable, Sendable {
     package let user: String
     /// The number of messages that wait for it.
     package let lag: UInt64
-    /// When it last used its cursor, in milliseconds since 1970.
+    /// When it last used its cursor or began to fall behind, in milliseconds since 1970.
     package let since: UInt64
 
-    package init(_ consumer: IdleConsumer, lag: UInt64) {
-        let parts = ConsumerName.parts(of: consumer.name)
-        room = consumer.room.description
+    package init(_ consumer: LaggingConsumer, since: UInt64) {
+        let parts = ConsumerName.parts(of: consumer.id.name)
+        room = consumer.id.room.description
         cursor = String(decoding: parts.name.prefix(255), as: UTF8.self)
         user = String(decoding: parts.user.prefix(255), as: UTF8.self)
-        self.lag = lag
-        since = consumer.since
+        lag = consumer.lag
+        self.since = since
     }
 }

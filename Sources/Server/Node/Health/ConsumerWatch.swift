@@ -5,10 +5,7 @@ import Locks
 import Primitives
 import Rooms
 
-/// Looks for named consumers that have stopped, in the rooms that this node owns.
-///
-/// The consumer of a quiet room is idle too when a message arrives, for the moment until it acknowledges. Only those
-/// that two surveys in a row have found count.
+/// Surveys the named consumers of the rooms that this node owns, for a `ConsumerJudge`.
 final class ConsumerWatch: Sendable {
     struct Findings: Sendable {
         var count = 0
@@ -18,6 +15,7 @@ final class ConsumerWatch: Sendable {
 
     private static let interval = Interval.seconds(30)
     private static let listed = 10
+    private static let watchedPerPartition = 1000
 
     private let current = RankedLock(.registry, Findings())
 
@@ -27,29 +25,25 @@ final class ConsumerWatch: Sendable {
     func run(_ probes: [ShardProbe], partitions: Int, limit: Interval) async {
         guard limit > .zero, probes.first?.broker != nil else { return }
         let pause = Duration.nanoseconds(min(ConsumerWatch.interval, max(limit, .seconds(5))).nanoseconds)
-        var earlier: Set<IdleConsumer> = []
+        var judge = ConsumerJudge(limit: limit)
         while (try? await Task.sleep(for: pause)) != nil {
-            let now = WallClock.now()
-            let idle = await survey(probes, partitions: partitions, since: now - min(now, limit.milliseconds))
-            let stalled = idle.filter { earlier.contains($0.consumer) }.sorted { $0.lag > $1.lag }
-            earlier = Set(idle.map(\.consumer))
-            let worst = stalled.prefix(ConsumerWatch.listed).map { StalledConsumer($0.consumer, lag: $0.lag) }
-            current.withLock { $0 = Findings(count: stalled.count, worst: worst) }
+            let stalled = judge.judge(await survey(probes, partitions: partitions), at: WallClock.now())
+            current.withLock { $0 = Findings(count: stalled.count, worst: Array(stalled.prefix(ConsumerWatch.listed))) }
         }
     }
 
     /// Takes one partition per turn of a shard.
-    private func survey(_ probes: [ShardProbe], partitions: Int, since time: Timestamp) async -> [(
-        consumer: IdleConsumer, lag: UInt64
-    )] {
-        var found: [(consumer: IdleConsumer, lag: UInt64)] = []
+    private func survey(_ probes: [ShardProbe], partitions: Int) async -> [LaggingConsumer] {
+        let limit = ConsumerWatch.watchedPerPartition
+        var found: [LaggingConsumer] = []
         for probe in probes {
             let owned = try? await probe.run { probe in
                 (0..<partitions).map { PartitionID(UInt32($0)) }.filter { probe.broker?.isServing($0) == true }
             }
             for partition in owned ?? [] {
                 found +=
-                    (try? await probe.run { $0.broker?.partitionState(partition)?.consumers(idleSince: time) }) ?? []
+                    (try? await probe.run { $0.broker?.partitionState(partition)?.laggingConsumers(limit: limit) })
+                    ?? []
             }
         }
         return found

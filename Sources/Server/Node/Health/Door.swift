@@ -52,11 +52,18 @@ struct Door {
     /// A limit may hit one tenant among many.
     private static let many: UInt64 = 20
 
+    /// Gossip counts the HTTP connections of other nodes too, so a few say nothing.
+    private static let fewConnections = 5
+
     let recent: Outcomes
     /// The settings in which the node differs from most others.
     var differences: [String] = []
-    /// Whether any node has clients, as far as this one knows.
+    /// Whether this node has clients.
     var hasClients: Bool
+    /// The number of connections of each other node.
+    var connectionsElsewhere: [Int] = []
+
+    private var isClusterEmpty: Bool { !hasClients && connectionsElsewhere.allSatisfy { $0 <= Door.fewConnections } }
 
     var troubles: [Trouble] { Reason.allCases.compactMap(trouble) }
 
@@ -75,7 +82,7 @@ struct Door {
             }
         let threshold = reason == .limit || reason == .redisLimit ? Door.many : Door.nearlyAll
         let differing = reason.settings.filter(differences.contains)
-        guard refused * 100 >= attempts * threshold, reason.settings.isEmpty || !differing.isEmpty || !hasClients
+        guard refused * 100 >= attempts * threshold, reason.settings.isEmpty || !differing.isEmpty || isClusterEmpty
         else { return nil }
         return Trouble(reason: reason, percent: refused * 100 / attempts, differences: differing)
     }

@@ -8,6 +8,8 @@ struct HealthMetrics {
     var failedReloads: Int
     var turnedAway: [Door.Reason] = []
     var stalledConsumers = 0
+    /// The lines, spans and events that were meant for operators and got lost, by their kind.
+    var droppedTelemetry: [(String, UInt64)] = []
 
     static var all: [Metric<HealthMetrics>] {
         [
@@ -27,6 +29,14 @@ struct HealthMetrics {
             },
             Metric("consumers_stalled", .gauge, "Named consumers of rooms owned here that exceed slo.consumer_idle.") {
                 $0.stalledConsumers
+            },
+            Metric(
+                "telemetry_dropped_total",
+                .counter,
+                "Log lines, audit lines, spans and lifecycle events lost.",
+                by: "kind"
+            ) {
+                $0.droppedTelemetry
             },
         ]
     }

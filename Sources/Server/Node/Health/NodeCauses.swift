@@ -7,6 +7,7 @@ import Hubs
 import LogStorage
 import PostgresOutbox
 import Primitives
+import Rooms
 import Tracing
 
 /// Says in one line each what is wrong with a node, and how to cure it. Every method returns nothing if all is well.
@@ -66,7 +67,10 @@ struct NodeCauses {
     }
 
     func door(_ troubles: [Door.Trouble], quotas: QuotaReport = QuotaReport()) -> [Cause] {
-        let full: [String] = quotas.quotas.filter { $0.used >= $0.limit ?? .max }.map { "\($0.kind) of \($0.name)" }
+        let rates: [String] = QuotaKey.Kind.allCases.filter(\.isRate).map(\.label)
+        let full: [String] = quotas.quotas.filter { !rates.contains($0.kind) && $0.used >= $0.limit ?? .max }.map {
+            "\($0.kind) of \($0.name)"
+        }
         let limit = full.isEmpty ? "a limit on connections" : "the quota \(full.prefix(3).joined(separator: ", "))"
         return troubles.map { trouble in
             var rest =
@@ -121,8 +125,16 @@ struct NodeCauses {
             return "\(consumer.cursor)\(user) in \(consumer.room), \(consumer.lag) behind since \(since)"
         }
         let more = findings.count > worst.count ? ", and \(findings.count - worst.count) more" : ""
-        let text = "Named consumers of \(node)'s rooms have stopped: \(worst.joined(separator: "; "))\(more)"
+        let text =
+            "Named consumers of \(node)'s rooms have stopped or fallen behind: \(worst.joined(separator: "; "))\(more)"
         return worst.isEmpty ? [] : [Cause(.info, PrintableText.of(text), see: "ConsumersStalled")]
+    }
+
+    func load(_ busiest: BusyRoomWatch.Finding?) -> [Cause] {
+        guard let busiest else { return [] }
+        let text =
+            "\(node)'s busiest room is \(busiest.room): \(busiest.messages) messages and \(busiest.bytes) bytes a second"
+        return [Cause(.info, PrintableText.of(text), see: busiest.condition)]
     }
 
     // MARK: The machine
@@ -232,6 +244,13 @@ struct NodeCauses {
             + stopped.map {
                 Cause(.info, "\($0) has stopped after a drain, and is not back yet", see: "NodeUnreachable")
             }
+    }
+
+    func redis(roundTrip: Interval?, objective: Interval) -> [Cause] {
+        guard let roundTrip, roundTrip * 2 > objective else { return [] }
+        let text =
+            "A message of \(node) takes \(roundTrip.milliseconds) ms through Redis. Read its SLOWLOG, and check the network"
+        return [Cause(.warning, text, see: "LatencyHigh")]
     }
 
     func region(_ report: RegionReport?) -> [Cause] {

@@ -22,6 +22,7 @@ struct Outcomes: Equatable, Sendable {
         case turnedAway(Door.Reason)
         case hookCalled(Hook)
         case hookFailed(Hook)
+        case hookMilliseconds(Hook)
     }
 
     /// Has no zeros.
@@ -46,6 +47,7 @@ struct Outcomes: Equatable, Sendable {
         for (hook, metrics) in gateway.hooks {
             counts[.hookCalled(hook)] = metrics.calls
             counts[.hookFailed(hook)] = metrics.failures
+            counts[.hookMilliseconds(hook)] = metrics.milliseconds
         }
         self.init(counts)
         hookFailures = gateway.hooks.filter { $0.value.failures > 0 }.mapValues(\.lastFailure)
@@ -100,6 +102,10 @@ struct Outcomes: Equatable, Sendable {
             Metric("hook_failures_total", .counter, "Those without a usable answer. Excludes refusals.", by: "hook") {
                 outcomes -> [(String, UInt64)] in
                 Hook.allCases.map { ($0.rawValue, outcomes[.hookFailed($0)]) }
+            },
+            Metric("hook_seconds_total", .counter, "Time that the calls have taken.", by: "hook") {
+                outcomes -> [(String, Double)] in
+                Hook.allCases.map { ($0.rawValue, Double(outcomes[.hookMilliseconds($0)]) / 1000) }
             },
         ]
     }

@@ -41,6 +41,12 @@ extension NodeMetrics {
             Metric("resp_commands_per_second", .gauge, "Redis commands of the last whole second.") {
                 $0.sum(\.commandsPerSecond)
             },
+            .counter(
+                "resp_commands_failed_total",
+                "Those answered with an error, except routine ones such as NOSCRIPT.",
+                sum: \.failedCommands
+            ),
+            .counter("resp_commands_slow_total", "Commands on keys that took over 100 ms.", sum: \.slowCommands),
             .counter("resp_publishes_total", "PUBLISH and SPUBLISH.", sum: \.publishes),
             .counter("resp_deliveries_total", "Messages written to Redis subscribers.", sum: \.deliveries),
             Metric(
@@ -67,6 +73,8 @@ extension NodeMetrics {
     struct Mesh {
         var links: [LinkStatistics]
         var failedHandshakes: UInt64
+
+        var queuedBytes: Int { links.sum { $0.queuedBytes + $0.bulkQueuedBytes } }
     }
 
     static var links: [Metric<Mesh>] {

@@ -93,7 +93,15 @@ package enum NodeMetrics {
                 "tls_certificate_seconds_left",
                 .gauge,
                 "Time until the first certificate for clients expires. Missing without TLS for clients."
-            ) { $0.map { Double($0.tls.current.expiry.secondsLeft) } }
+            ) { $0.map { Double($0.tls.current.expiry.secondsLeft) } },
+            Metric("tls_handshakes_total", .counter, "TLS handshakes that clients have begun.") { $0?.tls.handshakes },
+            Metric(
+                "tls_certificate_errors_total",
+                .counter,
+                "Those in which one side rejected the other's certificate."
+            ) {
+                $0?.tls.certificateErrors
+            },
         ]
     }
 
@@ -153,6 +161,11 @@ package enum NodeMetrics {
                 let counts = (0...LoopLag.bounds.count).map { bucket in lags.sum { $0.counts[bucket] } }
                 return (counts, lags.reduce(0) { $0 + $1.total.seconds })
             },
+            Metric("event_loop_stalled_seconds_total", .counter, "Delays of ticks above 40 ms, for the average shard.")
+            {
+                shards -> Double in
+                shards.all.reduce(0) { $0 + $1.pulse.lateness.stalled.seconds } / Double(shards.all.count)
+            },
             Metric(
                 "event_loop_busy_seconds_total",
                 .counter,
@@ -195,6 +208,12 @@ package enum NodeMetrics {
             .counter("acknowledged_total", "Messages that consumers have acknowledged.", sum: \.acknowledged),
             .counter("redeliveries_total", "Messages redelivered to consumers.", sum: \.redeliveries),
             .counter("dead_letters_total", "Messages that went to a dead-letter room.", sum: \.deadLetters),
+            .counter(
+                "consumer_missed_total",
+                "Messages that retention removed before a named consumer got them.",
+                sum: \.missedByConsumers
+            ),
+            .counter("api_calls_invalid_total", "Malformed calls of backends to the HTTP API.", sum: \.invalidCalls),
             .counter("send_errors_total", "Sessions on which a write failed.", sum: \.sendErrors),
             .counter("connection_resets_total", "Sessions that the client or the network has reset.", sum: \.resets),
             .counter("client_bytes_in_total", "Bytes read from clients.", sum: \.bytesIn),

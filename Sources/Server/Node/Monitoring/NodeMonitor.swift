@@ -16,6 +16,7 @@ struct NodeMonitor: Sendable {
 
     let outcomes = OutcomeWatch()
     private let consumers = ConsumerWatch()
+    private let rooms = BusyRoomWatch()
     private let setup: NodeSetup
     private let backplane: NodeBackplane
     private let drain: NodeDrain
@@ -46,15 +47,6 @@ struct NodeMonitor: Sendable {
         if isReady { metrics.add(SocketHealth.metrics, of: health) }
         metrics.add(ProcessMetrics.all, of: ProcessMetrics(setup, metrics))
         let judge = outcomes.judge
-        let causes = HealthMetrics(
-            isFailing: judge.isFailing,
-            isOutOfDescriptors: isOutOfDescriptors,
-            uncleanRestarts: backplane.events.uncleanRestarts(),
-            failedReloads: setup.live.failures.count,
-            turnedAway: await doorTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
-            stalledConsumers: consumers.findings.count
-        )
-        metrics.add(HealthMetrics.all, of: causes)
         metrics.add(Outcomes.metrics, of: judge.total)
         metrics.add(NodeMetrics.drain, of: await drain.currentPhase)
         metrics.add(NodeMetrics.certificates, of: setup.certificates)
@@ -71,7 +63,34 @@ struct NodeMonitor: Sendable {
         if !outboxes.isEmpty { metrics.add(NodeOutbox.metrics, of: outboxes) }
         if let gossip = await backplane.gossip?.figures() { metrics.add(NodeMetrics.gossip, of: gossip) }
         if let faults = await backplane.gossip?.faults { metrics.add(GossipFaults.metrics, of: faults) }
+        let causes = HealthMetrics(
+            isFailing: judge.isFailing,
+            isOutOfDescriptors: isOutOfDescriptors,
+            uncleanRestarts: backplane.events.uncleanRestarts(),
+            failedReloads: setup.live.failures.count,
+            turnedAway: await doorTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
+            stalledConsumers: consumers.findings.count,
+            droppedTelemetry: droppedTelemetry(metrics)
+        )
+        metrics.add(HealthMetrics.all, of: causes)
         return metrics
+    }
+
+    /// Spans above `max_spans_per_second` are dropped on purpose.
+    private func droppedTelemetry(_ metrics: MetricSnapshot) -> [(String, UInt64)] {
+        let counters = [
+            ("audit_log", "audit_lines_lost_total"), ("lifecycle", "lifecycle_dropped_total"),
+            ("log", "log_lines_dropped_total"),
+        ]
+        let spans = backplane.diagnostics.spans?.counts
+        return counters.map { ($0, UInt64(metrics.sum($1) ?? 0)) } + [
+            ("spans", UInt64(spans.map { $0.overQueue + $0.failed } ?? 0))
+        ]
+    }
+
+    /// Counts the messages of each room for a second, if one of the conditions may come from a busy room.
+    func measureRooms(for conditions: [ActiveCondition]) async {
+        await rooms.measure(backplane.diagnostics.probes, for: conditions)
     }
 
     private func outboxSamples() async -> [NodeOutbox.Sample] {
@@ -83,9 +102,8 @@ struct NodeMonitor: Sendable {
     private func doorTroubles(_ recent: Outcomes) async -> [Door.Trouble] {
         var door = Door(recent: recent, differences: backplane.differingSettings?() ?? [], hasClients: false)
         guard !door.troubles.isEmpty else { return [] }
-        // Gossip counts HTTP connections too, so a few say nothing.
         let others = backplane.control?.members.seen.filter { $0.state.isLive && $0.metadata.name != setup.own.id }
-        door.hasClients = others?.contains { $0.metadata.connections > 5 } ?? false
+        door.connectionsElsewhere = others?.map { Int($0.metadata.connections) } ?? []
         for probe in backplane.diagnostics.probes where !door.hasClients {
             door.hasClients = (try? await probe.run { $0.hasClients }) ?? false
         }
@@ -127,7 +145,7 @@ struct NodeMonitor: Sendable {
         all += status.causes ?? []
         let unexplained = conditions.filter { condition in !all.contains { $0.runbook == condition.runbook } }
         let events = backplane.events.latest(200) + backplane.diagnostics.clientEvents.latest(20)
-        status.causes = all + causes.evidence(for: unexplained, in: events)
+        status.causes = all + causes.evidence(for: unexplained, in: events) + causes.load(rooms.busiest)
         status.conditions = conditions
         status.stalledConsumers = consumers.findings.count > 0 ? consumers.findings.worst : nil
         let usage = ProcessStatistics.read()

@@ -376,7 +376,7 @@ package struct NodeReport: NodeReporting {
             ("recent_messages", brokers.sum(\.roomMemory.recentMessages)),
             ("scheduled_messages", brokers.sum(\.roomMemory.scheduledMessages)),
             ("pending_requests", brokers[0].backlog.bytes),
-            ("mesh_queues", mesh.links.sum { $0.queuedBytes + $0.bulkQueuedBytes }),
+            ("mesh_queues", mesh.queuedBytes),
         ]
         metrics.add(ProcessMetrics.memory, of: holders)
         return metrics

@@ -177,6 +177,9 @@ final class RedisBridge: Sendable {
             Metric("backplane_unplaced_total", .counter, "Channel messages dropped because their room is stored.") {
                 $0.counters.unplaced
             },
+            Metric("backplane_foreign_peers", .gauge, "Nodes that respond, but are not registered in this Redis.") {
+                $0.foreignPeers.count
+            },
             Metric("backplane_resets_total", .counter, "Rooms whose stream was reset.") { $0.counters.resets },
             Metric("backplane_failovers_total", .counter, "Redis masters that were replaced.") { $0.switches },
             Metric("backplane_latency_seconds", .gauge, "Time from publishing a probe to receiving it.", by: []) {

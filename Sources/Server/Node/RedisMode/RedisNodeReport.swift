@@ -115,6 +115,10 @@ struct RedisNodeReport: NodeReporting {
         )
         async let problem = bridge.problem()
         report.redis = await bridge.report(connections: connections)
+        report.causes = NodeCauses(node: name).redis(
+            roundTrip: redis.probeLatency,
+            objective: configuration.slo.messageP95
+        )
         report.health = StatusReport.Health(await problem.map { [$0] } ?? [], missingCopies: nil)
         return report
     }

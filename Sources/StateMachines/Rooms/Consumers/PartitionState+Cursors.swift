@@ -34,13 +34,19 @@ package struct ConsumerProgress: Equatable, Sendable {
     }
 }
 
-/// A named consumer that has messages waiting, and has not acknowledged any for long.
-package struct IdleConsumer: Hashable, Sendable {
-    package let room: RoomName
-    /// See `ConsumerName`.
-    package let name: [UInt8]
+/// A named consumer for which messages wait.
+package struct LaggingConsumer: Sendable {
+    package struct ID: Hashable, Sendable {
+        package let room: RoomName
+        /// See `ConsumerName`.
+        package let name: [UInt8]
+    }
+
+    package let id: ID
+    package let offset: UInt64
+    package let lag: UInt64
     /// When it last used its cursor.
-    package let since: Timestamp
+    package let lastUsed: Timestamp
 }
 
 /// Creates, moves and looks up the cursors of named consumers.
@@ -108,17 +114,21 @@ extension PartitionState {
         }
     }
 
-    /// The consumers that have not used their cursors since `time`, with their lags. The nodes' own are left out.
-    package func consumers(idleSince time: Timestamp) -> [(consumer: IdleConsumer, lag: UInt64)] {
-        var found: [(consumer: IdleConsumer, lag: UInt64)] = []
+    /// The `limit` consumers for which most messages wait. The nodes' own are left out.
+    package func laggingConsumers(limit: Int) -> [LaggingConsumer] {
+        var found: [LaggingConsumer] = []
+        func keepWorst() { found = Array(found.sorted { $0.lag > $1.lag }.prefix(limit)) }
         for slot in rooms.indices where rooms[slot].cursors.count > 0 {
             let last: UInt64 = rooms[slot].next - 1
-            for row in rooms[slot].cursors.rows
-            where row.lastTime < time && row.offset < last && row.consumer.last != ConsumerName.separator {
-                let consumer = IdleConsumer(room: rooms[slot].name, name: row.consumer, since: row.lastTime)
-                found.append((consumer, last - row.offset))
+            for row in rooms[slot].cursors.rows where row.offset < last && row.consumer.last != ConsumerName.separator {
+                let id = LaggingConsumer.ID(room: rooms[slot].name, name: row.consumer)
+                found.append(
+                    LaggingConsumer(id: id, offset: row.offset, lag: last - row.offset, lastUsed: row.lastTime)
+                )
+                if found.count >= 2 * limit { keepWorst() }
             }
         }
+        keepWorst()
         return found
     }
 

@@ -90,7 +90,7 @@ final class ClientAuthenticator {
         authorizer.identify(client) { [self] answer in
             context.readClocks()
             context.metrics.identification.add(context.now - start)
-            context.metrics.count(answer, of: .connect)
+            context.metrics.count(answer, of: .connect, after: context.now - start)
             guard case .success(let claims) = answer else { return done(answer) }
             // The user may have been revoked while the request was in flight. A temporary error makes the client retry,
             // so that the backend checks again.

@@ -153,7 +153,10 @@ struct SubscribeCommands: CommandHandler {
                 (answer.recovered, answer.wasRecovering) = (membership.recovers, membership.recovers)
                 answer.map = MapResult(.keys, .live)
             }
-            if let gap = success.gap { session.send(gap, name.bytes, epoch: success.epoch) }
+            if let gap = success.gap {
+                session.send(gap, name.bytes, epoch: success.epoch)
+                session.edge.diagnostics.missed(gap, of: membership, for: session)
+            }
             let bytes = answer.publications.indices.reduce(120) { $0 + answer.publications[$1].data.count + 80 }
             session.sendRequested(expecting: bytes) {
                 ReplyEncoder.appendSubscribe(id: id, answer, as: format, to: &$0)

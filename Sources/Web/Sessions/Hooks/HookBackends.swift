@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import Primitives
 
 /// Calls the backends of one edge, and logs their failures.
 package final class HookBackends {
@@ -36,9 +37,9 @@ package final class HookBackends {
 
     /// `done` is called once, asynchronously.
     func call(_ backend: any BackendHook, as hook: Hook, _ request: HookRequest, _ done: @escaping (Answer) -> Void) {
-        backend.call(request) { [self, identity = request.caller.identity] answer in
+        backend.call(request) { [self, identity = request.caller.identity, start = context.now] answer in
             context.readClocks()
-            context.metrics.count(answer, of: hook)
+            context.metrics.count(answer, of: hook, after: context.now - start)
             if case .failure(let refusal) = answer, refusal.concernsOperators {
                 context.recordRefusal(.backend, refusal.cause, client: identity.logName)
             }

@@ -30,6 +30,8 @@ package struct ForwarderMetrics: Sendable {
 /// The calls of one kind of hook.
 package struct HookMetrics: Sendable {
     package var calls: UInt64 = 0
+    /// The time that all calls have taken.
+    package var milliseconds: UInt64 = 0
     /// Calls in which the backend has made no decision, and why it has not in the last of them.
     package var failures: UInt64 = 0
     package var lastFailure = ""
@@ -60,6 +62,10 @@ package struct GatewayMetrics: Sendable {
     /// Redelivered messages, and those that went to a dead-letter room after the last attempt.
     package var redeliveries: UInt64 = 0
     package var deadLetters: UInt64 = 0
+    /// Messages that retention removed before a named consumer got them.
+    package var missedByConsumers: UInt64 = 0
+    /// Calls of backends that could not be decoded.
+    package var invalidCalls: UInt64 = 0
     /// Webhooks and the lifecycle stream, by name.
     package internal(set) var forwarders: [String: ForwarderMetrics] = [:]
     package var sendErrors: UInt64 = 0
@@ -140,8 +146,9 @@ package struct GatewayMetrics: Sendable {
 
     mutating func countAPIKey(isValid: Bool) { if isValid { apiKeys.accepted += 1 } else { apiKeys.refused += 1 } }
 
-    mutating func count<Answer>(_ answer: Result<Answer, ConnectRefusal>, of hook: Hook) {
+    mutating func count<Answer>(_ answer: Result<Answer, ConnectRefusal>, of hook: Hook, after time: Interval) {
         hooks[hook, default: HookMetrics()].calls += 1
+        hooks[hook]?.milliseconds += time.milliseconds
         guard case .failure(let refusal) = answer, refusal.isOutage else { return }
         hooks[hook]?.failures += 1
         hooks[hook]?.lastFailure = refusal.cause

@@ -71,11 +71,11 @@ struct ServerAPIEndpoint {
             }
         } catch {
             // Centrifugo also answers invalid JSON with an HTTP status.
-            return fail(.badRequest, error.error, inBody: error.isJSON && wantsErrorsInBody)
+            return refuseInvalid(error.error, inBody: error.isJSON && wantsErrorsInBody)
         }
         // A backend that relies on the status must notice a malformed command, and be able to resend the whole batch.
         if case .batch(let calls, _) = call, !wantsErrorsInBody {
-            for case .invalid(let error) in calls { return fail(.badRequest, error, inBody: false) }
+            for case .invalid(let error) in calls { return refuseInvalid(error, inBody: false) }
         }
         var identity = Identity(key: key)
         let isAudited = edge.configuration.audit != nil || edge.configuration.denials != nil
@@ -109,6 +109,12 @@ struct ServerAPIEndpoint {
     private var wantsErrorsInBody: Bool {
         (edge.configuration.apiErrorsInBody || APIKey(request.head)?.isCentrifugo == true)
             && request.head.fields.text("x-centrifugo-error-mode") != "transport"
+    }
+
+    private func refuseInvalid(_ error: ClientError, inBody: Bool) {
+        edge.metrics.invalidCalls += 1
+        edge.diagnostics.refused(client: request.clientAddress, "HTTP API: \(error.message)")
+        fail(.badRequest, error, inBody: inBody)
     }
 
     private func fail(_ status: HTTPStatus, _ error: ClientError, inBody: Bool) {

@@ -92,6 +92,20 @@ package final class EdgeDiagnostics {
         deliveries?.paused(room, at: offset, for: session)
     }
 
+    /// Only named consumers count, because they are promised every message.
+    func missed(_ gap: Gap, of membership: ClientSession.Membership, for session: ClientSession) {
+        guard gap.reason == .trimmed, !membership.cursor.isEmpty else { return }
+        session.edge.metrics.missedByConsumers += gap.to + 1 - gap.from
+        let cursor = "cursor " + String(decoding: membership.cursor, as: UTF8.self)
+        incidents.count(
+            .gaps,
+            cursor,
+            user: session.identity.user,
+            address: session.identity.address,
+            room: membership.name
+        )
+    }
+
     func departed(_ session: ClientSession, code: UInt16, reason: String, _ cause: ReconnectCause?) {
         let (identity, life) = (session.identity, session.edge.now - session.connection.acceptedAt)
         if cause == .slow { countSlow(session, "disconnected", in: nil) }
@@ -133,7 +147,7 @@ extension PolicyRefusal {
         case .subscribeRole: "no role in subscribe_roles"
         case .anonymousPublish: "anonymous_publish is false"
         case .publishRole: "no role in publish_roles"
-        case .messageSize: "over max_message_size"
+        case .messageSize: "over max_message_size or limits.max_size"
         case .publishRate: "over publish_rate"
         case .personalRoom: "the room belongs to another user"
         case .userRate: "over limits.publishes_per_user"

@@ -52,6 +52,7 @@ struct ConditionExample {
         "AddressLost": "address_lost 0 1",
         "NodeIsolated": "mesh_link_up,peer=n2 1 0; mesh_link_up,peer=n3 1 0; cluster_members 3",
         "NodeFailing": "node_failing,reason=descriptors 0 1; node_failing,reason=unanswered_requests 0",
+        "NodeLeftDrained": "drain_state,state=empty 0 1; drain_state,state=serving 1 0",
         "RestartLoop": "unclean_restarts 2 3",
         "TargetsMissing": "up 1 nan",
         "QuorumLost": "partitions_degraded 0 2",
@@ -68,6 +69,7 @@ struct ConditionExample {
         "ReloadFailed": "reloads_failing 0 1",
         "BackupFailed": "backup_last_run_failed 0 1",
         "BackupOverdue": "backup_last_success_timestamp_seconds 0 100; slo_seconds,objective=backup_age 300",
+        "CertificatesRejected": "tls_certificate_errors_total +9 +11; tls_handshakes_total +20",
         "CertificateExpiring": "tls_certificate_seconds_left 700000; mesh_certificate_seconds_left 700000 600000",
         "StandbyLagging": "region_lag_seconds 9 11; region_lag_objective_seconds 10; region_paired 1",
         "NoRegionWritable": "region_role,role=primary 0; region_paired 1; region_in_contact 1 0",
@@ -77,6 +79,7 @@ struct ConditionExample {
         "DiskFull": "disk_has_room 1 0; disk_free_bytes 1e9 1e6",
         "InodesLow": "disk_free_inodes 256 255",
         "FlushFailing": "log_flush_failing 0 1",
+        "TelemetryDropped": "telemetry_dropped_total,kind=spans +0 +1; telemetry_dropped_total,kind=log 7",
         "MemoryGrowing": """
         memory_held_bytes,holder=scheduled_messages 1e8 3e8; memory_held_bytes,holder=keys +2e7
         process_resident_memory_bytes 1e9
@@ -84,6 +87,7 @@ struct ConditionExample {
         "MemoryHigh": "process_resident_memory_bytes 84 86; process_memory_limit_bytes 100",
         "OpenFilesHigh": "process_open_fds 800 830; process_max_fds 1024",
         "ShardSaturated": "event_loop_busy_seconds_total,shard=0 +23 +25; event_loop_busy_seconds_total,shard=1 +20",
+        "NodeStalling": "event_loop_stalled_seconds_total +5.5 +6.5",
         "ScaleOutOverdue": "active_connections 79 81; max_connections 100",
         "ConnectionsUneven": "connection_imbalance_ratio 0.3; active_connections 49 51; max_connections 100",
         "RolesUneven": "role_connections,role=a 119 121; role_connections,node=n2,role=a 81 79",
@@ -113,22 +117,36 @@ struct ConditionExample {
         hook_failures_total,hook=auth.connect_url +9 +11; hook_calls_total,hook=auth.connect_url +20
         hook_calls_total,hook=gateway.rpc_url +1000
         """,
+        "HookSlow": "hook_seconds_total,hook=auth.connect_url +9 +11; hook_calls_total,hook=auth.connect_url +20",
         "ConsumersStalled": "consumers_stalled 0 1",
+        "ConsumersLoseMessages": "consumer_missed_total 3 4",
         "DeadLettersGrowing": "dead_letters_total +0 +1",
         "ReconnectStorm": "connection_churn_rate 0.04 2; handshake_attempts_total +99; slo_ratio,objective=churn 0.05",
         "ChurnHigh": "connection_churn_rate 0.04 0.06; handshake_attempts_total +99; slo_ratio,objective=churn 0.05",
         "SlowClients": "reconnects_total,cause=slow 0 1; reconnects_total,cause=deploy +5",
+        "MessagesDropped": """
+        messages_dropped_total,class=best_effort,reason=size +0 +1
+        messages_dropped_total,class=best_effort,reason=slow +1
+        """,
         "SocketsUnhealthy": "socket_health,check=queues 1 0; congested_sessions,profile=standard 0 50",
         "SendErrors": "send_errors_total +9 +11; messages_sent_total +1000; slo_ratio,objective=send_errors 0.01",
         "WebhookFailing": """
         webhook_receiver_failures_total,webhook=a +1; webhook_receiver_events_total,webhook=a +5 +0
         webhook_receiver_events_total,webhook=b +5
         """,
+        "WebhookLagging": """
+        webhook_receiver_backlog_bytes,webhook=a 500 +600
+        webhook_receiver_events_total,webhook=a +5
+        """,
         "PostgresOutboxStalled": "postgres_outbox_lag_seconds,outbox=a 29 31",
         "PostgresOutboxShared": "postgres_outbox_shared,outbox=a 0 1",
         "PostgresOutboxRowsFailed": "postgres_outbox_failed_rows_total,outbox=a 3 4",
         "RedisUnavailable": "backplane_up 1 0; node_info,mode=redis 1; backplane_breaker,state=open 0 1",
+        "RedisServersDiffer": "backplane_foreign_peers 0 1",
+        "RedisLostRooms": "backplane_resets_total 3 4",
         "RedisCommandsDenied": "resp_clients_refused_total,reason=permission +49 +51; total_commands_processed +1000",
+        "RedisCommandsFailing": "resp_commands_failed_total +49 +51; total_commands_processed +1000",
+        "RedisCommandsSlow": "resp_commands_slow_total +1 +2",
         "KeysMemoryHigh": "keys_memory_usage_ratio 0.79 0.81",
         "KeysMemoryFull": "keys_memory_usage_ratio 0.79 1",
         "KeysEvicted": "keys_evicted_total +240 +260; keys 10000",

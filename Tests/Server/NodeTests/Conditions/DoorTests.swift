@@ -22,6 +22,8 @@ import Testing
         #expect(reasons(refusals, differences: ["auth.token_issuer"]).isEmpty)
         #expect(reasons(refusals, differences: ["auth.origins"]) == [.origin])
         #expect(reasons(refusals, hasClients: false) == [.origin])
+        let idle = Door(recent: Outcomes(refusals), hasClients: false, connectionsElsewhere: [5, 6])
+        #expect(idle.troubles.isEmpty)
     }
 
     @Test func `a node turns clients away if it refuses more than a few, and nine in ten, or for a limit one in five`()
@@ -62,7 +64,7 @@ import Testing
             switch refusal {
             case .credentials, .limit: .by("ClientsRefused")
             case .permission: .by("RedisCommandsDenied")
-            case .slow: .not(because: "it only costs the client that does not read, as in Redis")
+            case .slow: .by("SlowClients")
             case .request: .not(because: "scanners send such requests all day")
             }
         }

@@ -36,6 +36,7 @@ import Testing
             "mesh_link_bytes_out_total n2": 10, "mesh_link_messages_out_total n2": 6,
         ]
         expect(NodeMetrics.links, of: NodeMetrics.Mesh(links: [link], failedHandshakes: 18), rest)
+        #expect(NodeMetrics.Mesh(links: [link], failedHandshakes: 0).queuedBytes == 12 + 13)
     }
 
     @Test("reconnects add up over the shards, and the clients of failed nodes count under the cause broker only")

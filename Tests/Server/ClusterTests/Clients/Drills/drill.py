@@ -19,6 +19,10 @@ from incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
 from lab import DEPLOY, Client, Lab, until
 
 FORGED_TOKEN = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJldmUifQ." + "A" * 43
+EXPLAINED_BY_EVENTS = {
+    "RequestsRefused", "RedisCommandsDenied", "WebhookFailing", "ConsumersLoseMessages", "RedisCommandsFailing",
+    "RedisCommandsSlow",
+}
 
 
 def incident(lab, name):
@@ -39,8 +43,10 @@ def incident(lab, name):
     else:
         text = until(reported, "a node to report what the alert says", seconds=60, pause=3)[0]
         evidence += [("vencejo status", re.escape(text)), ("vencejo events", name)]
-        if name in ("RequestsRefused", "RedisCommandsDenied", "WebhookFailing"):
+        if name in EXPLAINED_BY_EVENTS:
             evidence.append(("vencejo status", drill.cause))
+        if name == "ShardSaturated":
+            evidence.append(("vencejo status", "busiest room is ticker"))
     for line, pattern in evidence:
         output = lab.run(line, check=False)
         assert re.search(pattern, output), f"{line} does not say /{pattern}/:\n{output[:3000]}"

@@ -6,16 +6,18 @@ import resource
 import shutil
 import signal
 import socket
+import ssl
 import time
 from collections import namedtuple
 from pathlib import Path
 
-from lab import BACKEND, Client, Lab, until
+from lab import BACKEND, Client, Lab, namespace, until
 
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}
 WEBHOOK = f'[[webhook]]\nname = "billing"\nurl = "{BACKEND}"\nroom = "orders"\n'
 ORIGIN = "https://app.example.org"
+REDIS_MODE = {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"}
 DATABASE = "postgresql://postgres@127.0.0.1:5432/postgres"
 OUTBOX = f'[[postgres_outbox]]\nurl = "{DATABASE}"\n'
 
@@ -86,6 +88,44 @@ def use_up_the_descriptors(lab: Lab) -> None:
     lab.wait_for(1)
     lab.monitor()
     lab.every(0.2, lab.listeners)
+
+
+@drill("NodeLeftDrained", "n3 is not ready")
+def drain_a_node(lab: Lab) -> None:
+    lab.cluster(3)
+    lab.run("vencejo drain n3")
+
+
+@drill("NodeStalling", "n1 stands still", also=["SocketsUnhealthy"])
+def starve_a_node(lab: Lab) -> None:
+    def pause() -> None:
+        lab.nodes[1].send_signal(signal.SIGSTOP)
+        time.sleep(0.6)
+        lab.nodes[1].send_signal(signal.SIGCONT)
+
+    lab.cluster()
+    lab.every(0.1, lab.publish)
+    lab.every(0.4, pause)
+
+
+@drill("TelemetryDropped", r"its output \(spans\)")
+def omit_the_collector(lab: Lab) -> None:
+    lab.configure(1, {"opentelemetry.enabled": True})
+    lab.start(1, OTEL_EXPORTER_OTLP_ENDPOINT=BACKEND, OTEL_TRACES_SAMPLER="always_on")
+    lab.wait_for(1)
+    lab.monitor()
+    lab.every(1, lab.publish)
+
+
+@drill("CertificatesRejected", "certificate")
+def distrust_the_certificate(lab: Lab) -> None:
+    def connect() -> None:
+        with socket.create_connection(("127.0.0.1", 8000)) as connection:
+            context.wrap_socket(connection, server_hostname="drill")
+
+    context = ssl.create_default_context()
+    lab.cluster(1, lab.certificate(days=90))
+    lab.every(1, connect)
 
 
 @drill("RestartLoop", "n1 has restarted 3 times")
@@ -311,7 +351,8 @@ def delay_commits(lab):
     lab.every(0.2, lab.publish)
 
 
-@drill("HandshakesSlow", "connected.*ann")
+@drill("HookSlow", r"auth\.connect_url take more than", also=["HandshakesSlow"])
+@drill("HandshakesSlow", "connected.*ann", also=["HookSlow"])
 def authenticate_slowly(lab):
     lab.backend(delay=0.6)
     lab.cluster(1, {"auth.connect_url": BACKEND, "auth.origins": ["https://example.org"]})
@@ -363,16 +404,35 @@ def break_the_connect_hook(lab: Lab) -> None:
     lab.every(0.5, Client)
 
 
-@drill("ConsumersStalled", r"billing in orders, 3 behind")
-def abandon_a_cursor(lab: Lab) -> None:
-    lab.cluster(1, {"slo.consumer_idle": "5s"})
+def leave_messages_waiting(lab: Lab, count: int) -> None:
     client = Client(path="/connection/websocket")
     client.send(id=1, connect={})
     client.send(id=2, subscribe={"channel": "orders", "ack": {"cursor": "billing"}})
     until(lambda: b'"subscribe"' in client.read(), "the subscription")
     client.socket.close()
-    for _ in range(3):
+    for _ in range(count):
         lab.publish("orders")
+
+
+@drill("ConsumersStalled", r"billing in orders, 3 behind")
+def abandon_a_cursor(lab: Lab) -> None:
+    lab.cluster(1, {"slo.consumer_idle": "5s"})
+    leave_messages_waiting(lab, 3)
+
+
+@drill("ConsumersLoseMessages", "cursor billing.*rooms: orders")
+def outrun_a_consumer(lab: Lab) -> None:
+    lab.cluster(tables=namespace("orders") + "retention = { count = 10 }\n")
+    lab.every(20, lambda: leave_messages_waiting(lab, 100))
+
+
+@drill("MessagesDropped", "dropped")
+def exceed_the_write_limit(lab: Lab) -> None:
+    """`limits.max_size` does not apply to Redis clients."""
+    lab.cluster(1, {"limits.write_limit": "4KiB", "limits.max_size": "2KiB"})
+    lab.listeners(room="ticker")
+    connection = redis(lab, "PING")
+    lab.every(1, lambda: redis(lab, "PUBLISH ticker " + "x" * 8000, connection=connection))
 
 
 @drill("ReconnectStorm", r"reasons: .*users: flaky.*addresses: 127\.0\.0\.1")
@@ -420,6 +480,13 @@ def break_the_receiver(lab):
     lab.publish("orders")
 
 
+@drill("WebhookLagging", "billing is too slow")
+def slow_the_receiver(lab: Lab) -> None:
+    lab.backend(delay=2)
+    lab.cluster(tables=WEBHOOK + "batch_size = 1\n")
+    lab.every(0.5, lambda: lab.publish("orders", size=200))
+
+
 @drill("DeadLettersGrowing", "billing.*400", also=["WebhookFailing"])
 def reject_every_event(lab: Lab) -> None:
     lab.backend(status=400)
@@ -464,8 +531,40 @@ def insert_bad_rows(lab: Lab) -> None:
 @drill("RedisUnavailable", "refused|closed|reset")
 def kill_redis(lab):
     server = lab.redis_server()
-    lab.cluster(1, {"cluster.backplane": "redis", "redis.url": "redis://127.0.0.1:6500"})
+    lab.cluster(1, REDIS_MODE)
     server.kill()
+
+
+@drill("RedisServersDiffer", "n2 responds but is not registered|n1 responds but is not registered")
+def use_two_redis_servers(lab: Lab) -> None:
+    lab.redis_server()
+    lab.redis_server(6501)
+    lab.cluster(2, REDIS_MODE)
+    lab.stop(2, gently=True)
+    lab.start(2, VENCEJO_REDIS_URL="redis://127.0.0.1:6501")
+
+
+@drill("RedisLostRooms", "the stream of lobby was reset")
+def flush_redis(lab: Lab) -> None:
+    lab.redis_server()
+    lab.cluster(1, REDIS_MODE)
+    lab.listeners()
+    lab.every(1, lab.publish)
+    lab.every(30, lambda: lab.run("redis-cli -p 6500 FLUSHALL"))
+
+
+@drill("RedisCommandsFailing", r"unknown command 'JSON\.SET'")
+def use_a_module(lab: Lab) -> None:
+    lab.cluster()
+    connection = redis(lab, "PING")
+    lab.every(0.5, lambda: redis(lab, "JSON.SET cart $ 1", connection=connection))
+
+
+@drill("RedisCommandsSlow", "reasons: eval", also=["RedisCommandsFailing"])
+def run_a_long_script(lab: Lab) -> None:
+    lab.cluster()
+    connection = redis(lab, "PING")
+    lab.every(8, lambda: redis(lab, 'EVAL "while true do end" 0', connection=connection))
 
 
 @drill("RedisCommandsDenied", "no permission for a key.*users: shop")

@@ -230,5 +230,5 @@ class Lab(ExitStack):
         self.run(f"openssl req -x509 -newkey ed25519 -nodes -subj /CN=drill -days {days} -keyout key.pem -out tls.pem")
         return {"tls.certificates": ["tls.pem"], "tls.keys": ["key.pem"]}
 
-    def redis_server(self):
-        return self.spawn("redis", ["redis-server", "--bind", "127.0.0.1", "--port", "6500", "--save", ""])
+    def redis_server(self, number=6500):
+        return self.spawn("redis", ["redis-server", "--bind", "127.0.0.1", "--port", str(number), "--save", ""])

@@ -1,0 +1,19 @@
+/// Tells the commands that an operator should hear of from those that are part of a client library's routine.
+enum CommandTrouble {
+    static let slowMicroseconds: UInt64 = 100_000
+
+    /// Libraries provoke the first ones on purpose. The others are counted as refusals.
+    private static let routineErrors: [[UInt8]] = [
+        "NOSCRIPT", "MOVED", "ASK", "BUSYGROUP", "ERR unknown subcommand", "NOAUTH", "NOPERM",
+    ].map { Array("-\($0) ".utf8) }
+
+    /// Describes an error reply without the arguments that it quotes. Returns nil for a routine one.
+    ///
+    /// - Parameter command: nil if the command is unknown.
+    static func reason(_ reply: some Collection<UInt8>, to command: String?) -> String? {
+        guard !routineErrors.contains(where: { reply.starts(with: $0) }) else { return nil }
+        let end = command == nil ? UInt8(ascii: ",") : UInt8(ascii: "'")
+        let text = String(decoding: reply.dropFirst().prefix(100).prefix { $0 != 13 && $0 != end }, as: UTF8.self)
+        return command.map { "\($0): \(text)" } ?? text
+    }
+}

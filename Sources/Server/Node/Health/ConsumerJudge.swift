@@ -1,0 +1,31 @@
+import Admin
+import Primitives
+import Rooms
+
+/// Decides from successive surveys which named consumers have stopped, or are too slow for their rooms.
+///
+/// The consumer of a quiet room is idle too when a message arrives, for the moment until it acknowledges. A message
+/// therefore only counts if an earlier survey has seen it waiting.
+struct ConsumerJudge {
+    private let limit: Interval
+    /// For each consumer, the newest message that waited at some earlier survey and still does.
+    private var awaited: [LaggingConsumer.ID: (offset: UInt64, since: Timestamp)] = [:]
+
+    init(limit: Interval) { self.limit = limit }
+
+    /// Returns the stalled consumers, the highest lag first.
+    mutating func judge(_ lagging: [LaggingConsumer], at now: Timestamp) -> [StalledConsumer] {
+        let earlier = exchange(&awaited, with: [:])
+        var stalled: [StalledConsumer] = []
+        for consumer in lagging {
+            guard let known = earlier[consumer.id], consumer.offset < known.offset else {
+                awaited[consumer.id] = (consumer.offset + consumer.lag, now)
+                continue
+            }
+            awaited[consumer.id] = known
+            let since = min(consumer.lastUsed, known.since)
+            if since + limit.milliseconds < now { stalled.append(StalledConsumer(consumer, since: since)) }
+        }
+        return stalled.sorted { $0.lag > $1.lag }
+    }
+}
