@@ -524,6 +524,39 @@ groups:
           command: "vencejo events --kind refusals"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#requestsrefused"
 
+      - alert: VencejoClientErrorsHigh
+        expr: |-
+          ((increase(client_errors_total{job="vencejo"}[1m]) > 5)
+            > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m]) * 0.05))
+          unless on (instance) (((((((sum without (reason) (increase(requests_refused_total{job="vencejo"}[1m])) > 0)
+                      or (increase(publishes_refused_total{job="vencejo"}[1m]) > 0))
+                    or (increase(api_calls_invalid_total{job="vencejo"}[1m]) > 0))
+                  > on (instance) group_left () (increase(messages_received_total{job="vencejo"}[1m])
+                    * on (instance) group_left () slo_ratio{job="vencejo", objective="errors"}))
+                or (partitions_degraded{job="vencejo"} > 0))
+              or (node_failing{job="vencejo"} > 0))
+            or ((increase(hook_failures_total{job="vencejo"}[1m]) > 5)
+              > on (instance, hook) group_left () (increase(hook_calls_total{job="vencejo"}[1m]) * 0.5)))
+        for: 90s
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5% of the commands of clients at {{ $labels.node }} get an error"
+          command: "vencejo events --kind errors"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#clienterrorshigh"
+
+      - alert: VencejoPublishesDuplicated
+        expr: |-
+          (increase(publishes_duplicate_total{job="vencejo"}[1m]) > 20)
+          > on (instance) group_left () (increase(publishes_accepted_total{job="vencejo"}[1m]) * 0.25)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Many publishes at {{ $labels.node }} reuse an idempotency key or a sequence number, and are not delivered"
+          command: "vencejo trace --problems --for 10s"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#publishesduplicated"
+
       - alert: VencejoRequestsFailing
         expr: |-
           ((increase(requests_failed_total{job="vencejo"}[1m]) > 5)
@@ -704,7 +737,8 @@ groups:
 
       - alert: VencejoWebhookFailing
         expr: |-
-          ((increase(webhook_receiver_failures_total{job="vencejo"}[1m]) > 0)
+          (((increase(webhook_receiver_failures_total{job="vencejo"}[1m]) > 0)
+              or (webhook_receiver_backlog_bytes{job="vencejo"} > 0))
             unless on (instance, webhook) (increase(webhook_receiver_events_total{job="vencejo"}[1m]) > 0))
           or (increase(webhook_receiver_missed_total{job="vencejo"}[5m]) > 0)
         for: 90s

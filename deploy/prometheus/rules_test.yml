@@ -727,6 +727,40 @@ tests:
         eval_time: 600s
         exp_samples: [{labels: '{alertname="VencejoRequestsRefused", node="n1"}', value: 1}]
 
+  - name: ClientErrorsHigh
+    interval: 30s
+    input_series:
+      - series: 'client_errors_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+49x13 686+51x13
+      - series: 'messages_received_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+1000x13 14000+1000x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 570s
+        exp_samples: [{labels: '{alertname="VencejoClientErrorsHigh", node="n1"}', value: 1}]
+
+  - name: PublishesDuplicated
+    interval: 30s
+    input_series:
+      - series: 'publishes_duplicate_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+24x13 336+26x13
+      - series: 'publishes_accepted_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+100x13 1400+100x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples: [{labels: '{alertname="VencejoPublishesDuplicated", node="n1"}', value: 1}]
+
   - name: RequestsFailing
     interval: 30s
     input_series:

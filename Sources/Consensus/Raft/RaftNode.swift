@@ -14,12 +14,10 @@ import Primitives
 /// - Replicas may defer work that no commit waits for. See `releaseDeferred`.
 /// - A candidate requests votes only once its log is durable, whereas etcd does not wait. See `Voter.campaign`.
 /// - Appends are built in `takeReady`, so that all proposals of one turn share one message per follower.
-/// - ReadIndex numbers its own rounds instead of relying on the callers' contexts. See `ReadIndex`.
-/// - Storage confirmations are matched to writes, not to terms. See `PendingWrites`.
+/// - `ReadIndex` numbers its own rounds, and `PendingWrites` matches confirmations to writes instead of terms.
 /// - Committed entries are applied only when they are also durable on this node.
-/// - A replica is a large value. Mutating it in place costs nothing, but a getter on a class's property copies it
-///   (about twenty retains). Shells therefore remember which replicas they have touched, instead of polling `hasReady`
-///   on all of them, and some queries are `mutating` although they change nothing.
+/// - A replica is a large value, which a getter on a class's property copies (about twenty retains). Shells therefore
+///   remember which replicas they have touched instead of polling `hasReady`, and some queries are `mutating`.
 /// - No message from a peer can trap, or change anything at or below the commit index. Impossible input is ignored and
 ///   counted in `anomalies`.
 package struct RaftNode: Sendable {
@@ -527,8 +525,10 @@ package struct RaftNode: Sendable {
     }
 
     /// Releases what `RaftSettings.deferral` has held back long enough, and returns true if so. Call every 10 ms or so.
-    package mutating func releaseDeferred() -> Bool {
-        applyQueue.releaseDeferred(through: log.commit)
+    /// With `awaited`, reads wait for a follower to apply that entry, so nothing that it needs is held back.
+    @discardableResult package mutating func releaseDeferred(awaited: LogIndex = 0) -> Bool {
+        applyQueue.releaseDeferred(through: max(awaited, log.commit))
+        if awaited > 0, role == .leader { replicator.scheduleAll() }
         return replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
     }
 

@@ -15,6 +15,8 @@ package struct ListenerSettings: Sendable {
     package var host: String
     /// 0 selects any free port.
     package var port: Int
+    /// Listens on a Unix socket instead of `host` and `port`, in `single` mode.
+    package var file: SocketFile?
     /// The most connections that can wait to be accepted.
     package var backlog = 4096
     package var mode = Mode.perShard
@@ -28,7 +30,7 @@ package struct ListenerSettings: Sendable {
     }
 }
 
-/// Accepts TCP connections for one or more shards, and makes each a `ByteStream`.
+/// Accepts connections for one or more shards, and makes each a `ByteStream`.
 ///
 /// When there are no more descriptors, accepting pauses for 100 ms at a time. Open connections are not affected.
 package final class Listener: Sendable {
@@ -39,10 +41,18 @@ package final class Listener: Sendable {
     /// The number of accepted connections.
     package let accepted: SharedCounter
     private let sockets: [ListeningSocket]
+    private let file: SocketFile?
 
-    private init(port: Int, sockets: [ListeningSocket], pauses: SharedCounter, accepted: SharedCounter) {
+    private init(
+        port: Int,
+        file: SocketFile?,
+        sockets: [ListeningSocket],
+        pauses: SharedCounter,
+        accepted: SharedCounter
+    ) {
         self.port = port
         self.sockets = sockets
+        self.file = file
         self.acceptPauses = pauses
         self.accepted = accepted
     }
@@ -59,7 +69,9 @@ package final class Listener: Sendable {
         let pauses = SharedCounter()
         let accepted = SharedCounter()
         var sockets: [ListeningSocket] = []
-        var address = try SocketAddress.makeAddressResolvingHost(settings.host, port: settings.port)
+        precondition(settings.file == nil || settings.mode == .single, "only one socket can be bound to a path")
+        var address =
+            try settings.file?.claim() ?? SocketAddress.makeAddressResolvingHost(settings.host, port: settings.port)
         do {
             // With SO_REUSEPORT, a second process could use the same port unnoticed, and each would get some of the
             // connections. Binding without the option first detects this.
@@ -78,11 +90,20 @@ package final class Listener: Sendable {
             for socket in sockets { await socket.end() }
             throw error
         }
-        return Listener(port: address.port ?? settings.port, sockets: sockets, pauses: pauses, accepted: accepted)
+        return Listener(
+            port: address.port ?? settings.port,
+            file: settings.file,
+            sockets: sockets,
+            pauses: pauses,
+            accepted: accepted
+        )
     }
 
     /// Stops listening. Accepted connections stay open.
-    package func close() async { for socket in sockets { await socket.end() } }
+    package func close() async {
+        file?.remove()
+        for socket in sockets { await socket.end() }
+    }
 
     private static func bind(_ address: SocketAddress, _ settings: ListenerSettings, isShared: Bool) throws -> Int32 {
         let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
@@ -92,10 +113,16 @@ package final class Listener: Sendable {
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size))
         if isShared { setsockopt(descriptor, SOL_SOCKET, SO_REUSEPORT, &yes, socklen_t(MemoryLayout<Int32>.size)) }
         settings.stream.apply(to: descriptor)
-        guard address.withSockAddr({ Glibc.bind(descriptor, $0, socklen_t($1)) }) == 0 else {
+        // Nobody can connect before the socket listens, so the file has its permissions in time.
+        guard address.withSockAddr({ Glibc.bind(descriptor, $0, socklen_t($1)) }) == 0,
+            settings.file?.protect() != false
+        else {
             let code = errno
             Glibc.close(descriptor)
-            throw IOError(errnoCode: code, reason: "bind \(settings.host):\(settings.port)")
+            throw IOError(
+                errnoCode: code,
+                reason: "bind " + (settings.file?.path ?? "\(settings.host):\(settings.port)")
+            )
         }
         return descriptor
     }

@@ -143,4 +143,8 @@ package enum FeatureLevel {
     @inlinable package static var orderedRecords: UInt16 { 6 }
     /// The steps of a PostgreSQL outbox say when their rows were created.
     @inlinable package static var outboxCreations: UInt16 { 6 }
+    /// The commands, options and RDB types of Redis 8.10.
+    @inlinable package static var redis810Commands: UInt16 { 6 }
+    /// Owners of keys tell other replicas how far they must have applied the log to answer reads.
+    @inlinable package static var replicaReads: UInt16 { 6 }
 }

@@ -26,7 +26,8 @@ package struct RESPCommand: Equatable, Sendable {
     /// the mode of the connection.
     package var isBlocking: Bool {
         switch name {
-        case "BLPOP", "BRPOP", "BLMOVE", "BRPOPLPUSH", "BZPOPMIN", "BZPOPMAX", "BLMPOP", "BZMPOP", "WAIT", "WAITAOF",
+        case "BLPOP", "BRPOP", "BLMOVE", "BLMOVEM", "BRPOPLPUSH", "BZPOPMIN", "BZPOPMAX", "BLMPOP", "BZMPOP", "WAIT",
+            "WAITAOF",
             "MONITOR", "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
             true
         case "XREAD", "XREADGROUP":

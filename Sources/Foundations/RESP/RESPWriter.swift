@@ -49,17 +49,8 @@ package struct RESPWriter: Sendable {
     package mutating func integer(_ value: Int) { integer(Int64(value)) }
     package mutating func integer(_ value: Int64) { line(UInt8(ascii: ":"), value) }
 
-    package mutating func bulk(_ content: [UInt8]) {
-        line(UInt8(ascii: "$"), Int64(content.count))
-        bytes.append(contentsOf: content)
-        endLine()
-    }
-
-    package mutating func bulk(_ content: ArraySlice<UInt8>) {
-        line(UInt8(ascii: "$"), Int64(content.count))
-        bytes.append(contentsOf: content)
-        endLine()
-    }
+    package mutating func bulk(_ content: [UInt8]) { content.withUnsafeBufferPointer { bulk($0) } }
+    package mutating func bulk(_ content: ArraySlice<UInt8>) { content.withUnsafeBufferPointer { bulk($0) } }
 
     package mutating func bulk(_ content: UnsafeBufferPointer<UInt8>) {
         // One append instead of three.
@@ -71,6 +62,9 @@ package struct RESPWriter: Sendable {
                 return end - content.count
             }
         }
+        // Otherwise the end of the line would not fit behind a large value, which would be copied again.
+        let needed = bytes.count + content.count + 32
+        if needed > bytes.capacity { bytes.reserveCapacity(max(needed, 2 * bytes.capacity)) }
         line(UInt8(ascii: "$"), Int64(content.count))
         bytes.append(contentsOf: content)
         endLine()
@@ -146,7 +140,13 @@ package struct RESPWriter: Sendable {
 
     /// Writes a double in RESP3, and a bulk string in RESP2. The text is `inf`, `-inf`, or the shortest form that
     /// round-trips.
-    package mutating func double(_ value: Double) { double(text: text(of: value)) }
+    package mutating func double(_ value: Double) {
+        // Most scores are whole numbers, which need no string.
+        guard value != 0, value.magnitude < 1e17, let whole = Int64(exactly: value) else {
+            return double(text: text(of: value))
+        }
+        if isRESP3 { line(UInt8(ascii: ","), whole) } else { bulk(whole) }
+    }
 
     /// As in Redis 7.2, whole numbers up to 2^62 have their exact digits. Larger ones have no exponent either if at
     /// most seven zeros follow their significant digits.

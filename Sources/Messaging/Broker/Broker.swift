@@ -34,7 +34,10 @@ package final class Broker {
     package let settings: BrokerSettings
     package let hub: Hub
     /// Set by the shell if it can write synchronously. The shell outlives the last call to the broker.
-    package unowned(unsafe) var directLog: (any DirectLog)?
+    package var directLog: (any DirectLog)? {
+        get { keys.directLog }
+        set { keys.directLog = newValue }
+    }
 
     let context: ShardContext
     private let timekeeper: Timekeeper
@@ -600,11 +603,19 @@ extension Broker: RESPBroker {
     }
 
     package func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        keys.read(keyPartition: keyPartition, batch: batch, directLog: directLog)
+        keys.read(keyPartition: keyPartition, batch: batch)
+    }
+
+    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+        keys.readNearby(token, keyPartition: keyPartition, batch: batch)
+    }
+
+    package func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+        keys.readNearby(keyPartition: keyPartition, batch: batch)
     }
 
     package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
-        keys.write(keyPartition: keyPartition, batch: batch, directLog: directLog)
+        keys.write(keyPartition: keyPartition, batch: batch)
     }
 
     package func nextTicket() -> UInt64 { keys.nextTicket() }

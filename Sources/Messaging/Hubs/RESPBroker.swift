@@ -31,6 +31,9 @@ package protocol RESPBroker: AnyObject {
     func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
     /// The same for a batch that writes.
     func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
+    /// Like `execute` and `read`, for plain reads that this node's replica may answer (`keys.replica_read_lag`).
+    func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8])
+    func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome?
     /// True if a call has left work for the end of the turn.
     var hasWork: Bool { get }
     /// Returns a ticket for a batch whose last command may block. `.served(ticket:)` delivers the reply to a blocked

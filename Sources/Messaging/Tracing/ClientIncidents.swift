@@ -8,7 +8,7 @@ package struct ClientIncidents: Sendable {
         case slowClients = "slow_clients"
         case reconnects, refusals
         case deadLetters = "dead_letters"
-        case gaps
+        case errors, gaps
         case redisErrors = "redis_errors"
         case slowCommands = "slow_commands"
 
@@ -21,6 +21,7 @@ package struct ClientIncidents: Sendable {
             case .reconnects: "connections were lost or short-lived"
             case .refusals: "clients were refused"
             case .deadLetters: "consumers gave up on a message"
+            case .errors: "commands of clients got an error"
             case .gaps: "retention removed messages before consumers got them"
             case .redisErrors: "Redis commands failed"
             case .slowCommands: "Redis commands took over 100 ms"

@@ -41,7 +41,8 @@ package final class RESPShard: @unchecked Sendable {
         stream.maxTail = edge.settings.queryBuffer
         let keepAlive = edge.settings.keepAlive
         if keepAlive != StreamSettings.standardKeepAlive { stream.setKeepAlive(keepAlive) }
-        var address = "?:0"
+        // As in Redis, the clients of a Unix socket have its path as their address.
+        var address = listener.port == 0 ? "\(listener.address):0" : "?:0"
         if let remote = stream.remoteAddress, let host = remote.ipAddress, let port = remote.port {
             address = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         }

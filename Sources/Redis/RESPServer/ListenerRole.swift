@@ -108,6 +108,9 @@ struct ListenerRole {
         return topology.owned(by: topology.master(of: topology.me) ?? topology.me).filter { $0 < keyPartitions }
     }
 
+    /// Whether the keys of this slot are among those of `partitions`.
+    func shows(slot: UInt32) -> Bool { partitions.contains(partition(ofSlot: slot)) }
+
     /// Nil if this node serves all keys.
     private var redirectingTopology: RESPTopology? {
         kind == .cluster && !listener.proxiesKeys ? shard.node.topology : nil

@@ -28,17 +28,22 @@ extension RESPEdge {
 
 extension RESPConnection {
     /// Counts a slow or refused client for the node's events, and traces it.
-    func reportIncident(_ kind: ClientIncidents.Kind, in room: RoomName?, _ reason: String) {
-        countIncident(kind, in: room, reason)
+    func reportIncident(_ kind: ClientIncidents.Kind, in room: RoomName?, _ reason: String, as user: [UInt8]? = nil) {
+        countIncident(kind, in: room, reason, as: user)
         guard let tracer = shard.tracer else { return }
         let joined = subscriptions.names(of: .channel).map { shard.room(.channel, $0) }
         let subject = room.map(TraceSubject.room) ?? .connection(rooms: joined)
         tracer.record(kind == .slowClients ? .dropped : .refused, subject, self, reason)
     }
 
-    private func countIncident(_ kind: ClientIncidents.Kind, in room: RoomName? = nil, _ reason: String) {
+    private func countIncident(
+        _ kind: ClientIncidents.Kind,
+        in room: RoomName? = nil,
+        _ reason: String,
+        as user: [UInt8]? = nil
+    ) {
         let host = String(client.address[..<(client.address.lastIndex(of: ":") ?? client.address.endIndex)])
-        shard.incidents.count(kind, reason, user: client.user.name, address: host, room: room)
+        shard.incidents.count(kind, reason, user: user ?? client.user.name, address: host, room: room)
     }
 
     /// Counts a command that has run on keys. `reply` begins with its reply.

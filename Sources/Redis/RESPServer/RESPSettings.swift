@@ -101,6 +101,10 @@ package struct RESPSettings: Sendable {
     package var slowerThan: Int64 = 10_000
     /// Commands that SLOWLOG keeps (`slowlog-max-len`).
     package var slowlogLength = 128
+    /// On the cluster listener, subscribers only get the events of the keys that this node serves.
+    package var splitsKeyEvents = false
+    /// Plain reads use `RESPBroker.readNearby`.
+    package var readsNearby = false
     /// The reply sizes at which MEMORY DOCTOR reports a key (`big-key-bytes`, `big-key-elements`).
     var bigKeys = BigKeys.Limits()
     /// Keys that the node remembers for clients with CLIENT TRACKING; 0: no limit (`tracking-registry-max-keys`).
@@ -294,6 +298,9 @@ package struct RESPReplication: Equatable, Sendable {
 
 /// Which node owns which keys, for the cluster and Sentinel listeners, and for ROLE.
 package struct RESPTopology: Equatable, Sendable {
+    /// The id of the cluster, which a restore changes. Empty until it is known.
+    package var cluster = ""
+
     package struct Node: Equatable, Sendable {
         /// 40 hex digits.
         package var id: String

@@ -99,8 +99,8 @@ package struct OutboxSQL: Sendable {
         var looksForOthers = false
     }
 
-    /// The SQLSTATEs of a lock timeout, an untranslatable character, a text above 1 GB, and a failed allocation.
-    static let codesOfOneRow = ["55P03", "22P05", "54000", "XX000"]
+    /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
+    static let codesOfOneRow = ["55P03", "57014", "22P05", "54000", "XX000"]
 
     static let seesSessions = """
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
@@ -210,6 +210,8 @@ package struct OutboxSQL: Sendable {
                 FOR outbox_id IN SELECT id FROM \(table) AS t WHERE \(isWanted) ORDER BY t.id LIMIT \(request.limit)
                 LOOP
                     BEGIN
+                        IF (SELECT pg_column_size(ROW(payload)) FROM \(table) WHERE id = outbox_id LIMIT 1)
+                            > \(request.hopelessBytes) THEN RAISE program_limit_exceeded; END IF;
                         outbox_bytes := outbox_bytes + coalesce((
                             SELECT least(\(request.fetchedBytes), length(payload))
                                 + 0 * length(\(OutboxSQL.digest(method: "method", payload: "payload")))
@@ -288,4 +290,7 @@ package struct OutboxSQL: Sendable {
 extension OutboxRequest {
     /// How much of a payload is read. The spaces in the text of jsonb can add half.
     fileprivate var fetchedBytes: Int { payloadLimit + payloadLimit / 2 }
+    /// A payload that takes more than this in PostgreSQL's own format is too large as text too, and converting it could
+    /// outlast the statement's timeout.
+    fileprivate var hopelessBytes: Int { max(16 << 20, 16 * fetchedBytes) }
 }

@@ -37,6 +37,8 @@ package final class BlockingRedisClient {
         return replies
     }
 
+    func takePushes() -> [[RESPValue]] { session.takePushes() }
+
     /// Sends the connection's last command, whose reply is not RESP. `take` gets its bytes until it returns false.
     func stream(_ command: String, _ take: (UnsafeRawBufferPointer) throws -> Bool) throws {
         session.send([[Array(command.utf8)]])

@@ -90,21 +90,23 @@ final class ImportReport {
     }
 
     /// `missing` is the number of bytes that the source has written since the last imported command.
-    func finish(_ snapshot: SnapshotWriter, _ commands: CommandWriter, missing: Int) {
+    func finish(_ snapshot: SnapshotWriter, _ commands: CommandWriter, missing: Int, failure: String? = nil) {
         let refusals = snapshot.refusals.rows + commands.refusals.rows
-        isComplete = missing == 0 && refusals.isEmpty && !isTruncated
+        isComplete = failure == nil && missing == 0 && refusals.isEmpty && !isTruncated
         let seconds = ((ImportClock.now - start) * 10).rounded() / 10
         if isJSON {
+            let error = failure.map { #","error":\#(json: $0)"# } ?? ""
             let rows = refusals.map {
                 #"{"reason":\#(json: $0.reason),"count":\#($0.count),"example":\#(json: $0.example)}"#
             }
             return Output.line(
                 "{\"keys\":\(snapshot.keys),\"commands\":\(commands.commands),\"bytes\":\(bytes),"
                     + "\"seconds\":\(seconds),\"complete\":\(isComplete),\"missing_bytes\":\(missing),"
-                    + "\"not_taken\":[\(rows.joined(separator: ","))]}"
+                    + "\"not_taken\":[\(rows.joined(separator: ","))]\(error)}"
             )
         }
         terminal.setFooter([])
+        guard failure == nil else { return }
         Output.line("\(snapshot.keys) keys and \(commands.commands) commands in \(seconds) s")
         for row in refusals {
             let example = row.example.isEmpty ? "" : ", for example \(row.example)"

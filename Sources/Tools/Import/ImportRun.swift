@@ -119,7 +119,10 @@ final class ImportRun {
                 probe?.ask()
                 return report.finish(snapshot, commands, missing: missing)
             } catch {
-                try recover(from: error)
+                do throws(ImportFailure) { try recover(from: error) } catch {
+                    report.finish(snapshot, commands, missing: missing, failure: error.reason)
+                    throw error
+                }
             }
         }
     }
@@ -386,9 +389,9 @@ final class ImportRun {
     private func recover(from failure: ImportFailure) throws(ImportFailure) {
         do throws(ImportFailure) {
             switch failure {
-            case .source(let reason) where phase == .following && !settings.source.isServer && stop.count == 0:
+            case .source(let reason) where phase == .following && !settings.source.isServer:
                 try drain()
-                report.note("the import is incomplete: the cluster keeps the commands that came before the error")
+                report.note("the import is incomplete: the cluster keeps the commands that were read")
                 throw .source(reason)
             case .source, .target: throw failure
             case .sourceLost(let reason): try findSource(reason)

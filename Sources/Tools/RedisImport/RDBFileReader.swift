@@ -13,7 +13,7 @@ package enum RDBFileError: Error, Equatable {
         switch self {
         case .noRDBFile: "this is neither an RDB file nor an AOF file"
         case .newerVersion(let version):
-            "the snapshot has RDB version \(version); supported: up to 14 (Redis 8.8), and 80 (Valkey 9.1)"
+            "the snapshot has RDB version \(version); supported: those of Redis, and 80 (Valkey 9.1)"
         case .unknownType(let type): "the snapshot has a \(UnsupportedRDB.name(ofType: type)), which cannot be read"
         case .damaged: "the snapshot is damaged"
         case .wrongChecksum: "the snapshot is damaged: its checksum is wrong"
@@ -70,6 +70,10 @@ package struct RDBFileReader {
         case key(UInt8)
         case value(UInt8)
         case unsupported(UInt8)
+        case templateID
+        case templateHash(UInt8)
+        /// The commands of a value have been returned.
+        case completion
         case pieces
         /// The rest of a value that is left out.
         case rest
@@ -88,6 +92,7 @@ package struct RDBFileReader {
     private var pieces = RDBPieces(key: [], type: 0, limit: 0)
     private var stage = Stage.magic
     private var dialect = RDBDialect.redis
+    private var templates = HashTemplates()
     /// The trailing items of the current value, which nodes do not store.
     private var tail: [RDBItem] = []
     private var version = 0
@@ -135,7 +140,21 @@ package struct RDBFileReader {
                 guard let name = reader.string(), let items = RDBLayout.items(of: type) else { throw .damaged }
                 key.name = name
                 walker = RDBWalker(items)
-                stage = type == RDBLayout.module || type == RDBLayout.array ? .unsupported(type) : .value(type)
+                stage =
+                    switch type {
+                    case RDBLayout.module, RDBLayout.array: .unsupported(type)
+                    case HashTemplates.plainHash: .templateID
+                    case HashTemplates.packedHash: .templateHash(type)
+                    default: .value(type)
+                    }
+            case .templateID:
+                guard try walk() else { return nil }
+                var reader = RDBReader(buffer[start..<position], limit: .max)
+                guard let count = reader.number().flatMap(templates.fieldCount) else { throw .damaged }
+                walker = RDBWalker(Array(repeating: .string, count: count))
+                stage = .templateHash(HashTemplates.plainHash)
+            case .templateHash(let type): return try walk() ? try templateHash(type) : nil
+            case .completion: return .completed(finishValue())
             case .unsupported(let type):
                 // A module's name is in the first nine bytes.
                 guard try walk() || position - start >= 9 else { return nil }
@@ -237,6 +256,7 @@ package struct RDBFileReader {
         case .function:
             guard let code = reader.string() else { throw .damaged }
             return code.count <= limit ? .library(code) : .refused(.function, nil, isPartial: false)
+        case .hashTemplate: guard templates.add(&reader) else { throw .damaged }
         case .moduleData:
             return .refused(.unsupported("data of \(UnsupportedRDB.module(content))"), nil, isPartial: false)
         case .keyMetadata, .slotInfo, .idle, .frequency, .auxiliary, .sizes: break
@@ -261,6 +281,19 @@ package struct RDBFileReader {
         walker = RDBWalker(tail)
         tail = []
         return key
+    }
+
+    private mutating func templateHash(_ type: UInt8) throws(RDBFileError) -> Event {
+        var reader = RDBReader(take(), limit: .max)
+        guard let pairs = templates.hash(type, &reader) else { throw .damaged }
+        let payload = RedisDump.payload(ofHash: pairs)
+        if payload.count <= limit { return .value(finishValue(), payload: payload) }
+        guard pairs.allSatisfy({ $0.count <= limit }) else {
+            return .refused(.largeElement, finishValue(), isPartial: false)
+        }
+        stage = .completion
+        let head = [Array("HSET".utf8), key.name]
+        return .commands(key, stride(from: 0, to: pairs.count, by: 2).map { head + pairs[$0...($0 + 1)] })
     }
 
     // MARK: Large values

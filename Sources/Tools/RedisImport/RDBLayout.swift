@@ -21,6 +21,7 @@ enum RDBItem: Sendable {
 enum RDBLayout {
     /// The opcodes that are not types of values.
     enum Opcode: UInt8 {
+        case hashTemplate = 0xf2
         /// Metadata that modules have for the next key. In files of Valkey, `slotImport`.
         case keyMetadata = 0xf3
         case slotInfo = 0xf4
@@ -37,6 +38,7 @@ enum RDBLayout {
 
         var items: [RDBItem] {
             switch self {
+            case .hashTemplate: [.number, .rows([.string])]
             case .keyMetadata: [.rows([.raw(4), .module])]
             case .slotInfo: [.number, .number, .number]
             case .function: [.string]
@@ -81,9 +83,9 @@ enum RDBLayout {
     /// Returns what a value of this type consists of, or nil if this version does not know the type.
     static func items(of type: UInt8) -> [RDBItem]? { Int(type) < values.count ? values[Int(type)] : nil }
 
-    private static let values: [[RDBItem]?] = (0...28).map { type in
+    private static let values: [[RDBItem]?] = (0...32).map { type in
         switch type {
-        case 0, 10...13, 16, 17, 20: [.string]
+        case 0, 10...13, 16, 17, 20, 30: [.string]
         case 1, 2, 14: [.rows([.string])]
         case 3: [.rows([.string, .textScore])]
         case 4: [.rows([.string, .string])]
@@ -98,6 +100,8 @@ enum RDBLayout {
         case 25: [.raw(8), .string]
         case 27: stream(version: 5)
         case 28: [.array]
+        // The values follow the ID of their template, which says how many they are.
+        case 32: [.number]
         default: nil
         }
     }

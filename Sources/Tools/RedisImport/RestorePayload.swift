@@ -10,6 +10,8 @@ enum RestorePayload {
         guard payload.count > RedisDump.footer, var type = payload.first else { return payload }
         guard let version = RedisDump.version(of: payload), version > newestVersion else { return payload }
         var content = payload.dropFirst().dropLast(RedisDump.footer)
+        var reader = RDBReader(content, limit: .max)
+        if let pairs = reader.templateHash(type) { return RedisDump.payload(ofHash: pairs) }
         if type == RDBLayout.streamWithProducers, let items = RDBLayout.items(of: RDBLayout.stream) {
             var walker = RDBWalker(items)
             var end = 0

@@ -15,6 +15,8 @@ package struct TargetSession<Label: Sendable>: Sendable {
     private var waiting: Deque<(label: Label, size: Int)> = []
     private var parser: RESPReplyParser
     private var input: [UInt8] = []
+    /// What the server has sent unasked, in RESP3. The caller empties the array.
+    package var pushes: [[RESPValue]] = []
 
     package init() {
         var limits = RESPReplyLimits()
@@ -39,6 +41,10 @@ package struct TargetSession<Label: Sendable>: Sendable {
         var position = 0
         var replies: [Reply] = []
         while let value = try next(&position) {
+            if case .push(let elements) = value {
+                pushes.append(elements)
+                continue
+            }
             guard let request = waiting.popFirst() else { throw .malformed("an unexpected reply") }
             unanswered -= request.size
             replies.append(Reply(label: request.label, value: value))
@@ -69,6 +75,8 @@ package struct QuestionSession {
         get { session.output }
         _modify { yield &session.output }
     }
+
+    package mutating func takePushes() -> [[RESPValue]] { exchange(&session.pushes, with: []) }
 
     package mutating func send(_ commands: [[[UInt8]]]) { for words in commands { session.send(words, ()) } }
 

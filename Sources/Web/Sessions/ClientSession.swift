@@ -626,11 +626,8 @@ class ClientSession: SessionDefaults {
     final func close(_ disconnect: Disconnect, waitsForPeer: Bool = true) {
         guard !phase.hasDeparted else { return }
         if let refusal = ClientRefusal(closing: disconnect.code) {
-            edge.context.recordRefusal(
-                refusal,
-                "closed with code \(disconnect.code), \(disconnect.reason)",
-                client: name
-            )
+            let reason = "closed with code \(disconnect.code), \(disconnect.reason)"
+            edge.context.recordRefusal(refusal, reason, client: name)
         }
         let ofMove: ReconnectCause = edge.isDraining ? .deploy : .broker
         depart(code: disconnect.code, reason: disconnect.reason, phase.isLeaving ? ofMove : ReconnectCause(disconnect))

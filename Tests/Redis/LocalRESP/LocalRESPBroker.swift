@@ -188,6 +188,14 @@ package final class LocalRESPBroker: RESPBroker, @unchecked Sendable {
         return batch.withUnsafeBytes { try? partitions[keyPartition].read($0, from: relay, now: WallClock.now()) }
     }
 
+    package func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+        execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: true)
+    }
+
+    package func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+        read(keyPartition: keyPartition, batch: batch)
+    }
+
     /// The same for batches that write.
     package func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard keyPartitions == 1, failure == nil, !isHolding, directives.isEmpty, !partitions[0].gathersChanges else {

@@ -15,8 +15,8 @@ struct CommandTests {
     @Test(
         "COMMAND and ACL CAT match the recorded digests for every listener role",
         arguments: [
-            (RESPListenerKind.standalone, 14_620_774_422_745_313_887 as UInt64), (.cluster, 14_620_774_422_745_313_887),
-            (.replica, 14_620_774_422_745_313_887), (.sentinel, 8_779_424_929_132_213_074),
+            (RESPListenerKind.standalone, 4_560_984_345_972_119_719 as UInt64), (.cluster, 4_560_984_345_972_119_719),
+            (.replica, 4_560_984_345_972_119_719), (.sentinel, 8_779_424_929_132_213_074),
         ]
     )
     func answers(_ kind: RESPListenerKind, _ digest: UInt64) async throws {

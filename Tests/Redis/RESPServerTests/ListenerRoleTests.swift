@@ -35,6 +35,7 @@ struct ListenerRoleTests {
         server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, nil]))
         let me = String(repeating: "0", count: 40)
         #expect(client("CLUSTER MYID") == me)
+        #expect(client("CLUSTER MYSHARDID") == me)
         #expect(client("CLUSTER KEYSLOT {a}b") == client("CLUSTER KEYSLOT a"))
         // To clients, a node is either a master or a replica. The second node is a master, so it is not listed as a
         // replica.
@@ -63,6 +64,19 @@ struct ListenerRoleTests {
         _ = client("SET b 2")
         _ = client("SET f 2")
         #expect(client("EXEC").hasPrefix("-CROSSSLOT"))
+        await server.stop()
+    }
+
+    @Test("With split key events, a master tells only of its own keys", arguments: [false, true])
+    func splitEvents(splits: Bool) async throws {
+        var settings = RESPSettings()
+        settings.splitsKeyEvents = splits
+        let server = try await LocalRESPServer.start(settings: settings, keyPartitions: 3, roles: [.cluster])
+        server.node.setTopology(ListenerRoleTests.topology(owners: [0, 1, 2]))
+        let (listener, client) = (try RESPClient(server), try RESPClient(server))
+        _ = listener("SUBSCRIBE __keyevent@0__:set")
+        for key in ["c", "b"] { _ = client("PUBLISH __keyevent@0__:set \(key)") }
+        #expect(listener.reply() == "[message __keyevent@0__:set \(splits ? "b" : "c")]")
         await server.stop()
     }
 

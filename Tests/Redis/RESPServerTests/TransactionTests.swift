@@ -22,6 +22,15 @@ struct TransactionTests {
         await server.stop()
     }
 
+    @Test("A queued command is counted once")
+    func counted() async throws {
+        let server = try await LocalRESPServer.start()
+        let client = try RESPClient(server)
+        for line in ["MULTI", "SET a 1", "PING", "EXEC"] { _ = client(line) }
+        #expect(client("INFO stats").contains("total_commands_processed:5\r"), "with INFO itself")
+        await server.stop()
+    }
+
     @Test("Errors while queueing abort; errors while running do not")
     func errors() async throws {
         let server = try await LocalRESPServer.start()

@@ -14,6 +14,7 @@ package enum Feature: CaseIterable, Sendable {
     case idle
     case erasure
     case outbox
+    case replicaReads
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -39,6 +40,7 @@ package enum Feature: CaseIterable, Sendable {
         case .idle: .faultWhileAsleep
         case .erasure: .erasedFromDisks
         case .outbox: .outboxExact
+        case .replicaReads: .replicaAnswered
         }
     }
 }
@@ -112,6 +114,7 @@ package struct Scenario: Equatable, Sendable {
         let features = Feature.allCases.filter { (feature: Feature) -> Bool in
             if feature == .edits { return SplitMix64.mix(seed &+ 5) % 16 < featureShare }
             if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
+            if feature == .replicaReads { return SplitMix64.mix(seed &+ 7) % 16 < featureShare }
             return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }
         let faults = Fault.allCases.filter { fault in

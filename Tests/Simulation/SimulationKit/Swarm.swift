@@ -137,7 +137,9 @@ struct Swarm {
     }
 
     private mutating func drawKeys(_ random: inout Xoshiro256, _ scenario: Scenario) {
-        broker.keyPartitions = [Feature.keys, .scripts, .mirrors, .locks].contains(where: scenario.has) ? 1 : 0
+        broker.keyPartitions =
+            [Feature.keys, .scripts, .mirrors, .locks, .replicaReads].contains(where: scenario.has) ? 1 : 0
+        if scenario.has(.replicaReads) { broker.replicaReadLag = ReplicaReader.lag }
         if scenario.has(.mirrors) { broker.mirrors = [MirrorSettings(prefix: [], room: MirrorCheck.room)] }
         broker.pollInterval = random.pick([.milliseconds(100), .milliseconds(500)])
         broker.waiterLease = random.pick([.milliseconds(300), .milliseconds(1500)])

@@ -104,6 +104,49 @@ import Testing
         #expect(notes == ["Redis array", "value of a module (vectorset)", "2-1 :1900000000000 :1"])
     }
 
+    @Test("RESTORE judges a dump of Redis 8.10 by its type, from feature level 6 on")
+    func newerVersion() {
+        let names = [2] + RDBFile.string("a") + RDBFile.string("b")
+        let rows: [([UInt8], String, String)] = [
+            ([0] + RDBFile.string("x"), "GET k", "x"),
+            (RDBFile.join([31, 1], names, RDBFile.string("x"), RDBFile.string("y")), "HGETALL k", "a x b y"),
+            (
+                RDBFile.join([29, 0], packed("a", "b"), packed("7", "x", "y")), "HGETALL k", "a x b y"
+            ),
+        ]
+        for (value, query, expected) in rows {
+            let content = value + [15, 0]
+            let command =
+                words("RESTORE k 0") + [content + RDBFile.little(content.withUnsafeBytes { CRC64.extend(0, $0) })]
+            var (old, new) = (keyspace(level: 5), keyspace(level: 6))
+            #expect(run(command, &old).hasPrefix("-ERR"))
+            #expect(run(command, &new) == "+OK" && run(words(query), &new) == expected)
+        }
+    }
+
+    private func packed(_ texts: String...) -> [UInt8] { RDBFile.string(RDBFile.listpack(texts)) }
+
+    @Test("an import gives hashes the fields of their template", arguments: [20, 1000])
+    func templates(limit: Int) throws {
+        var file = RDBFile(version: "0015")
+        file.raw(RDBFile.join([0xf2, 7, 2], RDBFile.string("name"), RDBFile.string("city")))
+        file.key("p", 30, packed("7", "Ann", "Oslo"))
+        file.key("q", 32, RDBFile.join([7], RDBFile.string("Bob"), RDBFile.string("Lima")))
+        var (reader, keys) = (RDBFileReader(limit: limit), keyspace())
+        for byte in file.finished {
+            [byte].withUnsafeBytes { reader.feed($0) }
+            while let event = try reader.next() {
+                switch event {
+                case .value(let key, let payload): run([Array("RESTORE".utf8), key.name, [48], payload], &keys)
+                case .commands(_, let commands): for command in commands { run(command, &keys) }
+                default: break
+                }
+            }
+        }
+        #expect(run(words("HGETALL p"), &keys) == "name Ann city Oslo")
+        #expect(run(words("HGETALL q"), &keys) == "name Bob city Lima")
+    }
+
     @Test("XNACK releases entries with the delivery count that Redis gives them")
     func release() {
         for (options, count) in [

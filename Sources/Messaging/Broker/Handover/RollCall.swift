@@ -81,7 +81,7 @@ struct RollCall {
     /// - Parameter home: the node of the run, if the partition has recorded it.
     func hasEnded(_ run: RunID, on home: NodeID?) -> Bool {
         if contains(run) { return false }
-        guard let home else { return !isOpen }
+        guard let home else { return !isOpen || isComplete }
         guard !hasRow(for: home), let peer = context.peers[home] else { return true }
         if peer.isUp { return age > lease }
         return peer.lastHeard == .zero || context.now - peer.lastHeard > lease

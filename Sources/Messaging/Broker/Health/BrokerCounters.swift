@@ -31,6 +31,8 @@ package struct BrokerCounters: Sendable {
     package var keyEntriesUnconfirmed: UInt64 = 0
     /// Entries and reads of keys that another thread has run.
     package var slowCommands: UInt64 = 0
+    /// Batches that `ReplicaReads` has answered.
+    package var replicaReads: UInt64 = 0
 
     package init() {}
 }

@@ -9,6 +9,7 @@ import Raft
 final class KeyAccess {
     /// The last ticket given to a blocking command of this shard's connections.
     private var lastTicket: UInt64 = 0
+    unowned(unsafe) var directLog: (any DirectLog)?
 
     private let context: ShardContext
     private let timekeeper: Timekeeper
@@ -57,9 +58,40 @@ final class KeyAccess {
         owner.reads.take(KeyOwner.Read(requester: .hub(hub, token), deadline: deadline, relay: relay.id, batch: batch))
     }
 
+    /// Like `execute` for a read-only batch, but this node's replica may answer. See `ReplicaReads`.
+    func readNearby(_ token: RequestToken, keyPartition: Int, batch: [UInt8]) {
+        guard (0..<context.settings.keyPartitions).contains(keyPartition), batch.count <= KeyBatch.byteLimit else {
+            return execute(token, keyPartition: keyPartition, batch: batch, isReadOnly: true)
+        }
+        let partition = partition(ofKeys: keyPartition)
+        let (hub, home) = (context.settings.shard, context.settings.hub.map.shard(of: partition))
+        guard home != hub else { return readNearby(partition, batch[...], hub: hub, token: token) }
+        context.post(.nearbyKeyRead(hub: hub, token, partition, batch: batch[...]), to: home)
+    }
+
+    func readNearby(_ partition: PartitionID, _ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+        guard let reads = replicaReads(of: partition) else { return readKeys(partition, batch, hub: hub, token: token) }
+        reads.take(batch, hub: hub, token: token)
+    }
+
+    /// Like `read`, but this shard's replica may answer.
+    func readNearby(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
+        guard keyPartition < context.settings.keyPartitions,
+            let reads = replicaReads(of: partition(ofKeys: keyPartition))
+        else { return read(keyPartition: keyPartition, batch: batch) }
+        return reads.runInline(batch[...])
+    }
+
+    /// Reads the clock too, because the process may have been paused since this turn began.
+    private func replicaReads(of partition: PartitionID) -> ReplicaReads? {
+        guard let relay = context.relays[keys: partition], relay.owner != context.settings.node else { return nil }
+        if let present = directLog?.now { timekeeper.catchUp(to: present) }
+        return relay.replicaReads
+    }
+
     /// Runs a read-only batch synchronously if this shard owns the keys and no other node can have taken them over.
     /// Returns nil otherwise; the caller then uses `execute`.
-    func read(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
+    func read(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         let partition = partition(ofKeys: keyPartition)
         guard keyPartition < context.settings.keyPartitions, let relay = context.relays[keys: partition],
             relay.owner == context.settings.node, let owner = context.replicas.keyOwner(serving: partition)
@@ -71,7 +103,7 @@ final class KeyAccess {
 
     /// Writes and runs a batch synchronously if this shard owns the keys, no other node has a replica of them, and
     /// nothing else is in flight. Returns nil otherwise; the caller then uses `execute`.
-    func write(keyPartition: Int, batch: [UInt8], directLog: (any DirectLog)?) -> KeyOutcome? {
+    func write(keyPartition: Int, batch: [UInt8]) -> KeyOutcome? {
         guard let log = directLog, let time = log.timeIfFree() else { return nil }
         let partition = partition(ofKeys: keyPartition)
         guard keyPartition < context.settings.keyPartitions, batch.count <= KeyBatch.byteLimit,

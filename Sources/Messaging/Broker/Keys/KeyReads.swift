@@ -21,6 +21,11 @@ struct KeyReads {
         var all: [Read] { confirmed.all + early + clock.waiting }
         var awaitsLogTime: Bool { !clock.waiting.isEmpty }
         mutating func historyWasReset() { clock.forgetHorizon() }
+
+        mutating func mustWait(_ batch: UnsafeRawBufferPointer, at time: Timestamp, _ keys: inout KeyPartition) -> Bool
+        {
+            clock.mustWait(batch, at: time, &keys)
+        }
     }
 
     let owner: KeyOwner

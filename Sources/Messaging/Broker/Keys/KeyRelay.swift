@@ -14,6 +14,8 @@ final class KeyRelay: Relay {
         case poll(batch: ArraySlice<UInt8>, tickets: [UInt64])
         /// Asks for the next part of replies that are too long for one message.
         case part(LongReplyParts, hub: Int, RequestToken)
+        /// A read whose reply no client sees. It has no effect if it fails.
+        case own(batch: ArraySlice<UInt8>, done: ([UInt8]) -> Void)
 
         /// Repeating the request would move the keys a second time.
         var isSentOnce: Bool {
@@ -22,6 +24,8 @@ final class KeyRelay: Relay {
     }
 
     private var requests: OwnerRequests<Question>
+    /// Nil unless `keys.replica_read_lag` is set.
+    private(set) var replicaReads: ReplicaReads?
 
     /// The tickets of blocked commands, each with the hub that it came from.
     private var waits: [UInt64: Int] = [:]
@@ -41,6 +45,7 @@ final class KeyRelay: Relay {
         requests = OwnerRequests(of: relay)
         nextPoll = context.now
         super.init(partition: partition, relay: relay, context: context)
+        if context.settings.replicaReadLag > .zero { replicaReads = ReplicaReads(self, context) }
     }
 
     // MARK: Owner
@@ -58,6 +63,7 @@ final class KeyRelay: Relay {
             prepareForNextOwner(token)
             send(request: token)
         }
+        replicaReads?.ownerChanged()
     }
 
     /// Tells the partition which node and shard this stream belongs to.
@@ -70,6 +76,7 @@ final class KeyRelay: Relay {
 
     override func primaryChanged() {
         super.primaryChanged()
+        replicaReads?.ownerChanged()
         for ticket in waits.keys.sorted() { end(ticket, nil) }
         (served, cancelled) = ([], [])
         sayHello()
@@ -78,6 +85,7 @@ final class KeyRelay: Relay {
     override func ownerLost() {
         notifyTrackingHubs(.everything)
         for token in requests.tokens { prepareForNextOwner(token) }
+        replicaReads?.ownerChanged()
     }
 
     private func prepareForNextOwner(_ token: UInt64) {
@@ -96,8 +104,14 @@ final class KeyRelay: Relay {
 
     override func degraded() { for token in requests.tokens { fail(token, .noQuorum) } }
 
+    override func flush() {
+        super.flush()
+        replicaReads?.flush()
+    }
+
     override func tick() {
         super.tick()
+        replicaReads?.tick()
         if owner != nil {
             for token in requests.tokens
             where requests.isStale(token, after: context.settings.resendAfter, at: now) {
@@ -155,6 +169,7 @@ final class KeyRelay: Relay {
     /// Notes the outcome of a batch. The caller then calls `removeDecided`.
     func decide(_ sequence: UInt64, _ outcome: KeyOutcome) {
         noteProgress()
+        replicaReads?.noteAnswer()
         if case .waits = outcome, let command = undecided(sequence) { noteWait(command) }
         guard let (token, hub, _) = decide(sequence) else { return }
         if case .unknown = outcome, fetchesParts {
@@ -174,6 +189,10 @@ final class KeyRelay: Relay {
         ask(.read(batch: batch, hub: hub, token))
     }
 
+    func ask(_ batch: [UInt8], done: @escaping ([UInt8]) -> Void) {
+        if requests.count < context.settings.pendingFetches { ask(.own(batch: batch[...], done: done)) }
+    }
+
     /// Sends a request to the owner as soon as there is one, and repeats it until it is answered.
     private func ask(_ question: Question) {
         send(request: requests.add(question, until: now + context.settings.requestTimeout))
@@ -185,7 +204,7 @@ final class KeyRelay: Relay {
         if case .read(let batch, _, _) = question, batch.count >= PeerMessage.bulkBytes, isLinkFull { return }
         requests.noteSent(token, at: now)
         switch question {
-        case .read(let batch, _, _), .poll(let batch, _): sendToOwner(batch, token)
+        case .read(let batch, _, _), .poll(let batch, _), .own(let batch, _): sendToOwner(batch, token)
         case .part(let parts, _, _): sendToOwner(parts.request, token)
         }
     }
@@ -204,6 +223,7 @@ final class KeyRelay: Relay {
         // The owner or its link is overloaded at the moment. Redis clients expect to wait rather than to be refused.
         if case .busy = reply.status { return requests.noteUnsent(reply.token) }
         requests.remove(reply.token)
+        if case .read = question { replicaReads?.noteAnswer() }
         switch (question, reply.status) {
         case (.read(let batch, let hub, let token), .ok(.unknown)) where fetchesParts:
             let name = LongReplies.Name(relay: id, isRead: true, number: reply.token)
@@ -217,7 +237,8 @@ final class KeyRelay: Relay {
             context.answer(token, .success(.replied(parts.bytes)), to: hub)
         case (.part(_, let hub, let token), _): context.answer(token, .success(.unknown), to: hub)
         case (.poll(_, let tickets), .ok(.replied(let bytes))): polled(tickets, bytes)
-        case (.poll, _): break
+        case (.own(_, let done), .ok(.replied(let bytes))): done(bytes)
+        case (.poll, _), (.own, _): break
         }
     }
 
@@ -229,7 +250,7 @@ final class KeyRelay: Relay {
         case .part(let parts, let hub, let client):
             // The command was executed, even though its reply is lost.
             context.answer(client, parts.read == nil ? .success(.unknown) : .failure(error), to: hub)
-        case .poll: break
+        case .poll, .own: break
         }
     }
 
@@ -261,6 +282,7 @@ final class KeyRelay: Relay {
 
     /// A former owner's late message is not ignored, because a needless invalidation does no harm.
     func receive(_ changed: KeysChanged) {
+        replicaReads?.noteAnswer()
         notifyTrackingHubs(
             changed.changes,
             by: changed.author.flatMap { $0.relay == id ? undecided($0.sequence) : nil }
@@ -296,6 +318,7 @@ final class KeyRelay: Relay {
     private func end(_ ticket: UInt64, _ reply: [UInt8]?) {
         guard let hub = waits.removeValue(forKey: ticket) else { return }
         served.append(ticket)
+        replicaReads?.noteAnswer()
         context.notify(.served(ticket: ticket, reply: reply), to: hub)
     }
 

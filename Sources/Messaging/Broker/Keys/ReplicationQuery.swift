@@ -17,6 +17,13 @@ enum ReplicationQuery {
             // Compares with the index at the time of the request. Under load, no replica has the entries committed
             // since.
             return number(replica.raft.status().peers.count { $0.id != context.settings.node && $0.match >= index })
+        case KeyBatch.Kind.position.rawValue:
+            guard !owner.answersEarly else { return .replied([]) }
+            replica.raft.releaseDeferred(awaited: index)
+            replica.mark()
+            var writer = ByteWriter(capacity: 8)
+            writer.write(index)
+            return .replied(writer.bytes)
         case KeyBatch.Kind.handOver.rawValue:
             guard let target = context.successor(of: replica)?.id else { return number(0) }
             replica.transferLeadership(to: target)

@@ -68,6 +68,7 @@ final class EntryApplier {
         if let rooms = replica.roomOwner, !rooms.effects.isEmpty { rooms.effects.removeAll(keepingCapacity: true) }
         replica.keyOwner?.effects.removeAll(keepingCapacity: true)
         owner.advanceHandover()
+        if replica.keyOwner != nil, !owner.isServing { context.relays[keys: owner.partition]?.replicaReads?.serve() }
     }
 
     /// Resumes a partition after a slow command. Quick reads go next, and slow reads alternate with entries, so that a

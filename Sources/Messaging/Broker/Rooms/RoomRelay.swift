@@ -647,7 +647,8 @@ final class RoomRelay: Relay {
 
     func ask(_ query: ChannelQuery, hub: Int, token: UInt64) {
         guard !isDegraded, requests.count < context.settings.pendingFetches else {
-            return context.notify(.channelReply(token: token, partition, .failure(.noQuorum)), to: hub)
+            let error: RequestError = isDegraded ? .noQuorum : .busy
+            return context.notify(.channelReply(token: token, partition, .failure(error)), to: hub)
         }
         ask(.channels(query, hub: hub, token: token))
     }

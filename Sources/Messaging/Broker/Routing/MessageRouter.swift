@@ -216,6 +216,8 @@ final class MessageRouter {
             context.relays[keys: partition]?.execute(batch, hub: hub, token: token, deadline: deadline)
         case .keyRead(let hub, let token, let partition, let batch):
             keys.readKeys(partition, batch, hub: hub, token: token)
+        case .nearbyKeyRead(let hub, let token, let partition, let batch):
+            keys.readNearby(partition, batch, hub: hub, token: token)
         case .cancelWait(let partition, let ticket): context.relays[keys: partition]?.cancel(ticket: ticket)
         case .trackKeys(let hub, let partition, let isOn): context.relays[keys: partition]?.track(hub: hub, isOn)
         case .mirrorKeys(let shard, let partition, let isOn): context.relays[keys: partition]?.mirror(at: shard, isOn)

@@ -247,6 +247,7 @@ package enum ShardMessage: Sendable {
     // From the RESP server to the relay of a key partition.
     case keyBatch(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>, deadline: Instant)
     case keyRead(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>)
+    case nearbyKeyRead(hub: Int, RequestToken, PartitionID, batch: ArraySlice<UInt8>)
     case cancelWait(PartitionID, ticket: UInt64)
     case trackKeys(hub: Int, PartitionID, isOn: Bool)
     /// From a shard with mirrors to the relay of a key partition, and back.

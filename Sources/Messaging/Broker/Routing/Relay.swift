@@ -256,7 +256,8 @@ class Relay {
         mark()
     }
 
-    private final func mark() {
+    /// Schedules `flush` for the end of the turn.
+    final func mark() {
         guard !isMarked else { return }
         isMarked = true
         context.agenda.schedule(self)
@@ -268,7 +269,7 @@ class Relay {
     }
 
     /// Sends the owner as much as the link and the stream's window allow.
-    final func flush() {
+    func flush() {
         isMarked = false
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes

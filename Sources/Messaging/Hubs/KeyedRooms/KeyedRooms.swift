@@ -1,3 +1,4 @@
+import Primitives
 import Rooms
 
 /// Determines which rooms are keyed: those in keyed namespaces, and those whose tables the nodes maintain themselves.

@@ -207,7 +207,7 @@ extension RESPConnection {
     private func logRefusal(_ reason: AccessLog.Entry.Reason, _ object: [UInt8], user name: [UInt8]?) {
         switch reason {
         case .auth:
-            reportIncident(.refusals, in: nil, "AUTH failed")
+            reportIncident(.refusals, in: nil, "AUTH failed", as: name.flatMap { shard.users[$0] }?.name ?? [])
             shard.note(.credentials) {
                 guard let name, let known = shard.users[name] else { return "\(client.address): no such user" }
                 let quoted = RESPConnection.shown(known.name)

@@ -16,6 +16,7 @@ extension CommandContext {
         case "replicas", "slaves": clusterReplicas(topology, arguments[2])
         case "info": reply.verbatim(clusterInfo(topology))
         case "myid": reply.bulk(topology.node(topology.me)?.id ?? "")
+        case "myshardid": reply.bulk(topology.node(topology.master(of: topology.me) ?? topology.me)?.id ?? "")
         case "links": reply.array(0)
         case "keyslot": reply.integer(HashSlot.slot(of: arguments[2]))
         case "countkeysinslot", "getkeysinslot": querySlot(arguments)
@@ -28,7 +29,8 @@ extension CommandContext {
                     "    Hand the first key partition of this node over to another replica.",
                     "GETKEYSINSLOT <slot> <count>", "    Return key names stored by current node in a slot.", "INFO",
                     "    Return information about the cluster.", "KEYSLOT <key>", "    Return the hash slot for <key>.",
-                    "MYID", "    Return the node id.", "NODES",
+                    "MYID", "    Return the node id.", "MYSHARDID",
+                    "    Return the id of the node's master, or its own.", "NODES",
                     "    Return cluster configuration seen by node. Output format:",
                     "    <id> <ip:port@bus-port> <flags> <master> <pings> <pongs> <epoch> <link> <slot> ...",
                     "REPLICAS <node-id>", "    Return <node-id> replicas.", "SHARDS",

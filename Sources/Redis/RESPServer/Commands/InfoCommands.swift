@@ -166,7 +166,8 @@ extension CommandContext {
         let up = (shard.now - shard.node.started).milliseconds / 1000
         return [
             ("redis_version", RedisVersion.text), ("server_name", "vencejo"),
-            ("vencejo_version", settings.version), ("redis_git_sha1", "00000000"), ("redis_git_dirty", "0"),
+            ("vencejo_version", settings.version), ("vencejo_cluster_id", shard.node.topology?.cluster ?? ""),
+            ("redis_git_sha1", "00000000"), ("redis_git_dirty", "0"),
             ("redis_build_id", String(settings.runID.prefix(16))), ("redis_mode", listenerRole.mode), ("os", "Linux"),
             ("arch_bits", "64"), ("multiplexing_api", "epoll"),
             ("process_id", String(settings.processID)),

@@ -296,6 +296,13 @@ extension ServerCommands {
                     ),
                     Command("cluster|myid", since: "3.0.0", arity: 2, flags: [.stale], summary: "Return the node id"),
                     Command(
+                        "cluster|myshardid",
+                        since: "7.2.0",
+                        arity: 2,
+                        flags: [.stale],
+                        summary: "Return the shard id"
+                    ),
+                    Command(
                         "cluster|nodes",
                         since: "3.0.0",
                         arity: 2,

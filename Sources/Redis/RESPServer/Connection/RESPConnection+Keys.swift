@@ -84,7 +84,7 @@ extension RESPConnection {
         case .queueForCapacity: shard.awaitCapacity(self)
         case .send(let batch, let mayRunInline):
             if mayRunInline, runInline(batch) { return }
-            send(batch)
+            send(batch, mayUseReplica: readsNearby)
         }
     }
 
@@ -97,12 +97,22 @@ extension RESPConnection {
         proceed()
     }
 
+    /// A cached read must not be older than the invalidations that were sent before it, and a watched one not older
+    /// than its version. Clients of the replica port are promised current data.
+    private var readsNearby: Bool {
+        shard.settings.readsNearby && !tracking.isOn && transaction.watches.isEmpty && !listenerRole.isReadOnly
+    }
+
     /// Executes a batch synchronously if this shard owns the keys and no other node is involved.
     private func runInline(_ batch: Batch) -> Bool {
         let outcome =
-            batch.isReadOnly
-            ? shard.broker.read(keyPartition: batch.partition, batch: batch.bytes)
-            : shard.broker.write(keyPartition: batch.partition, batch: batch.bytes)
+            if !batch.isReadOnly {
+                shard.broker.write(keyPartition: batch.partition, batch: batch.bytes)
+            } else if readsNearby {
+                shard.broker.readNearby(keyPartition: batch.partition, batch: batch.bytes)
+            } else {
+                shard.broker.read(keyPartition: batch.partition, batch: batch.bytes)
+            }
         guard case .replied(let replies)? = outcome else {
             if outcome == nil || batch.isReadOnly { return false }
             // The log has an entry that this version cannot apply.
@@ -118,12 +128,21 @@ extension RESPConnection {
         return true
     }
 
-    func send(_ batch: Batch) {
+    func send(_ batch: Batch, mayUseReplica: Bool = false) {
         let (request, bypassesLog) = pipeline.launch(batch, &shard.budget)
         if batch.ticket != 0 { shard.beginTicket(batch.ticket, of: self) }
         shard.metrics.batches += 1
         if bypassesLog { shard.metrics.batchesReadOnly += 1 }
-        shard.broker.execute(token(request), keyPartition: batch.partition, batch: batch.bytes, isReadOnly: bypassesLog)
+        if bypassesLog, mayUseReplica {
+            shard.broker.readNearby(token(request), keyPartition: batch.partition, batch: batch.bytes)
+        } else {
+            shard.broker.execute(
+                token(request),
+                keyPartition: batch.partition,
+                batch: batch.bytes,
+                isReadOnly: bypassesLog
+            )
+        }
         shard.calledBroker()
     }
 

@@ -36,7 +36,6 @@ extension RESPConnection {
             _ = refuse(row, error)
             return
         }
-        shard.metrics.commandsTotal += 1
         if isLong { return enqueueLong(row, arguments) }
         transaction.add(Transaction.Queued(row: row, arguments: arguments, isKeys: isKeys))
         reply.simple("QUEUED")
@@ -237,12 +236,12 @@ extension RESPConnection {
             reply.raw(bytes)
             return completeCommand()
         }
-        let replies = elements.map { Array(bytes[$0]) }
-        let each = (shard.now - started).nanoseconds / 1000 / UInt64(max(1, replies.count))
+
+        let each = (shard.now - started).nanoseconds / 1000 / UInt64(max(1, elements.count))
         var next = 0
-        for queued in queue where queued.isKeys && next < replies.count {
+        for queued in queue where queued.isKeys && next < elements.count {
             if shard.isMonitored { feedMonitors(queued.row, queued.arguments) }
-            countKeyCommand(queued.row, microseconds: each, reply: replies[next])
+            countKeyCommand(queued.row, microseconds: each, reply: bytes[elements[next]])
             noteSlow(each, RESPConnection.shortened(queued.arguments))
             count(queued.row)
             next += 1
@@ -251,7 +250,7 @@ extension RESPConnection {
             reply.raw(bytes)
             completeCommand()
         } else {
-            beginMixedTransaction(queue, keyReplies: replies)
+            beginMixedTransaction(queue, keyReplies: elements.map { Array(bytes[$0]) })
         }
     }
 

@@ -50,6 +50,7 @@ struct Transaction {
 
     mutating func open() {
         assert(!isOpen && queue.isEmpty, "transactions are not nested")
+        queue.reserveCapacity(4)
         isOpen = true
     }
 

@@ -68,6 +68,13 @@ struct PushMessage {
         self.payload = payload
     }
 
+    /// Nil unless it is the event of a key.
+    var eventKey: ArraySlice<UInt8>? {
+        switch form {
+        case .message(_, let name), .pattern(_, let name): KeyNotification.key(on: name, payload)
+        }
+    }
+
     func bytes(isRESP3: Bool) -> [UInt8] {
         var writer = RESPWriter(version: isRESP3 ? 3 : 2)
         writer.bytes.reserveCapacity(payload.count + 96)
@@ -135,6 +142,10 @@ extension RESPEdge {
 
     /// Adds a message to the list of each of these sessions that belongs to the RESP server.
     private func spread(_ message: PushMessage, to subscribers: [UInt32]) {
+        var subscribers = subscribers
+        if settings.splitsKeyEvents, let slot = message.eventKey.map({ HashSlot.slot(of: Array($0)) }) {
+            subscribers.removeAll { session(at: $0)?.listenerRole.shows(slot: slot) == false }
+        }
         let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(isRESP3: $0 >= 3)) }
         metrics.deliveries &+= UInt64(served + delivery.congested.count)
         if !delivery.congested.isEmpty { hold(message) }

@@ -13,14 +13,25 @@ package struct Condition: Sendable {
     package let seconds: Int
     /// The command that shows the cause.
     package let command: String
+    /// The kinds of events that may name the cause, which `vencejo status` then shows.
+    package let eventKinds: [String]
 
-    init(_ name: String, _ severity: Severity, _ text: String, when signal: Signal, for seconds: Int, run: String) {
+    init(
+        _ name: String,
+        _ severity: Severity,
+        _ text: String,
+        when signal: Signal,
+        for seconds: Int,
+        run: String,
+        events: [String] = []
+    ) {
         self.name = name
         self.severity = severity
         self.signal = signal
         self.seconds = seconds
         template = text
         command = run
+        eventKinds = run.split(separator: " --kind ").dropFirst().map(String.init) + events
     }
 
     /// No single node can see it, so only Prometheus raises it.

@@ -59,6 +59,13 @@ extension ClusterConfiguration {
     }
 
     private func validateNodes(_ problems: inout ProblemList) {
+        if resp.socketPermissions == nil {
+            problems.add(
+                "resp.socket_mode",
+                value: .string(resp.socketMode),
+                "must be octal permissions, such as \"660\""
+            )
+        }
         if admin.host != "*", let refusal = HostText.refusal(admin.host) {
             problems.add("admin.host", value: .string(admin.host), refusal)
         }

@@ -84,6 +84,7 @@ extension ClusterConfiguration {
         package var regionPort = Region.defaultPort
         package var adminPort = 9000
         package var dataDirectory = ""
+        package var respSocket = ""
 
         package init() {}
 
@@ -356,6 +357,13 @@ extension ClusterConfiguration.Node {
             Port for Redis clients that expect a Redis Cluster. Traffic between nodes uses `mesh_port` instead. 0: \
             disabled.
             """
+        ),
+        .text(
+            "resp_socket",
+            \.respSocket,
+            limit: 107,
+            mayBeEmpty: true,
+            "Path of a Unix socket that serves Redis clients like `resp_port`. Empty: disabled."
         ),
         .integer(
             "sentinel_port",

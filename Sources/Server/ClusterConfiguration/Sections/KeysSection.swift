@@ -9,6 +9,7 @@ extension ClusterConfiguration {
         package var maxMemory = 0
         package var maxMemoryPolicy = Eviction.noeviction
         package var waiterLease = Interval.seconds(5)
+        package var replicaReadLag = Interval.zero
 
         package init() {}
 
@@ -46,7 +47,12 @@ extension ClusterConfiguration {
         package var sentinelMaster = "mymaster"
         package var replicaPortOffset = 0
         package var clusterRedirects = true
+        package var splitsKeyEvents = false
+        package var socketMode = "600"
         package var announce: [AnnouncedAddress] = []
+
+        /// Nil if `socketMode` is invalid.
+        package var socketPermissions: UInt32? { UInt32(socketMode, radix: 8).flatMap { $0 <= 0o777 ? $0 : nil } }
 
         package init() {}
     }
@@ -102,6 +108,13 @@ extension ClusterConfiguration.Keys {
             are least recently used (`lru`), least frequently used (`lfu`), `random` or closest to expiry (`ttl`), \
             from all keys (`allkeys`) or from those with a time to live (`volatile`). Rooms are never evicted.
             """
+        ),
+        .duration(
+            "replica_read_lag",
+            \.replicaReadLag,
+            .milliseconds(10)...(.seconds(10)),
+            zero: "only the owner answers reads",
+            "Lets a node answer reads from its own replica while that is at most this far behind the owner."
         ),
         .duration(
             "waiter_lease",
@@ -196,6 +209,15 @@ extension ClusterConfiguration.RESP {
             sent to `resp_port`, where every node is a master.
             """
         ),
+        .boolean(
+            "split_key_events",
+            \.splitsKeyEvents,
+            """
+            On `cluster_port`, a node sends keyspace events only for the keys that it serves, as in Redis Cluster. \
+            `false`: every node sends all events.
+            """
+        ),
+        .text("socket_mode", \.socketMode, limit: 4, "Permissions of each node's `resp_socket`, in octal."),
         .boolean(
             "cluster_redirects",
             \.clusterRedirects,

@@ -135,6 +135,7 @@ package enum NodeError: Error, CustomStringConvertible {
     case featureLevel(cluster: UInt16, program: UInt16)
     case shortLog(group: GroupID, entry: LogIndex)
     case listen(what: String, host: String, port: Int, reason: String)
+    case socketFile(path: String, reason: String)
     /// The node's `host` or `bind` does not resolve to a usable address.
     case ownName(String, reason: String)
     case withoutRedis
@@ -198,6 +199,7 @@ package enum NodeError: Error, CustomStringConvertible {
             "the log of \(group) has no entry \(entry), which it should have: see `vencejo log check`"
         case .listen(let what, let host, let port, let reason):
             "cannot listen for \(what) on \(hostAndPort(host, port)): \(reason)"
+        case .socketFile(let path, let reason): "cannot listen on resp_socket \(path): \(reason)"
         case .ownName(let host, let reason): "cannot use this node's name \(host): \(reason)"
         case .linkTLS(let key, let path, let reason): "\(key) = \"\(path)\": \(reason)"
         case .regionRemoved: "region.peers is empty: closing region_port needs a restart"

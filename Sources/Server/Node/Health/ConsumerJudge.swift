@@ -7,6 +7,10 @@ import Rooms
 /// The consumer of a quiet room is idle too when a message arrives, for the moment until it acknowledges. A message
 /// therefore only counts if an earlier survey has seen it waiting.
 struct ConsumerJudge {
+    /// A backlog of this size is reported after two minutes at the latest. Devices that are offline rarely have one.
+    private static let longBacklog: UInt64 = 100
+    private static let longBacklogLimit = Interval.seconds(120)
+
     private let limit: Interval
     /// For each consumer, the newest message that waited at some earlier survey and still does.
     private var awaited: [LaggingConsumer.ID: (offset: UInt64, since: Timestamp)] = [:]
@@ -24,7 +28,11 @@ struct ConsumerJudge {
             }
             awaited[consumer.id] = known
             let since = min(consumer.lastUsed, known.since)
-            if since + limit.milliseconds < now { stalled.append(StalledConsumer(consumer, since: since)) }
+            let isOverdue =
+                since + limit.milliseconds < now
+                || consumer.lag >= ConsumerJudge.longBacklog
+                    && known.since + ConsumerJudge.longBacklogLimit.milliseconds <= now
+            if isOverdue { stalled.append(StalledConsumer(consumer, since: since)) }
         }
         return stalled.sorted { $0.lag > $1.lag }
     }

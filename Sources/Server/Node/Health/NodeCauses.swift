@@ -57,12 +57,12 @@ struct NodeCauses {
         }
     }
 
-    /// The newest event of each active condition whose runbook begins with events.
+    /// For each active condition, the newest event of each kind that may name its cause.
     func evidence(for conditions: [ActiveCondition], in events: [StatusReport.Event]) -> [Cause] {
-        conditions.compactMap { condition -> Cause? in
-            let kinds = condition.command.split(separator: " --kind ").dropFirst().map(String.init)
-            let event = events.last { kinds.contains($0.kind) && $0.time + 120_000 >= condition.since }
-            return event.map { Cause(.info, "At \(node), \($0.text)", see: condition.name) }
+        conditions.flatMap { condition -> [Cause] in
+            let kinds = ConditionCatalogue.all.first { $0.name == condition.name }?.eventKinds ?? []
+            return kinds.compactMap { kind in events.last { $0.kind == kind && $0.time + 120_000 >= condition.since } }
+                .map { Cause(.info, "At \(node), \($0.text)", see: condition.name) }
         }
     }
 
@@ -133,7 +133,8 @@ struct NodeCauses {
     func load(_ busiest: BusyRoomWatch.Finding?) -> [Cause] {
         guard let busiest else { return [] }
         let text =
-            "\(node)'s busiest room is \(busiest.room): \(busiest.messages) messages and \(busiest.bytes) bytes a second"
+            "\(node)'s busiest room is \(busiest.room): "
+            + "\(busiest.messages) messages and \(busiest.bytes) bytes a second"
         return [Cause(.info, PrintableText.of(text), see: busiest.condition)]
     }
 
@@ -249,7 +250,8 @@ struct NodeCauses {
     func redis(roundTrip: Interval?, objective: Interval) -> [Cause] {
         guard let roundTrip, roundTrip * 2 > objective else { return [] }
         let text =
-            "A message of \(node) takes \(roundTrip.milliseconds) ms through Redis. Read its SLOWLOG, and check the network"
+            "A message of \(node) takes \(roundTrip.milliseconds) ms through Redis. "
+            + "Read its SLOWLOG, and check the network"
         return [Cause(.warning, text, see: "LatencyHigh")]
     }
 

@@ -213,6 +213,7 @@ package enum NodeMetrics {
                 "Messages that retention removed before a named consumer got them.",
                 sum: \.missedByConsumers
             ),
+            .counter("client_errors_total", "Commands of connected clients that got an error.", sum: \.errorReplies),
             .counter("api_calls_invalid_total", "Malformed calls of backends to the HTTP API.", sum: \.invalidCalls),
             .counter("send_errors_total", "Sessions on which a write failed.", sum: \.sendErrors),
             .counter("connection_resets_total", "Sessions that the client or the network has reset.", sum: \.resets),
@@ -539,6 +540,11 @@ package enum NodeMetrics {
                 "keys_slow_commands_total",
                 "Entries and reads of keys that were expected to take long, and ran on another thread.",
                 sum: \.counters.slowCommands
+            ),
+            .counter(
+                "keys_replica_reads_total",
+                "Batches of reads answered here without being the owner.",
+                sum: \.counters.replicaReads
             ),
         ]
     }

@@ -143,9 +143,8 @@ struct NodeMonitor: Sendable {
         all += causes.reloads(setup.live.failures)
         all += causes.restarts(backplane.events.uncleanRestarts())
         all += status.causes ?? []
-        let unexplained = conditions.filter { condition in !all.contains { $0.runbook == condition.runbook } }
         let events = backplane.events.latest(200) + backplane.diagnostics.clientEvents.latest(20)
-        status.causes = all + causes.evidence(for: unexplained, in: events) + causes.load(rooms.busiest)
+        status.causes = all + causes.evidence(for: conditions, in: events) + causes.load(rooms.busiest)
         status.conditions = conditions
         status.stalledConsumers = consumers.findings.count > 0 ? consumers.findings.worst : nil
         let usage = ProcessStatistics.read()

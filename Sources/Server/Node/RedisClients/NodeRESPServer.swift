@@ -27,6 +27,7 @@ final class NodeRESPServer: Sendable {
         /// The members of the cluster, including this node, sorted by name.
         var members: [RESPMember]
         var owners: NamedOwners
+        var cluster: ClusterID?
     }
 
     init(
@@ -147,6 +148,8 @@ final class NodeRESPServer: Sendable {
         settings.idleTimeout = UInt64(resp.timeout.seconds)
         settings.masterName = resp.sentinelMaster
         settings.replicaPortOffset = resp.replicaPortOffset
+        settings.splitsKeyEvents = resp.splitsKeyEvents
+        settings.readsNearby = configuration.keys.replicaReadLag > .zero
         settings.syncsOnDemand = configuration.log.sync == .always
         settings.appendfsync = configuration.keys.sync.rawValue == "never" ? "no" : configuration.keys.sync.rawValue
         settings.nodeName = own.id
@@ -173,9 +176,10 @@ final class NodeRESPServer: Sendable {
     ///
     /// A member that gossip does not know keeps its last address, or gets the one in the node's file. If neither
     /// exists, the member is not listed.
-    func observe(_ members: [ClusterNode], seen: [Member], peers: [BrokerStatus.Peer]) {
+    func observe(_ members: [ClusterNode], seen: [Member], peers: [BrokerStatus.Peer], of cluster: ClusterID? = nil) {
         let alive = peers.filter { $0.isUp && !$0.isSuspected }.map(\.id)
         let topology = state.withLock { state -> RESPTopology in
+            state.cluster = cluster
             let own = state.members.filter { $0.id == me }
             let others = members.filter { $0.id != me }.compactMap { member -> RESPMember? in
                 let known =
@@ -215,7 +219,7 @@ final class NodeRESPServer: Sendable {
 
     private func describe(_ state: State) -> RESPTopology {
         func index(_ node: NodeID) -> Int? { state.members.firstIndex { $0.id == node } }
-        return RESPTopology(
+        var topology = RESPTopology(
             nodes: state.members.map { $0.announced(by: configuration.resp.announce) },
             me: index(me) ?? 0,
             partitions: state.owners.partitions.map { row in
@@ -227,6 +231,8 @@ final class NodeRESPServer: Sendable {
             },
             epoch: state.owners.partitions.map(\.term).max() ?? 0
         )
+        topology.cluster = state.cluster?.description ?? ""
+        return topology
     }
 }
 

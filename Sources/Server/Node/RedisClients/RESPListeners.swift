@@ -8,7 +8,7 @@ import RESPGateway
 import RESPServer
 
 /// The ports on which a node listens for Redis clients: one each for the standalone server, the cluster, the Sentinel
-/// and the replica.
+/// and the replica. A Unix socket serves the standalone server too.
 struct RESPListeners: Sendable {
     private let shards: [RESPShard]
     private var listeners: [Listener] = []
@@ -28,24 +28,12 @@ struct RESPListeners: Sendable {
                 address: own.host,
                 proxiesKeys: listenerRole != .cluster || !configuration.resp.clusterRedirects
             )
-            var listener = ListenerSettings(host: setup.host, port: port)
-            listener.backlog = configuration.gateway.listenBacklog
-            var loops = shards.map(\.loop)
-            if let home = RESPAffinity(configuration, shards: shards.count)?.shard {
-                loops.swapAt(0, home)
-                listener.mode = .single
-                // Sockets that waited for a busy shard to refuse them would use up the descriptors of the log.
-                listener.prefersFirstShard = { [first = shards[home]] in
-                    first.metrics.connections < RESPAffinity.connections || first.isShortOfDescriptors
-                }
-            }
             do {
-                all.listeners.append(
-                    try await Listener.open(listener, on: loops) { loop, stream in
-                        let tls = setup.certificates?.tls
-                        for shard in shards where shard.loop === loop { return shard.accept(stream, settings, tls) }
-                        return nil
-                    }
+                try await all.open(
+                    ListenerSettings(host: setup.host, port: port),
+                    settings,
+                    setup.certificates?.tls,
+                    configuration
                 )
             } catch let error as IOError where error.errnoCode == EADDRINUSE && configuration.isRedisOff {
                 // The port is the default, and most likely belongs to the Redis server that this node uses in Redis
@@ -59,7 +47,40 @@ struct RESPListeners: Sendable {
                 throw NodeError.listen(what: what, host: setup.host, port: port, reason: NodeError.reason(error))
             }
         }
+        guard !own.respSocket.isEmpty, let permissions = configuration.resp.socketPermissions else { return all }
+        var listener = ListenerSettings(host: "", port: 0)
+        listener.mode = .single
+        listener.file = SocketFile(path: own.respSocket, permissions: permissions)
+        let settings = RESPListenerSettings(kind: .standalone, port: 0, address: own.respSocket, proxiesKeys: true)
+        do { try await all.open(listener, settings, nil, configuration) } catch {
+            await all.stop()
+            throw NodeError.socketFile(path: own.respSocket, reason: NodeError.reason(error))
+        }
         return all
+    }
+
+    private mutating func open(
+        _ address: ListenerSettings,
+        _ settings: RESPListenerSettings,
+        _ tls: ClientTLS?,
+        _ configuration: ClusterConfiguration
+    ) async throws {
+        var listener = address
+        listener.backlog = configuration.gateway.listenBacklog
+        var loops = shards.map(\.loop)
+        if let home = RESPAffinity(configuration, shards: shards.count)?.shard {
+            loops.swapAt(0, home)
+            listener.mode = .single
+            // Sockets that waited for a busy shard to refuse them would use up the descriptors of the log.
+            listener.prefersFirstShard = { [first = shards[home]] in
+                first.metrics.connections < RESPAffinity.connections || first.isShortOfDescriptors
+            }
+        }
+        listeners.append(
+            try await Listener.open(listener, on: loops) { [shards] loop, stream in
+                shards.first { $0.loop === loop }?.accept(stream, settings, tls)
+            }
+        )
     }
 
     private static func listenerRole(of kind: NodeListener.Kind) -> (RESPListenerKind, clients: String)? {

@@ -161,6 +161,7 @@ extension BrokerSettings {
         tailBytesPerPartition = memory.tailBytes
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
+        replicaReadLag = configuration.keys.replicaReadLag
         lifecycleRoom = configuration.lifecycleRoom
         vacatedDelay = configuration.lifecycle.vacatedDelay
         mirrors = configuration.mirrors.map {

@@ -188,7 +188,12 @@ final class ShardRuntime: @unchecked Sendable {
         respServer.saves.observe(shard: shard.index, changes: broker.keyChanges, isBlocked: appends.isBlocked)
         if let progress = broker.keyProgress(0) { respServer.observe(progress) }
         guard shard.index == 0 else { return }
-        respServer.observe(node.members.list.nodes, seen: node.members.seen, peers: broker.peerStatus)
+        respServer.observe(
+            node.members.list.nodes,
+            seen: node.members.seen,
+            peers: broker.peerStatus,
+            of: node.storage.directory.record.cluster
+        )
     }
 
     func post(_ message: Message) { node.inboxes.post(message, to: shard.index) }

@@ -22,6 +22,8 @@ enum CommandEffort {
     case bounds
     /// It removes what is outside of a range.
     case trim
+    /// It moves as many elements as an option says.
+    case move
     /// It compares each byte of a string with each of another.
     case product
     case script
@@ -33,12 +35,13 @@ enum CommandEffort {
     private static let rows: [(name: [UInt8], effort: CommandEffort)] = [
         ("keys swapdb .slotcount .slotkeys", .allKeys), ("flushall flushdb", .flush), (".invalidate", .invalidation),
         ("hgetall hkeys hvals smembers sort sort_ro copy dump lrem linsert lpos bitcount digest", .value),
-        ("sunion sunionstore sdiff sdiffstore zunion zunionstore zdiff zdiffstore bitop", .union),
+        ("sunion sunionstore sunioncard sdiff sdiffstore sdiffcard", .union),
+        ("zunion zunionstore zdiff zdiffstore bitop", .union),
         ("sinter sintercard zinter zintercard", .intersection(from: 1)),
         ("sinterstore zinterstore", .intersection(from: 2)),
         ("lrange zrange zrevrange zremrangebyrank", .ranks(key: 1)), ("zrangestore", .ranks(key: 2)),
         ("zrangebyscore zrevrangebyscore zrangebylex zrevrangebylex zremrangebyscore zremrangebylex", .bounds),
-        ("xrange xrevrange", .bounds), ("ltrim", .trim), ("lcs", .product),
+        ("xrange xrevrange", .bounds), ("ltrim", .trim), ("lmovem blmovem", .move), ("lcs", .product),
         ("eval evalsha eval_ro evalsha_ro fcall fcall_ro", .script),
         (".as", .counted), (".sizes", .sized), (".tell", .told), (".run", .always),
     ].flatMap { (names: String, effort: CommandEffort) in
@@ -153,6 +156,13 @@ extension Keyspace {
         case .trim:
             let size = nextSize() ?? 0
             return size - Keyspace.span(&call, of: size, areRanks: true)
+        case .move:
+            let size = nextSize() ?? 0
+            while let word = call.next() {
+                guard Call.equals(word, "count") || Call.equals(word, "exactly") else { continue }
+                return min(size, Int(max(0, call.next().flatMap { Decimal.integer($0) } ?? 0)))
+            }
+            return 0
         case .product: return (nextSize() ?? 0) * (nextSize() ?? 0) * Value.bytesPerElement
         case .script:
             guard let script = call.next() else { return 0 }

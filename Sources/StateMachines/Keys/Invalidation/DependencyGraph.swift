@@ -35,6 +35,10 @@ package struct DependencyGraph: Equatable, Sendable {
     private var rooms: [Edge] = []
     /// In the order of the categories.
     private var patterns: [[NamePattern]] = []
+    /// The literal beginnings of the dependencies' sources.
+    private var heads = PrefixIndex([])
+    /// For each dependency, the indices of those that may match a key whose longest match in `heads` is this one.
+    private var candidates: [[Int]] = []
 
     init(_ categories: [KeyCategory]) {
         for row in categories {
@@ -43,13 +47,22 @@ package struct DependencyGraph: Equatable, Sendable {
             dependencies += row.rules.dependencies.map { Edge(from: $0, to: row, own) }
             rooms += row.rules.rooms.map { Edge(from: $0, to: row, own) }
         }
+        let all: [[UInt8]] = dependencies.map(\.source.head)
+        heads = PrefixIndex(all)
+        let byHead = Dictionary(grouping: all.indices) { all[$0][...] }
+        candidates = all.indices.map { index in
+            guard byHead[all[index][...]]?.first == index else { return [] }
+            return (0...all[index].count).flatMap { byHead[all[index].prefix($0)] ?? [] }.sorted()
+        }
     }
 
     package var hasRooms: Bool { !rooms.isEmpty }
     package var hasDependencies: Bool { !dependencies.isEmpty }
 
     package func watches(room: ArraySlice<UInt8>) -> Bool { rooms.contains { $0.source.matches(room) } }
-    func watches(key: [UInt8]) -> Bool { dependencies.contains { $0.source.matches(key[...]) } }
+    func watches(key: [UInt8]) -> Bool { candidates(for: key).contains { dependencies[$0].source.matches(key[...]) } }
+
+    private func candidates(for key: [UInt8]) -> [Int] { heads.longestMatch(of: key[...]).map { candidates[$0] } ?? [] }
 
     /// Whether the patterns of the key's category allow its removal.
     func mayRemove(_ key: [UInt8], ofCategory index: Int) -> Bool {
@@ -88,8 +101,9 @@ package struct DependencyGraph: Equatable, Sendable {
 
     /// A path uses each dependency once, which ends cycles.
     private func dependents(of keys: NamePattern, in database: Int?, path: [Int], isPrecise: Bool) -> [Step] {
-        dependencies.enumerated().flatMap { index, edge -> [Step] in
+        (keys.isExact ? candidates(for: keys.head) : Array(dependencies.indices)).flatMap { index -> [Step] in
             guard !path.contains(index) else { return [] }
+            let edge = dependencies[index]
             return edge.source.bindings(for: keys).flatMap { edge.invalidations(isPrecise ? $0 : [:], in: database) }
                 .map { ($0, path + [index]) }
         }

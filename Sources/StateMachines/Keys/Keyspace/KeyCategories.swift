@@ -32,11 +32,12 @@ package struct KeyCategory: Equatable, Sendable {
 
 /// All categories. They are set through the log, so that a key has the same fate on all replicas.
 package struct KeyCategories: Equatable, Sendable {
-    /// The longest prefix first, so that the first match counts.
+    /// The longest prefix first.
     package let rows: [KeyCategory]
     package let graph: DependencyGraph
     /// True if any category has invalidation rules.
     let hasRules: Bool
+    private let prefixes: PrefixIndex
 
     package init(_ categories: [KeyCategory] = []) {
         rows = categories.sorted {
@@ -44,6 +45,7 @@ package struct KeyCategories: Equatable, Sendable {
                 ? $0.prefix.count > $1.prefix.count : $0.prefix.lexicographicallyPrecedes($1.prefix)
         }
         graph = DependencyGraph(rows)
+        prefixes = PrefixIndex(rows.map(\.prefix))
         hasRules = rows.contains { !$0.rules.isEmpty }
     }
 
@@ -57,7 +59,7 @@ package struct KeyCategories: Equatable, Sendable {
 
     var isEmpty: Bool { rows.isEmpty }
 
-    func index(of key: [UInt8]) -> Int? { rows.firstIndex { key.starts(with: $0.prefix) } }
+    func index(of key: [UInt8]) -> Int? { prefixes.longestMatch(of: key[...]) }
 
     /// The index of the key's category, if invalidating that may remove the key.
     func index(ofRemovable key: [UInt8]) -> Int? {

@@ -22,6 +22,13 @@ package struct KeyNotification: Equatable, Sendable {
         return (Array("__keyspace@\(database)__:".utf8) + key, Array(event.utf8))
     }
 
+    /// The key of an event, or nil if the channel is none of key events.
+    package static func key(on channel: ArraySlice<UInt8>, _ message: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
+        if channel.starts(with: "__keyevent@".utf8) { return message }
+        guard channel.starts(with: "__keyspace@".utf8) else { return nil }
+        return channel.firstIndex(of: UInt8(ascii: ":")).map { channel[($0 + 1)...] }
+    }
+
     /// The letters of `notify-keyspace-events`.
     package struct Kind: OptionSet, Sendable {
         package let rawValue: UInt32

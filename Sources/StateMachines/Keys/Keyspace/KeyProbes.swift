@@ -74,6 +74,16 @@ extension KeyPartition {
     }
 }
 
+extension Keyspace.Database {
+    /// Prefetches the memory that the lookups of one command's keys will read.
+    func prefetch(_ keys: ArraySlice<[UInt8]>) {
+        guard keys.count >= 4, objects.count >= KeyProbes.smallTable else { return }
+        let seed = objects.seed
+        var probes = keys.map { key in KeyProbes.Probe(hash: key.withUnsafeBytes { ObjectTable.hash($0, seed) }) }
+        objects.prefetch(&probes)
+    }
+}
+
 extension HashTable where Chunk == ObjectChunk {
     /// Loads what lookups of these hashes will read. Each step asks for the memory of the next one, which has arrived
     /// by the time that all other keys have taken the step, too.

@@ -283,6 +283,8 @@ package struct Keyspace: Sendable {
             result = .failure(error)
         }
         if case .success(.some) = result { change.isDone = true }
+        // As in Redis, WATCH ignores a change of a stream's groups. Those who keep copies of keys must not.
+        if V.staysWhenEmpty, change.isDone { changes?.note(key) }
         putBack(&taken, at: slot, database, key, change)
         switch result {
         case .success(let done?): return done

@@ -12,13 +12,14 @@ package enum RDBDialect: String, Sendable, CaseIterable {
     /// Returns nil for a version that cannot be read.
     package init?(version: UInt16) {
         switch version {
-        case ...RDBDialect.redis.newestVersion: self = .redis
+        // Redis raises its version with each new type, and values of the older types stay the same.
+        case ..<RDBDialect.valkey.newestVersion: self = .redis
         case RDBDialect.valkey.newestVersion: self = .valkey
         default: return nil
         }
     }
 
-    /// The version of Redis 8.8 or Valkey 9.1. RESTORE is replicated, so a higher one needs a new feature level.
+    /// The version of Redis 8.8 or Valkey 9.1, which are the newest that RESTORE accepts below feature level 6.
     var newestVersion: UInt16 { self == .redis ? 14 : 80 }
 
     /// False if the type number is known only from the other dialect.

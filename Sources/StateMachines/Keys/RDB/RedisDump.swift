@@ -47,6 +47,14 @@ package enum RedisDump {
         return payload.bytes
     }
 
+    /// Creates the payload of a hash from its fields and values, which alternate.
+    package static func payload(ofHash pairs: [[UInt8]]) -> [UInt8] {
+        var writer = RDBWriter()
+        writer.length(pairs.count / 2)
+        for word in pairs { writer.string(word) }
+        return payload(RDBType.hash.rawValue, writer.bytes[...])
+    }
+
     /// The RDB version in a payload's footer, or nil if it is too short to have one.
     package static func version(of payload: [UInt8]) -> UInt16? {
         guard payload.count >= footer else { return nil }
@@ -55,7 +63,8 @@ package enum RedisDump {
 
     /// The feature level from which a payload's version is accepted, or nil if it is unknown.
     private static func versionLevel(of payload: [UInt8]) -> UInt16? {
-        guard let version = version(of: payload), RDBDialect(version: version) != nil else { return nil }
+        guard let version = version(of: payload), let dialect = RDBDialect(version: version) else { return nil }
+        if version > dialect.newestVersion { return FeatureLevel.redis810Commands }
         if version <= sharedVersion { return FeatureLevel.initial }
         return version == deadlinesVersion ? FeatureLevel.fieldExpiry : FeatureLevel.rdbDialects
     }
@@ -77,7 +86,9 @@ package enum RedisDump {
         guard let tag = reader.byte(), let dialect = version(of: payload).flatMap(RDBDialect.init(version:)) else {
             throw badData
         }
-        guard let type = RDBType(rawValue: tag), dialect.uses(tag) else {
+        // Older replicas name the types that they do not know.
+        guard let type = RDBType(rawValue: tag), dialect.uses(tag), type.level <= max(level, FeatureLevel.rdbDialects)
+        else {
             guard level >= FeatureLevel.rdbDialects else { throw badData }
             let name = UnsupportedRDB.name(ofType: tag, payload.dropFirst().dropLast(footer))
             throw .message("ERR Bad data format: a \(name) is not supported")
@@ -126,6 +137,9 @@ enum RDBType: UInt8 {
     /// Since Redis 8.6 and 8.8.
     case stream4 = 26
     case stream5 = 27
+    /// Hashes whose field names are stored apart from their values, since Redis 8.10.
+    case templateHashListpack = 29
+    case templateHash = 31
 
     var level: UInt16 {
         switch self {
@@ -133,6 +147,7 @@ enum RDBType: UInt8 {
             .expiringHashListpack:
             FeatureLevel.keyspaceV2
         case .valkeyHash, .stream4, .stream5: FeatureLevel.rdbDialects
+        case .templateHashListpack, .templateHash: FeatureLevel.redis810Commands
         default: FeatureLevel.initial
         }
     }
@@ -403,6 +418,8 @@ package struct RDBReader {
         case .hash: strings(perRow: 2).flatMap { RDBReader.hash($0, configuration, seed) }
         case .hashListpack: listpack().flatMap { RDBReader.hash($0, configuration, seed) }
         case .valkeyHash: valkeyHash(configuration, seed)
+        case .templateHashListpack, .templateHash:
+            templateHash(type.rawValue).flatMap { RDBReader.hash($0, configuration, seed) }
         case .expiringHash: expiringHash(configuration, seed)
         case .expiringHashListpack: expiringHashListpack(configuration, seed)
         }
@@ -412,6 +429,10 @@ package struct RDBReader {
     private mutating func strings(perRow width: Int) -> [[UInt8]]? {
         guard let rows = length(), case let (count, overflow) = rows.multipliedReportingOverflow(by: width), !overflow
         else { return nil }
+        return strings(count)
+    }
+
+    mutating func strings(_ count: Int) -> [[UInt8]]? {
         var strings: [[UInt8]] = []
         for _ in 0..<count {
             guard let next = string() else { return nil }

@@ -38,6 +38,9 @@ package struct KeyBatch: Equatable, Sendable {
         /// bytes of the part. Without an offset, the owner may forget the replies. Since feature level 2. Since level
         /// 3, a fourth ticket asks for a smaller part, followed by the length of all replies in 8 bytes, little-endian.
         case part = 9
+        /// Asks how far a replica must have applied the log to show everything that the owner has answered. Answered by
+        /// the index in 8 bytes, little-endian, or by nothing if no replica can. Read-only. Since feature level 6.
+        case position = 10
     }
 
     package enum Item: Equatable, Sendable {
@@ -159,7 +162,7 @@ package struct KeyBatch: Equatable, Sendable {
         case .hello:
             writer.write(node)
             writer.write(shard)
-        case .replicas, .handOver: break
+        case .replicas, .handOver, .position: break
         }
         return writer.bytes
     }
@@ -213,7 +216,7 @@ package struct KeyBatch: Equatable, Sendable {
         case .hello:
             node = try reader.read(UInt64.self)
             shard = try reader.read(UInt32.self)
-        case .replicas, .handOver: break
+        case .replicas, .handOver, .position: break
         }
         try reader.expectEnd()
     }
@@ -239,7 +242,8 @@ package struct KeyBatch: Equatable, Sendable {
             try readArguments(&reader, into: &arguments)
             return .command(database: database, arguments: arguments)
         case .transaction:
-            let (watches, commands) = try readTransaction(&reader)
+            var commands: [(database: Int, arguments: [[UInt8]])] = []
+            let watches = try readTransaction(&reader, into: &commands)
             return .transaction(watches: watches, commands: commands)
         }
     }
@@ -250,23 +254,25 @@ package struct KeyBatch: Equatable, Sendable {
         return tag
     }
 
+    /// Returns the watches. The memory of the former `commands` is reused.
     static func readTransaction(
-        _ reader: inout ByteReader
-    ) throws(DecodeError) -> (watches: [Watch], commands: [(database: Int, arguments: [[UInt8]])]) {
+        _ reader: inout ByteReader,
+        into commands: inout [(database: Int, arguments: [[UInt8]])]
+    ) throws(DecodeError) -> [Watch] {
         var watches: [Watch] = []
         for _ in 0..<(try reader.readCount(limit: argumentsMax, "watches")) {
             let database = try readDatabase(&reader)
             let key = try reader.readBytes(limit: Int(Int32.max), "key")
             watches.append(Watch(database: database, key: key, version: try reader.readVarint()))
         }
-        var commands: [(database: Int, arguments: [[UInt8]])] = []
-        for _ in 0..<(try reader.readCount(limit: itemsMax, "commands")) {
-            let database = try readDatabase(&reader)
-            var arguments: [[UInt8]] = []
-            try readArguments(&reader, into: &arguments)
-            commands.append((database, arguments))
+        let count = try reader.readCount(limit: itemsMax, "commands")
+        commands.removeLast(max(0, commands.count - count))
+        for index in 0..<count {
+            if index == commands.count { commands.append((0, [])) }
+            commands[index].database = try readDatabase(&reader)
+            try readArguments(&reader, into: &commands[index].arguments)
         }
-        return (watches, commands)
+        return watches
     }
 
     static func readDatabase(_ reader: inout ByteReader) throws(DecodeError) -> Int {

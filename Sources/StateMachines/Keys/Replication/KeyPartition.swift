@@ -26,6 +26,8 @@ package struct KeyPartition: Sendable {
     var homes: [Home] = []
     /// The arguments of the last command, whose memory is reused for the next one.
     private var arguments: [[UInt8]] = []
+    /// The same for the commands of the last small transaction.
+    private var queued: [(database: Int, arguments: [[UInt8]])] = []
     /// The memory in which replies are written.
     private var replyMemory: [UInt8] = []
     /// True if there are more keys past their deadlines, so that the next command is due immediately.
@@ -124,6 +126,7 @@ package struct KeyPartition: Sendable {
     package var remembersRelays: Bool { relays.isRemembering }
 
     package var hasDependencies: Bool { keyspace.dependencies.isWatching }
+    package var announcesMisses: Bool { keyspace.configuration.notifies(.miss) }
     package var invalidationBacklog: InvalidationBacklog { keyspace.dependencies.backlog }
 
     /// Notes that the log is applied up to `index`. The entries before it that `apply` did not get have no commands
@@ -280,7 +283,7 @@ package struct KeyPartition: Sendable {
         if bytes.first == KeyBatch.Kind.commands.rawValue { return try run(bytes, relay) }
         let batch = try KeyBatch(decoding: bytes)
         switch batch.kind {
-        case .commands, .replicas, .handOver, .part: return .unknown
+        case .commands, .replicas, .handOver, .part, .position: return .unknown
         case .versions: return .replied(versions(batch.keys))
         case .done:
             for ticket in batch.tickets { served[WaiterID(relay: relay.rawValue, session: ticket)] = nil }
@@ -371,7 +374,7 @@ package struct KeyPartition: Sendable {
         defer {
             if !keyspace.notes.isEmpty { keyspace.notes = [] }
             keyspace.engine?.channelLimits = []
-            if call.count <= 64 { swap(&call.arguments, &arguments) }
+            if call.count <= 256 { swap(&call.arguments, &arguments) }
             if reply.bytes.capacity <= KeyPartition.replyMemoryMax {
                 reply.bytes.removeAll(keepingCapacity: true)
                 swap(&reply.bytes, &replyMemory)
@@ -393,7 +396,9 @@ package struct KeyPartition: Sendable {
                 keyspace.serveWaiters()
                 if outcome == .blocked { return .waits(KeyPartition.kept(reply.bytes)) }
             case .transaction:
-                let (watches, sent) = try KeyBatch.readTransaction(&reader)
+                var sent = exchange(&queued, with: [])
+                let watches = try KeyBatch.readTransaction(&reader, into: &sent)
+                defer { if bytes.count <= KeyPartition.replyMemoryMax { queued = sent } }
                 guard let commands = keyspace.assembled(sent) else {
                     reply.error("EXECABORT Transaction discarded because a part of a command was lost")
                     continue
@@ -421,7 +426,7 @@ package struct KeyPartition: Sendable {
         return .replied(KeyPartition.kept(reply.bytes))
     }
 
-    private static let replyMemoryMax = 4096
+    private static let replyMemoryMax = 64 << 10
     private static let (ok, zero, one) = (Array("+OK\r\n".utf8), Array(":0\r\n".utf8), Array(":1\r\n".utf8))
 
     /// Returns a reply without unused memory. The most frequent replies share their memory, as in Redis.
@@ -463,7 +468,7 @@ package struct KeyPartition: Sendable {
         case .commands: return .unknown
         case .versions: return .replied(versions(batch.keys))
         case .poll: return .replied(poll(batch.tickets, relay))
-        case .done, .cancel, .unblock, .hello, .replicas, .handOver, .part: return .unknown
+        case .done, .cancel, .unblock, .hello, .replicas, .handOver, .part, .position: return .unknown
         }
     }
 

@@ -50,7 +50,14 @@ struct SessionExpiry {
         ask(hook, about: nil) { result in
             // A new token or the server API may have set another time in the meantime.
             guard session.extras.tokenDeadline == .distantFuture else { return }
-            guard let result, result.end != nil else { return session.close(.expired) }
+            guard let result, result.end != nil else {
+                session.edge.diagnostics.refused(
+                    session.identity,
+                    in: nil,
+                    "auth.refresh_url has not extended the session"
+                )
+                return session.close(.expired)
+            }
             session.extend(by: result)
         }
     }

@@ -263,6 +263,8 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     func reply(_ id: UInt32, _ error: ClientError) {
+        // SDKs refresh their tokens after these.
+        if error != .tokenExpired, error != .expired { edge.diagnostics.answered(self, with: error.message) }
         send { ReplyEncoder.appendError(id: id, error, as: format, to: &$0) }
     }
 

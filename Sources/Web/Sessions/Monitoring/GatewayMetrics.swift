@@ -66,6 +66,7 @@ package struct GatewayMetrics: Sendable {
     package var missedByConsumers: UInt64 = 0
     /// Calls of backends that could not be decoded.
     package var invalidCalls: UInt64 = 0
+    package var errorReplies: UInt64 = 0
     /// Webhooks and the lifecycle stream, by name.
     package internal(set) var forwarders: [String: ForwarderMetrics] = [:]
     package var sendErrors: UInt64 = 0

@@ -55,6 +55,7 @@ final class PlainSession: ClientSession, SessionProtocol {
         do throws(JSONError) {
             (message, id) = try PlainMessage.decode(payload[...], limits: edge.protocolLimits)
         } catch {
+            edge.diagnostics.answered(self, with: "malformed message")
             return send { PlainEncoder.appendError(.badRequest, to: &$0) }
         }
         switch message {
@@ -73,6 +74,7 @@ final class PlainSession: ClientSession, SessionProtocol {
     }
 
     private func refuse(_ error: ClientError, _ id: ArraySlice<UInt8>) {
+        edge.diagnostics.answered(self, with: error.message)
         send { PlainEncoder.appendError(error, id: id, to: &$0) }
     }
 

@@ -75,8 +75,17 @@ final class PusherSession: ClientSession, SessionProtocol {
             case .pong: break
             }
         } catch {
+            noteError(error.message)
             send(message: PusherMessage.error(error))
         }
+    }
+
+    /// Leaves out what follows the first sentence or a colon, which may quote the client.
+    private func noteError(_ message: String) {
+        edge.diagnostics.answered(
+            self,
+            with: "Pusher app \(app.settings.id): \(message.prefix { $0 != ":" && $0 != "." })"
+        )
     }
 
     private func send(message: [UInt8]) { send(expecting: message.count) { $0 += message } }
@@ -268,6 +277,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     }
 
     private func refuse(_ channel: [UInt8], _ status: HTTPStatus, _ reason: String) {
+        noteError(reason)
         send(message: PusherMessage.subscriptionError(reason, status: Int(status.rawValue), in: channel))
     }
 

@@ -92,6 +92,12 @@ package final class EdgeDiagnostics {
         deliveries?.paused(room, at: offset, for: session)
     }
 
+    /// A command of a connected client gets an error, whatever the cause.
+    func answered(_ session: ClientSession, with error: String) {
+        session.edge.metrics.errorReplies += 1
+        incidents.count(.errors, error, user: session.identity.user, address: session.identity.address)
+    }
+
     /// Only named consumers count, because they are promised every message.
     func missed(_ gap: Gap, of membership: ClientSession.Membership, for session: ClientSession) {
         guard gap.reason == .trimmed, !membership.cursor.isEmpty else { return }

@@ -27,5 +27,18 @@ extension RealProcesses {
                 }
             }
         }
+
+        @Test(
+            "export --follow keeps a server equal through failures, and never overwrites one that is in use",
+            .thorough,
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON"),
+            .timeLimit(.minutes(10)),
+            arguments: RedisProcess.currentServers
+        )
+        func follow(server: String) async throws {
+            let script = [Python.executable, Python.script("Examples/follow.py"), try Executable.vencejo()]
+            let result = try await Executable.run("/usr/bin/env", ["TARGET=" + server] + script, within: 500)
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
     }
 }

@@ -26,6 +26,9 @@ extension RealProcesses {
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
         func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }
 
+        @Test("a payload whose text exceeds 1 GB fails alone", .thorough)
+        func oversized() async throws { try await run("oversized_row") }
+
         @Test("100,000 rows arrive once and in order while nodes are killed and PostgreSQL restarts", .thorough)
         func faults() async throws { try await run("faults") }
 

@@ -18,6 +18,15 @@ extension RealProcesses {
         }
 
         @Test(
+            "a Unix socket has the operator's mode and the ports' users, and survives a crash",
+            .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON")
+        )
+        func unixSocket() async throws {
+            let result = try await Python.run("Examples/unix_socket.py", [try Executable.vencejo()])
+            #expect(result.exit == .code(0), "\(result.lines)")
+        }
+
+        @Test(
             """
             kill -9 of the keys' owner under INCR, by a client pinned to its node, by \
             Sentinel.master_for and by RedisCluster: nothing acknowledged is lost or done twice

@@ -105,6 +105,8 @@ struct ConditionExample {
         requests_refused_total,reason=publishRole +9 +11; messages_received_total +10000
         slo_ratio,objective=errors 0.001
         """,
+        "ClientErrorsHigh": "client_errors_total +49 +51; messages_received_total +1000",
+        "PublishesDuplicated": "publishes_duplicate_total +24 +26; publishes_accepted_total +100",
         "RequestsFailing": """
         requests_failed_total,reason=timeout +9 +11; requests_served_total +10000; slo_ratio,objective=errors 0.001
         """,

@@ -27,7 +27,7 @@ import Testing
         "SpanExporter": ["opentelemetry.max_spans_per_second"],
         "NodeSetup": ["cluster.threads", "cluster.io_uring", "cluster.busy_polling"],
         "ClientListeners": ["gateway.listen_backlog", "gateway.rpc_url", "gateway.rpc_routes"],
-        "ShimListeners": ["resp.cluster_redirects"],
+        "ShimListeners": ["resp.cluster_redirects", "resp.socket_mode"],
         "ShardForwarders": [
             "lifecycle.stream", "lifecycle.stream_length", "auth.webhook_secret", "limits.webhook_backlog",
             "auth.webhook_previous_secret",

@@ -118,6 +118,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case outboxExact = "every row of a PostgreSQL outbox found once and in order"
     case keyAnswered = "command on a key answered"
     case lockTaken = "lock taken"
+    case replicaAnswered = "read answered by a replica that is not the owner"
     case webhookDelivered = "webhook delivered"
     case revokedUserClosed = "connection of a revoked user closed"
     case backupRestored = "backup restored and compared"

@@ -77,6 +77,72 @@ extension Keyspace {
         } ?? nil
     }
 
+    /// The arguments of LMOVEM and BLMOVEM after the keys.
+    private struct MultipleMove {
+        let from: ListValue.End
+        let to: ListValue.End
+        private(set) var count = 1
+        /// The source must have this many elements.
+        private(set) var least = 1
+        private(set) var keepsOrder = false
+
+        /// - Parameter index: where `COUNT|EXACTLY count OBO|BULK` may follow.
+        init(_ call: Call, optionsAt index: Int) throws(CommandError) {
+            from = try Keyspace.end(call, 3)
+            to = try Keyspace.end(call, 4)
+            if call.count == index { return }
+            let isExact = call.isWord(index, "exactly")
+            keepsOrder = call.isWord(index + 2, "bulk")
+            guard call.count == index + 3, isExact || call.isWord(index, "count"),
+                keepsOrder || call.isWord(index + 2, "obo")
+            else { throw .syntax }
+            count = Int(try call.integer(index + 1, in: 1...Int64.max, else: "count should be greater than 0"))
+            if isExact { least = count }
+        }
+    }
+
+    mutating func lmovem(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+        if try !moveElements(call, MultipleMove(call, optionsAt: 5), &reply) { reply.nullArray() }
+    }
+
+    mutating func blmovem(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+        let move = try MultipleMove(call, optionsAt: 6)
+        let deadline = try blockDeadline(seconds: call[5])
+        if try moveElements(call, move, &reply) { return }
+        try block(call, at: [call[1]], for: "list", until: deadline, onTimeout: .nullArray, &reply)
+    }
+
+    /// Replies with the elements in their new order. Returns false if the source has too few.
+    private mutating func moveElements(_ call: Call, _ move: MultipleMove, _ reply: inout RESPWriter)
+        throws(CommandError) -> Bool
+    {
+        let (source, destination) = (call[1], call[2])
+        guard let held = peek(call.database, source).map({ ListValue.unwrap($0)?.count }) else { return false }
+        guard let held else { throw .wrongType }
+        guard held >= move.least else { return false }
+        guard peek(call.database, destination)?.typeName ?? "list" == "list" else { throw .wrongType }
+        var elements: [[UInt8]] = []
+        _ = try modify(ListValue.self, call, source, creating: false) { (list, keys) throws(CommandError) in
+            while elements.count < move.count, let element = list.pop(move.from) { elements.append(element) }
+            if move.keepsOrder, move.from == move.to { elements.reverse() }
+            if source == destination {
+                for element in elements { list.push(element, move.to) }
+            } else {
+                _ = try keys.modify(ListValue.self, call, destination, creating: true) { list, _ in
+                    for element in elements { list.push(element, move.to) }
+                }
+                keys.touch(call.database, destination)
+            }
+            keys.notify(.list, move.to.pushEvent, call.database, destination)
+            keys.notify(.list, move.from.popEvent, call.database, source)
+            keys.touch(call.database, source)
+        }
+        if move.to == .head { elements.reverse() }
+        reply.array(elements.count)
+        for element in elements { reply.bulk(element) }
+        return true
+    }
+
     // MARK: Pops of several keys
 
     mutating func blockingPop(

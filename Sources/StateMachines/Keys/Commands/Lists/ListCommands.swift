@@ -186,6 +186,26 @@ enum ListCommands {
                 summary: "LMOVE, or waits for an element."
             ) { (keys, call, reply) throws(CommandError) in try keys.blmove(call, &reply) },
             Command(
+                "lmovem",
+                group: .list,
+                since: "8.10.0",
+                arity: -5,
+                flags: [.write, .denyoom],
+                keys: [.key([.rw, .access, .delete]), .key([.rw, .insert], at: 2)],
+                summary: "Moves several elements from an end of a list to an end of another.",
+                level: FeatureLevel.redis810Commands
+            ) { (keys, call, reply) throws(CommandError) in try keys.lmovem(call, &reply) },
+            Command(
+                "blmovem",
+                group: .list,
+                since: "8.10.0",
+                arity: -6,
+                flags: [.write, .denyoom, .blocking],
+                keys: [.key([.rw, .access, .delete]), .key([.rw, .insert], at: 2)],
+                summary: "LMOVEM, or waits for enough elements.",
+                level: FeatureLevel.redis810Commands
+            ) { (keys, call, reply) throws(CommandError) in try keys.blmovem(call, &reply) },
+            Command(
                 "brpoplpush",
                 group: .list,
                 since: "2.2.0",

@@ -35,23 +35,25 @@ extension Keyspace {
         reply.integer(members.count)
     }
 
-    /// Returns the members of the result. The type of every key is checked, even if the result is known to be empty.
+    /// Returns the members of the result, or at least `limit` of them. The type of every key is checked, even if
+    /// the result is known to be empty.
     private mutating func combine(
         _ call: Call,
         _ operation: SetOperation,
-        _ names: ArraySlice<[UInt8]>
+        _ names: ArraySlice<[UInt8]>,
+        limit: Int = .max
     ) throws(CommandError) -> [[UInt8]] {
         var sets: [SetValue?] = []
         for name in names { sets.append(try lookUp(SetValue.self, call.database, name)) }
         switch operation {
         case .union:
             var seen = SetValue(seed: containerSeed)
-            for set in sets {
-                for member in set?.all ?? [] { _ = seen.insert(member, unpacked) }
+            for set in sets where seen.count < limit {
+                for member in set?.all ?? [] where seen.count < limit { _ = seen.insert(member, unpacked) }
             }
             return seen.all
         case .intersection:
-            return Keyspace.intersection(sets, limit: .max)
+            return Keyspace.intersection(sets, limit: limit)
         case .difference:
             guard let first = sets[0] else { return [] }
             let others = sets.dropFirst().compactMap { $0 }
@@ -76,7 +78,9 @@ extension Keyspace {
         return members
     }
 
-    mutating func sintercard(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
+    /// SINTERCARD, SUNIONCARD and SDIFFCARD. With `APPROX`, the count is exact too.
+    mutating func countMembers(_ call: Call, _ operation: SetOperation, _ reply: inout RESPWriter) throws(CommandError)
+    {
         let count = try call.integer(1, in: 1...Int64.max, else: "numkeys should be greater than 0")
         guard count <= call.count - 2 else {
             throw .message("ERR Number of keys can't be greater than number of args")
@@ -84,14 +88,15 @@ extension Keyspace {
         var limit: Int64 = 0
         var index = 2 + Int(count)
         while index < call.count {
+            if operation == .union, call.isWord(index, "approx") {
+                index += 1
+                continue
+            }
             guard call.isWord(index, "limit"), index + 1 < call.count else { throw .syntax }
             limit = try call.integer(index + 1, in: 0...Int64.max, else: "LIMIT can't be negative")
             index += 2
         }
-        var sets: [SetValue?] = []
-        for name in call.arguments[2..<(2 + Int(count))] {
-            sets.append(try lookUp(SetValue.self, call.database, name))
-        }
-        reply.integer(Keyspace.intersection(sets, limit: limit == 0 ? .max : Int(limit)).count)
+        let most = limit == 0 ? Int.max : Int(limit)
+        reply.integer(min(most, try combine(call, operation, call.arguments[2..<(2 + Int(count))], limit: most).count))
     }
 }

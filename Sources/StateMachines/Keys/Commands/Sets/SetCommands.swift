@@ -62,7 +62,27 @@ enum SetCommands {
                 flags: [.readonly],
                 keys: [.counted([.ro, .access], at: 1)],
                 summary: "Returns how many members all sets have, up to a limit."
-            ) { (keys, call, reply) throws(CommandError) in try keys.sintercard(call, &reply) },
+            ) { (keys, call, reply) throws(CommandError) in try keys.countMembers(call, .intersection, &reply) },
+            Command(
+                "sunioncard",
+                group: .set,
+                since: "8.10.0",
+                arity: -3,
+                flags: [.readonly],
+                keys: [.counted([.ro, .access], at: 1)],
+                summary: "Returns how many members any of the sets has, up to a limit.",
+                level: FeatureLevel.redis810Commands
+            ) { (keys, call, reply) throws(CommandError) in try keys.countMembers(call, .union, &reply) },
+            Command(
+                "sdiffcard",
+                group: .set,
+                since: "8.10.0",
+                arity: -3,
+                flags: [.readonly],
+                keys: [.counted([.ro, .access], at: 1)],
+                summary: "Returns how many members only the first set has, up to a limit.",
+                level: FeatureLevel.redis810Commands
+            ) { (keys, call, reply) throws(CommandError) in try keys.countMembers(call, .difference, &reply) },
             Command(
                 "sinterstore",
                 group: .set,

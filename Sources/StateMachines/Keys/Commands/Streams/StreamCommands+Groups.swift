@@ -70,12 +70,21 @@ extension Keyspace {
         return result
     }
 
+    /// A group cannot have read more entries than were ever added.
+    private func capped(_ entriesRead: Int64?, in stream: StreamValue) -> Int64? {
+        level >= FeatureLevel.redis810Commands ? entriesRead.map { min($0, stream.entriesAdded) } : entriesRead
+    }
+
     mutating func createGroup(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let options = try groupOptions(call, isCreate: true)
-        try modifyGroups(call, creating: options.makesStream) { (stream, _) throws(CommandError) in
+        try modifyGroups(call, creating: options.makesStream) { (stream, keys) throws(CommandError) in
             if call.count > 8 { throw StreamCommands.wrongArguments(call) }
             let id = call.isByte(4, "$") ? stream.lastID : try call.streamID(4)
-            let group = StreamGroup(name: call[3], lastID: id, entriesRead: options.entriesRead)
+            let group = StreamGroup(
+                name: call[3],
+                lastID: id,
+                entriesRead: keys.capped(options.entriesRead, in: stream)
+            )
             guard stream.add(group) else { throw .message("BUSYGROUP Consumer Group name already exists") }
         }
         notify(.stream, "xgroup-create", call.database, call[2])
@@ -84,14 +93,14 @@ extension Keyspace {
 
     mutating func setGroupID(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         let options = try groupOptions(call, isCreate: false)
-        try modifyGroups(call) { (stream, _) throws(CommandError) in
+        try modifyGroups(call) { (stream, keys) throws(CommandError) in
             guard let group = stream.find(group: call[3]) else {
                 throw StreamCommands.noGroup(call.text(3), key: call.text(2))
             }
             if call.count > 7 { throw StreamCommands.wrongArguments(call) }
             let id = call.isByte(4, "$") ? stream.lastID : try call.streamBound(4)
             stream[group: group].lastID = id
-            stream[group: group].entriesRead = options.entriesRead
+            stream[group: group].entriesRead = keys.capped(options.entriesRead, in: stream)
         }
         notify(.stream, "xgroup-setid", call.database, call[2])
         reply.ok()

@@ -4,6 +4,10 @@ import RESP
 /// The arguments of XREAD and XREADGROUP.
 private struct ReadOptions {
     var count: Int64 = 0
+    /// MAXCOUNT: how many entries the reply may have, over all streams.
+    var maxCount = Int64.max
+    /// MAXSIZE: no entry is added to a reply that has this many bytes, except for the first.
+    var maxSize = Int.max
     /// Milliseconds since 1970; 0: waits for ever; nil: does not wait.
     var deadline: Int64?
     /// The index of the argument of BLOCK.
@@ -32,6 +36,14 @@ private struct ReadOptions {
                 index += 2
             case _ where call.isWord(index, "count") && more > 0:
                 count = max(0, try call.integer(index + 1))
+                index += 2
+            case _ where call.isWord(index, "maxcount") && more > 0 && level >= FeatureLevel.redis810Commands:
+                maxCount = try call.integer(index + 1, in: 1...Int64.max, else: "MAXCOUNT must be a positive integer")
+                index += 2
+            case _ where call.isWord(index, "maxsize") && more > 0 && level >= FeatureLevel.redis810Commands:
+                maxSize = Int(
+                    try call.integer(index + 1, in: 1...Int64.max, else: "MAXSIZE must be a positive integer")
+                )
                 index += 2
             case _ where call.isWord(index, "streams") && more > 0:
                 guard more % 2 == 0 else {
@@ -67,6 +79,7 @@ private struct ReadOptions {
             }
         }
         if keys.isEmpty { throw .syntax }
+        if maxCount < count { throw .message("ERR MAXCOUNT must be greater than or equal to COUNT") }
         if isGroup, group == nil { throw .message("ERR Missing GROUP option for XREADGROUP") }
         if call.isRetry, count == 0 { count = ReadOptions.countAfterWait }
     }
@@ -86,7 +99,10 @@ private struct ReadOptions {
         return deadline
     }
 
-    var limit: Int64 { count == 0 ? .max : count }
+    /// How many entries the next stream may add to a reply that has `entries` so far.
+    func limit(after entries: Int, _ reply: RESPWriter) -> Int64 {
+        entries > 0 && reply.count >= maxSize ? 0 : min(count == 0 ? .max : count, maxCount - Int64(entries))
+    }
 }
 
 extension StreamCommands {
@@ -96,6 +112,8 @@ extension StreamCommands {
         while index < arguments.count {
             let word = arguments[index]
             if Call.equals(word, "block") || Call.equals(word, "count") || Call.equals(word, "claim") {
+                index += 2
+            } else if Call.equals(word, "maxcount") || Call.equals(word, "maxsize") {
                 index += 2
             } else if Call.equals(word, "group") {
                 index += 3
@@ -118,7 +136,7 @@ extension Keyspace {
         // The command that runs again if it has to wait. In it, `$` is replaced by the current last ID.
         var waiting = call
         var body = RESPWriter(version: reply.version)
-        var served = 0
+        var (served, entries) = (0, 0)
         var places: [(stream: StreamValue?, after: StreamID)] = []
         for index in options.keys {
             // As in Redis 7.2. This also applies if the command had to wait, and another of its keys got another type
@@ -141,13 +159,14 @@ extension Keyspace {
             }
         }
         for (index, place) in zip(options.keys, places) {
-            guard let stream = place.stream, let last = stream.lastEntryID, last > place.after,
+            let limit = options.limit(after: entries, body)
+            guard limit > 0, let stream = place.stream, let last = stream.lastEntryID, last > place.after,
                 let start = place.after.next
             else { continue }
             served += 1
             if !body.isRESP3 { body.array(2) }
             body.bulk(call[index])
-            stream.writeEntries(from: start, limit: options.limit, &body)
+            entries += stream.writeEntries(from: start, limit: limit, size: options.maxSize, &body)
         }
         if served > 0 { return writeRead(served, body, &reply) }
         guard let deadline = options.deadline else { return reply.nullArray() }
@@ -175,9 +194,11 @@ extension Keyspace {
             places.append(try checkGroupRead(call, index, index + options.keys.count, group))
         }
         var body = RESPWriter(version: reply.version)
-        var served = 0
+        var (served, entries) = (0, 0)
         var oldestDelivery = now
         for (index, after) in zip(options.keys, places) {
+            let limit = options.limit(after: entries, body)
+            guard limit > 0 else { break }
             let isServed = try modify(StreamValue.self, call, call[index], creating: false) {
                 (stream, keys) throws(CommandError) -> Bool in
                 guard let place = stream.find(group: group) else { return false }
@@ -186,8 +207,12 @@ extension Keyspace {
                 let consumer = keys.streamConsumer(options.consumer, &stream, place, call.database, call[index])
                 var idle: [StreamValue.Pending] = []
                 if after == nil, let minimum = options.minimumIdle {
-                    let (time, limit) = (keys.now - minimum, Int(options.limit))
-                    idle = stream.pending(in: place, deliveredBy: time, limit: limit, oldest: &oldestDelivery)
+                    idle = stream.pending(
+                        in: place,
+                        deliveredBy: keys.now - minimum,
+                        limit: Int(limit),
+                        oldest: &oldestDelivery
+                    )
                 }
                 guard
                     after != nil || !idle.isEmpty
@@ -198,21 +223,23 @@ extension Keyspace {
                 if !body.isRESP3 { body.array(2) }
                 body.bulk(call[index])
                 if let after {
-                    stream.deliverAgain(
+                    entries += stream.deliverAgain(
                         place,
                         consumer,
                         after: after,
-                        options.limit,
+                        limit,
+                        size: options.maxSize,
                         now: keys.now,
                         level: keys.level,
                         &body
                     )
                 } else {
                     let mark = body.count
-                    stream.claim(idle, place, consumer, now: keys.now, &body)
-                    let limit = options.limit - Int64(idle.count)
-                    let new = stream.deliver(place, consumer, limit, options, now: keys.now, level: keys.level, &body)
-                    body.insertArray(idle.count + new, at: mark)
+                    let claimed = stream.claim(idle, place, consumer, size: options.maxSize, now: keys.now, &body)
+                    let left = claimed > 0 && body.count >= options.maxSize ? 0 : limit - Int64(claimed)
+                    let new = stream.deliver(place, consumer, left, options, now: keys.now, level: keys.level, &body)
+                    body.insertArray(claimed + new, at: mark)
+                    entries += claimed + new
                     stream[group: place].noteActive(consumer, keys.now)
                 }
                 return true
@@ -324,15 +351,18 @@ extension StreamValue {
         return found
     }
 
-    /// Moves entries to the consumer, and writes each with its idle time and its earlier deliveries.
+    /// Moves entries to the consumer, and writes each with its idle time and its earlier deliveries, until the reply
+    /// has `size` bytes. Returns how many.
     fileprivate mutating func claim(
         _ entries: [Pending],
         _ group: Int,
         _ consumer: Int,
+        size: Int,
         now: Int64,
         _ reply: inout RESPWriter
-    ) {
-        for element in entries {
+    ) -> Int {
+        for (number, element) in entries.enumerated() {
+            if number > 0, reply.count >= size { return number }
             guard let fields = entry(element.id) else { preconditionFailure("only existing entries are claimed") }
             reply.array(4)
             reply.bulk(element.id)
@@ -342,6 +372,7 @@ extension StreamValue {
             let count = StreamGroup.Delivery.count(after: element.row.count, level: FeatureLevel.redis8Commands)
             self[group: group].assign(element.id, StreamGroup.Delivery(consumer: consumer, time: now, count: count))
         }
+        return entries.count
     }
 
     /// Delivers and writes entries that the group has not seen yet. Returns how many.
@@ -362,7 +393,7 @@ extension StreamValue {
             reply.bulk(entry.id)
             entry.appendReply(to: &reply.bytes)
             if options.minimumIdle != nil { for _ in 0..<2 { reply.integer(0) } }
-            return ids.count < limit
+            return ids.count < limit && reply.count < options.maxSize
         }
         for id in ids {
             advance(group, to: id, level: level)
@@ -374,24 +405,28 @@ extension StreamValue {
     }
 
     /// Delivers the consumer's pending entries again, and writes them as an array. An entry that is no longer in the
-    /// stream has nil instead of its fields.
+    /// stream has nil instead of its fields. Returns how many.
     fileprivate mutating func deliverAgain(
         _ group: Int,
         _ consumer: Int,
         after: StreamID,
         _ limit: Int64,
+        size: Int,
         now: Int64,
         level: UInt16,
         _ reply: inout RESPWriter
-    ) {
-        guard let start = after.next else { return reply.array(0) }
+    ) -> Int {
+        let mark = reply.count
+        var written = 0
+        defer { reply.insertArray(written, at: mark) }
+        guard let start = after.next else { return 0 }
         var ids: [StreamID] = []
         self[group: group].consumer(at: consumer).pending.forEach(from: start) { element in
             ids.append(element.id)
             return ids.count < limit
         }
-        reply.array(ids.count)
-        for id in ids {
+        for id in ids where written == 0 || reply.count < size {
+            written += 1
             guard let entry = entry(id) else {
                 reply.array(2)
                 reply.bulk(id)
@@ -408,5 +443,6 @@ extension StreamValue {
                 )
             }
         }
+        return written
     }
 }

@@ -532,22 +532,27 @@ extension StreamValue {
     }
 
     /// Writes an array of the entries between two IDs, both included, but at most `limit` entries.
+    ///
+    /// - Parameter size: no further entry is written once the reply has this many bytes.
+    @discardableResult
     func writeEntries(
         from start: StreamID,
         to end: StreamID = .max,
         limit: Int64,
+        size: Int = .max,
         reversed: Bool = false,
         _ reply: inout RESPWriter
-    ) {
+    ) -> Int {
         let mark = reply.count
         var written = 0
         if limit > 0 {
             forEach(from: start, to: end, reversed: reversed) { entry in
                 StreamValue.write(entry, &reply)
                 written += 1
-                return written < limit
+                return written < limit && reply.count < size
             }
         }
         reply.insertArray(written, at: mark)
+        return written
     }
 }

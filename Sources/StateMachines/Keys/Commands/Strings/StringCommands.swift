@@ -275,7 +275,10 @@ extension Keyspace {
 
     fileprivate mutating func getMany(_ call: Call, _ reply: inout RESPWriter) {
         reply.array(call.count - 1)
-        for key in call.arguments.dropFirst() {
+        for (index, key) in call.arguments.dropFirst().enumerated() {
+            if index % KeyProbes.limit == 0 {
+                databases[call.database].prefetch(call.arguments[(index + 1)...].prefix(KeyProbes.limit))
+            }
             guard let slot = lookUpSlot(call.database, key), writeString(call.database, slot, &reply) else {
                 reply.null()
                 continue

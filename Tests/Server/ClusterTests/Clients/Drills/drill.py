@@ -21,7 +21,7 @@ from lab import DEPLOY, Client, Lab, until
 FORGED_TOKEN = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJldmUifQ." + "A" * 43
 EXPLAINED_BY_EVENTS = {
     "RequestsRefused", "RedisCommandsDenied", "WebhookFailing", "ConsumersLoseMessages", "RedisCommandsFailing",
-    "RedisCommandsSlow",
+    "RedisCommandsSlow", "ClientErrorsHigh",
 }
 
 

@@ -111,10 +111,10 @@ def starve_a_node(lab: Lab) -> None:
 @drill("TelemetryDropped", r"its output \(spans\)")
 def omit_the_collector(lab: Lab) -> None:
     lab.configure(1, {"opentelemetry.enabled": True})
-    lab.start(1, OTEL_EXPORTER_OTLP_ENDPOINT=BACKEND, OTEL_TRACES_SAMPLER="always_on")
+    lab.start(1, OTEL_EXPORTER_OTLP_ENDPOINT=BACKEND)
     lab.wait_for(1)
     lab.monitor()
-    lab.every(1, lab.publish)
+    lab.every(1, lambda: lab.publish(tags={"traceparent": f"00-{'1' * 32}-{'2' * 16}-01"}))
 
 
 @drill("CertificatesRejected", "certificate")
@@ -365,6 +365,19 @@ def flood_a_room(lab):
     (client,) = lab.listeners(room="ticker")
     start = time.monotonic() + 130
     lab.every(0.25, lambda: client.send(50 if time.monotonic() > start else 1, room="ticker", user="ann", content=1))
+
+
+@drill("ClientErrorsHigh", "bad request.*users: ann")
+def send_malformed_messages(lab: Lab) -> None:
+    lab.cluster()
+    (client,) = lab.listeners()
+    lab.every(0.5, lambda: client.send(room=7))
+
+
+@drill("PublishesDuplicated", "lobby.*duplicate")
+def reuse_an_idempotency_key(lab: Lab) -> None:
+    lab.cluster()
+    lab.every(0.5, lambda: lab.publish(idempotency_key="order"))
 
 
 @drill("RequestsRefused", "users: ann.*rooms: news")

@@ -141,6 +141,15 @@ def unreadable_row(shop: Shop) -> None:
     same([each["id"] for each in messages(shop, FAILED)], [2])
 
 
+def oversized_row(shop: Shop) -> None:
+    """The text of this payload would exceed 1 GB, because each control character takes six bytes."""
+    shop.open()
+    shop.sql("SELECT vencejo_publish('orders', to_jsonb(repeat(chr(1), n))) FROM unnest('{1,180000000,2}'::int[]) AS n")
+    until(lambda: not shop.waiting(), "the table to empty", 90)
+    same(messages(shop, "orders"), ["\x01", "\x01\x01"])
+    same([(each["id"], each["truncated"]) for each in messages(shop, FAILED)], [(2, True)])
+
+
 def locked_row(shop: Shop) -> None:
     shop.create_table()
     shop.commit("orders", 1, 2)
@@ -458,7 +467,7 @@ def switch_over(east: Shop) -> None:
 if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
-    drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox]
+    drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

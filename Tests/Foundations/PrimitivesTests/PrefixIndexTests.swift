@@ -1,5 +1,4 @@
 import Primitives
-import Rooms
 import Testing
 
 struct PrefixIndexTests {

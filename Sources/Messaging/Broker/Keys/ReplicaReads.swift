@@ -1,0 +1,171 @@
+import Hubs
+import Keys
+import Primitives
+import Raft
+
+/// Answers reads from this node's replica of a key partition that another node owns (`keys.replica_read_lag`).
+///
+/// The relay asks the owner for its position in the log. Once the replica has applied that much, it has everything that
+/// was answered before the question, and serves reads until the question is older than the permitted lag. Any other
+/// answer of the owner may show a later state, which no client of this node may fall behind. Reads then wait for the
+/// answer to a new question.
+final class ReplicaReads {
+    private struct Read {
+        let batch: ArraySlice<UInt8>
+        let hub: Int
+        let token: RequestToken
+    }
+
+    /// A question for the owner's position, with the reads that arrived before it was sent.
+    private struct Round {
+        let number: UInt64
+        let askedAt: Instant
+        let reads: [Read]
+        /// Nil until the owner has answered.
+        var index: LogIndex?
+        /// False once the owner has answered anything else.
+        var isLatest = true
+    }
+
+    private static let position = KeyBatch(kind: .position).encoded()
+    /// For how long reads go to the owner after the replica has failed to catch up.
+    private static let pause = Interval.seconds(1)
+
+    private unowned(unsafe) let relay: KeyRelay
+    private unowned(unsafe) let context: ShardContext
+    private var unasked: [Read] = []
+    /// Oldest first.
+    private var rounds: [Round] = []
+    private var lastRound: UInt64 = 0
+    /// When the last complete round was asked. Nil if the owner has answered anything else since.
+    private var currentAt: Instant?
+    /// The last entry that clients have seen. A replica that was removed and added again may be behind it.
+    private var shown: LogIndex = 0
+    private var pausedUntil = Instant.zero
+
+    init(_ relay: KeyRelay, _ context: ShardContext) {
+        self.relay = relay
+        self.context = context
+    }
+
+    private var lag: Interval { context.settings.replicaReadLag }
+
+    /// Nil while this node has no replica that may answer.
+    private var keys: KeyOwner? {
+        guard context.featureLevel >= FeatureLevel.replicaReads, context.acceptsWrites, context.now >= pausedUntil,
+            let owner = relay.owner, owner != context.settings.node,
+            let replica = context.replicas[GroupID(partition: relay.partition)], !replica.isFaulty
+        else { return nil }
+        return replica.keyOwner
+    }
+
+    // MARK: Reads
+
+    /// Returns nil unless the replica can answer at once.
+    func runInline(_ batch: ArraySlice<UInt8>) -> KeyOutcome? {
+        guard let currentAt, context.now - currentAt < lag, let keys else { return nil }
+        if rounds.isEmpty, (context.now - currentAt) * 2 > lag { relay.mark() }
+        return run(batch, on: keys)
+    }
+
+    func take(_ batch: ArraySlice<UInt8>, hub: Int, token: RequestToken) {
+        if let outcome = runInline(batch) { return context.answer(token, .success(outcome), to: hub) }
+        let read = Read(batch: batch, hub: hub, token: token)
+        guard keys != nil, currentAt.map({ context.now - $0 >= lag }) ?? true,
+            unasked.count + rounds.count < context.settings.pendingFetches
+        else { return forward([read]) }
+        unasked.append(read)
+        relay.mark()
+    }
+
+    /// Returns nil for a batch that only the owner can answer: a script, a slow read, one whose misses are published,
+    /// and one that meets a deadline which the log has not reached.
+    private func run(_ batch: ArraySlice<UInt8>, on keys: KeyOwner) -> KeyOutcome? {
+        guard !keys.slow.isBusy, keys.levels.isAgreed, !batch.withUnsafeBytes(KeyBatch.mayRunScript),
+            keys.effort(ofBatch: batch) < context.settings.slowElements
+        else { return nil }
+        let time = keys.time
+        let outcome = batch.withUnsafeBytes { batch in
+            keys.withState { state -> KeyOutcome? in
+                guard state.applied >= shown, !state.announcesMisses,
+                    !keys.readState.mustWait(batch, at: time, &state)
+                else { return nil }
+                shown = state.applied
+                return try? state.read(batch, from: relay.id, now: time)
+            }
+        }
+        if outcome != nil { context.counters.replicaReads += 1 }
+        return outcome
+    }
+
+    private func forward(_ reads: [Read]) {
+        for read in reads { relay.read(read.batch, hub: read.hub, token: read.token) }
+    }
+
+    // MARK: Rounds
+
+    /// Asks for the reads of this turn, or to renew the permission before it ends.
+    func flush() {
+        let isDue = rounds.isEmpty && currentAt.map { (context.now - $0) * 2 > lag } == true
+        guard !unasked.isEmpty || isDue else { return }
+        lastRound += 1
+        rounds.append(Round(number: lastRound, askedAt: context.now, reads: exchange(&unasked, with: [])))
+        relay.ask(ReplicaReads.position) { [self, number = lastRound] in receive($0, in: number) }
+    }
+
+    private func receive(_ answer: [UInt8], in number: UInt64) {
+        guard let row = rounds.firstIndex(where: { $0.number == number }) else { return }
+        let index = answer.withUnsafeBytes { bytes -> LogIndex? in
+            var reader = ByteReader(bytes)
+            return try? reader.read(UInt64.self)
+        }
+        guard let index, let keys else { return giveUp() }
+        rounds[row].index = index
+        keys.replica.raft.releaseDeferred(awaited: index)
+        keys.replica.mark()
+        serve()
+    }
+
+    /// Completes the rounds that the replica has reached.
+    func serve() {
+        while let index = rounds.first?.index, let keys, keys.withState({ $0.applied }) >= index {
+            let round = rounds.removeFirst()
+            shown = max(shown, index)
+            if round.isLatest { currentAt = round.askedAt }
+            for read in round.reads {
+                guard let outcome = run(read.batch, on: keys) else {
+                    forward([read])
+                    continue
+                }
+                context.answer(read.token, .success(outcome), to: read.hub)
+            }
+        }
+    }
+
+    /// The owner has told this node something that the replica may not show yet.
+    func noteAnswer() {
+        currentAt = nil
+        for row in rounds.indices { rounds[row].isLatest = false }
+    }
+
+    /// Another owner's log may have other indices, after a recovery or a promotion.
+    func ownerChanged() {
+        (currentAt, shown) = (nil, 0)
+        forward(exchange(&rounds, with: []).flatMap(\.reads) + exchange(&unasked, with: []))
+    }
+
+    private func giveUp() {
+        pausedUntil = context.now + ReplicaReads.pause
+        ownerChanged()
+    }
+
+    func tick() {
+        serve()
+        if let oldest = rounds.first, context.now - oldest.askedAt > lag { giveUp() }
+        // The owner decides on evictions, so it must hear which keys are in use.
+        guard let uses = keys?.withState({ $0.takeUses() }), !uses.isEmpty else { return }
+        var batch = KeyBatch(kind: .commands)
+        batch.items = uses.map { .command(database: $0.database, arguments: [Array("touch".utf8), $0.key]) }
+        relay.ask(batch.encoded()) { _ in }
+    }
+}

@@ -1,0 +1,52 @@
+import Primitives
+
+/// The lists of field names that the hashes of an RDB file share, since Redis 8.10. Source: redis/librdb, pull request
+/// 107.
+package struct HashTemplates: Sendable {
+    /// A listpack of the template's ID and the values.
+    package static let packedHash: UInt8 = 30
+    /// The template's ID, and a string for each value.
+    package static let plainHash: UInt8 = 32
+
+    private var fields: [UInt64: [[UInt8]]] = [:]
+
+    package init() {}
+
+    /// Reads a template's ID and fields. Returns false if they are damaged.
+    package mutating func add(_ reader: inout RDBReader) -> Bool {
+        guard let id = reader.number(), let names = reader.length().flatMap({ reader.strings($0) }) else {
+            return false
+        }
+        fields[id] = names
+        return true
+    }
+
+    package func fieldCount(of id: UInt64) -> Int? { fields[id]?.count }
+
+    /// Reads a hash that refers to a template. Returns its fields and values, which alternate.
+    package func hash(_ type: UInt8, _ reader: inout RDBReader) -> [[UInt8]]? {
+        if type == HashTemplates.plainHash {
+            guard let names = reader.number().flatMap({ fields[$0] }) else { return nil }
+            return reader.strings(names.count).flatMap { RDBReader.pairs(names, $0[...]) }
+        }
+        guard let words = reader.listpack(), let id = words.first.flatMap({ Decimal.unsigned($0) }) else { return nil }
+        return fields[id].flatMap { RDBReader.pairs($0, words.dropFirst()) }
+    }
+}
+
+extension RDBReader {
+    /// Reads a hash that brings its own template, as in a DUMP. Returns its fields and values, which alternate, or nil
+    /// for any other type.
+    package mutating func templateHash(_ type: UInt8) -> [[UInt8]]? {
+        let isPacked = type == RDBType.templateHashListpack.rawValue
+        guard isPacked || type == RDBType.templateHash.rawValue, let form = number(), form <= 1,
+            let names = form == 0 ? listpack() : length().flatMap({ strings($0) }),
+            let values = isPacked ? listpack()?.dropFirst() : strings(names.count)?[...]
+        else { return nil }
+        return RDBReader.pairs(names, values)
+    }
+
+    fileprivate static func pairs(_ names: [[UInt8]], _ values: ArraySlice<[UInt8]>) -> [[UInt8]]? {
+        !names.isEmpty && names.count == values.count ? zip(names, values).flatMap { [$0, $1] } : nil
+    }
+}

@@ -1,0 +1,78 @@
+import CommandKit
+import JSON
+
+/// The work of `vencejo export --follow`, on a thread of its own.
+package enum FollowJob {
+    /// Returns whether both sides were equal at the end. SIGINT and SIGTERM tell the export to finish.
+    package static func run(from endpoints: [RedisEndpoint], to target: RedisEndpoint, replaces: Bool, isJSON: Bool)
+        async -> Bool
+    {
+        let stop = ImportStop()
+        let signals = Task { for await _ in Interrupts.stream() { stop.request() } }
+        defer { signals.cancel() }
+        return await withCheckedContinuation { continuation in
+            BackgroundThread.detach {
+                let report = FollowReport(json: isJSON)
+                var failure: String?
+                do throws(FollowFailure) {
+                    let isEqual = try FollowRun(from: endpoints, to: target, replaces: replaces, stop, report).run()
+                    if !isEqual { failure = "it was stopped before both sides were equal" }
+                } catch {
+                    switch error {
+                    case .fatal(let reason), .interrupted(let reason): failure = reason
+                    }
+                }
+                report.finish(failure: failure)
+                continuation.resume(returning: failure == nil)
+            }
+        }
+    }
+}
+
+/// Reports the progress and the result of `vencejo export --follow`.
+final class FollowReport {
+    var copied = 0
+    private let isJSON: Bool
+    private let terminal: Terminal
+    private var lastLine = ImportClock.now
+    private var wasEqual = false
+
+    init(json: Bool) {
+        isJSON = json
+        terminal = Terminal(interactive: !json)
+    }
+
+    func note(_ text: String) { if isJSON { Output.error("vencejo: \(text)") } else { terminal.line("-- \(text)") } }
+
+    /// - Parameter lag: in seconds.
+    func show(waiting: Int, lag: Double, isInPass: Bool, isEqual: Bool) {
+        let milliseconds = Int(lag * 1000)
+        if isJSON {
+            return Output.line(
+                #"{"copied":\#(copied),"waiting":\#(waiting),"lag_ms":\#(milliseconds),"#
+                    + #""in_pass":\#(isInPass),"equal":\#(isEqual)}"#
+            )
+        }
+        let text =
+            "\(copied) keys copied, \(waiting) waiting, "
+            + (isInPass ? "going through all keys" : "\(milliseconds) ms behind")
+        terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
+        if !terminal.isInteractive, ImportClock.now - lastLine >= 10 {
+            lastLine = ImportClock.now
+            terminal.line(text)
+        }
+        if isEqual, !wasEqual { note("both sides are equal: if the writers have stopped, press Ctrl-C and move them") }
+        wasEqual = isEqual
+    }
+
+    func finish(failure: String?) {
+        terminal.setFooter([])
+        if isJSON {
+            let error = failure.map { #","error":\#(json: $0)"# } ?? ""
+            Output.line(#"{"copied":\#(copied),"complete":\#(failure == nil)\#(error)}"#)
+        } else if failure == nil {
+            Output.line("both sides are equal, after \(copied) copies of keys")
+        }
+        if let failure { Output.error("vencejo: the export failed: \(failure)") }
+    }
+}

@@ -1,0 +1,155 @@
+import Glibc
+import RESP
+import RedisImport
+
+/// Copies the state of changed keys to the target until the user stops it.
+///
+/// A pass finds the changes that nobody has reported: it copies every key of the source, and then removes the keys that
+/// only the target has. One runs at the start and after every failure, beside the copies of changed keys.
+final class FollowRun {
+    private enum Pass {
+        /// The databases that are left, and the cursor in the first of them.
+        case copying([Int], cursor: String)
+        case pruning([Int], cursor: String)
+        case complete
+    }
+
+    /// For how many seconds a server may be away. A target that was away for longer may have served applications.
+    private static let timeout = 60.0
+    /// With more changed keys, a pass is cheaper than remembering them.
+    private static let changesMax = 1_000_000
+
+    private let endpoints: [RedisEndpoint]
+    private let stop: ImportStop
+    private let report: FollowReport
+    private let target: FollowTarget
+    private var source: FollowSource
+    private var pass = Pass.complete
+    private var changed = ChangedKeys()
+    /// Those that have had keys on either side.
+    private var databases: Set<Int> = []
+    private var functions: [UInt8]?
+    private var lastChange = ImportClock.now
+    private var lastCheck = 0.0
+
+    init(
+        from endpoints: [RedisEndpoint],
+        to endpoint: RedisEndpoint,
+        replaces: Bool,
+        _ stop: ImportStop,
+        _ report: FollowReport
+    ) throws(FollowFailure) {
+        (self.endpoints, self.stop, self.report) = (endpoints, stop, report)
+        source = try FollowSource(endpoints)
+        target = try FollowTarget(endpoint, replaces: replaces)
+    }
+
+    /// Returns whether both sides were equal when the user stopped it.
+    func run() throws(FollowFailure) -> Bool {
+        try beginPass()
+        var stoppedAt: Double?
+        while true {
+            if stop.count > 0 { stoppedAt = stoppedAt ?? ImportClock.now }
+            do throws(FollowFailure) {
+                let isEqual = try turn()
+                if let stoppedAt, isEqual || stop.count > 1 || ImportClock.now - stoppedAt > 10 { return isEqual }
+            } catch {
+                guard case .interrupted(let reason) = error else { throw error }
+                try recover(from: reason)
+            }
+        }
+    }
+
+    /// Returns true if it has just checked that both sides are equal.
+    private func turn() throws(FollowFailure) -> Bool {
+        try takeChanges()
+        let start = ImportClock.now
+        let keys = changed.take(at: start)
+        // Asked after the changes were heard, so that their databases are known.
+        let counts = try source.client.keyCounts()
+        databases.formUnion(counts.keys)
+        if !keys.isEmpty {
+            var writes = GuardedWrites()
+            let sizes = try source.read(keys, in: databases.sorted(), into: &writes)
+            try target.write(writes)
+            changed.noteCopied(sizes, from: start, to: ImportClock.now)
+            report.copied += keys.count
+        }
+        if changed.count < 10_000 { try advancePass() }
+        if keys.isEmpty, case .complete = pass { usleep(20_000) }
+        guard ImportClock.now - lastCheck >= 0.5 else { return false }
+        return try check(counts)
+    }
+
+    private func takeChanges() throws(FollowFailure) {
+        guard let keys = source.takeChanges(), changed.count < FollowRun.changesMax else { return try beginPass() }
+        let now = ImportClock.now
+        for key in keys { changed.add(key, at: now) }
+        if !keys.isEmpty { lastChange = now }
+    }
+
+    private func check(_ counts: [Int: Int]) throws(FollowFailure) -> Bool {
+        let dump = try source.client.require("FUNCTION", "DUMP").bytes ?? []
+        if dump == functions { try target.write(GuardedWrites()) } else { try target.replaceFunctions(with: dump) }
+        functions = dump
+        try takeChanges()
+        lastCheck = ImportClock.now
+        let isInPass = if case .complete = pass { false } else { true }
+        let isQuiet = !isInPass && changed.count == 0 && lastCheck - lastChange >= 1
+        let isEqual = if isQuiet { try target.keyCounts() == withoutRecord(counts) } else { false }
+        report.show(waiting: changed.count, lag: changed.lag(at: lastCheck), isInPass: isInPass, isEqual: isEqual)
+        return isEqual
+    }
+
+    /// An import from a former target brings its record along.
+    private func withoutRecord(_ counts: [Int: Int]) throws(FollowFailure) -> [Int: Int] {
+        var counts = counts
+        counts[0, default: 0] -= Int(try source.client.require("EXISTS", GuardedWrites.record).number ?? 0)
+        return counts.filter { $0.value > 0 }
+    }
+
+    // MARK: Passes
+
+    private func beginPass() throws(FollowFailure) {
+        (changed, functions, lastChange) = (ChangedKeys(), nil, ImportClock.now)
+        let own = try source.client.keyCounts().keys.sorted()
+        databases.formUnion(own + (try target.keyCounts().keys))
+        pass = .copying(own, cursor: "0")
+    }
+
+    private func advancePass() throws(FollowFailure) {
+        switch pass {
+        case .complete: break
+        case .copying([], _): pass = .pruning(databases.sorted(), cursor: "0")
+        case .pruning([], _): pass = .complete
+        case .copying(let left, let cursor):
+            let page = try source.client.scan(left[0], from: cursor)
+            for key in page.keys { changed.add(key, at: ImportClock.now) }
+            pass = .copying(page.next == nil ? Array(left.dropFirst()) : left, cursor: page.next ?? "0")
+        case .pruning(let left, let cursor):
+            let page = try target.client.scan(left[0], from: cursor)
+            let found = try source.client.require(page.keys.map { [Array("EXISTS".utf8), $0] }, in: left[0])
+            for (key, reply) in zip(page.keys, found) where reply.number == 0 { changed.add(key, at: ImportClock.now) }
+            pass = .pruning(page.next == nil ? Array(left.dropFirst()) : left, cursor: page.next ?? "0")
+        }
+    }
+
+    private func recover(from reason: String) throws(FollowFailure) {
+        report.note("interrupted by \(reason)")
+        let (end, known) = (ImportClock.now + FollowRun.timeout, source.clusterID)
+        while true {
+            do throws(FollowFailure) {
+                try target.reconnect()
+                source = try FollowSource(endpoints)
+                guard source.clusterID == known else {
+                    throw .fatal("the cluster was restored or replaced, so its keys may be older than the target's")
+                }
+                return try beginPass()
+            } catch {
+                guard case .interrupted(let reason) = error else { throw error }
+                guard ImportClock.now < end, stop.count == 0 else { throw .fatal(reason) }
+                usleep(200_000)
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+import Keys
+import Primitives
+import RESP
+import RedisImport
+
+/// Why `vencejo export --follow` cannot go on as it is.
+enum FollowFailure: Error {
+    case fatal(String)
+    /// A server is away or busy. A fresh pass follows when it is back.
+    case interrupted(String)
+}
+
+extension BlockingRedisClient {
+    /// Like `ask`, but an error reply is a failure too.
+    func require(_ commands: [[[UInt8]]]) throws(FollowFailure) -> [RESPValue] {
+        let replies: [RESPValue]
+        do { replies = try ask(commands) } catch { throw .interrupted("\(endpoint.name): \(error)") }
+        guard let error = replies.lazy.compactMap(\.errorText).first else { return replies }
+        let isTemporary = ["LOADING", "TRYAGAIN", "BUSY "].contains { error.hasPrefix($0) }
+        throw isTemporary
+            ? .interrupted("\(endpoint.name): \(error)") : .fatal("\(endpoint.name) has answered: \(error)")
+    }
+
+    func require(_ words: String...) throws(FollowFailure) -> RESPValue {
+        try require([words.map { Array($0.utf8) }])[0]
+    }
+
+    /// Asks one database, and selects database 0 again.
+    func require(_ commands: [[[UInt8]]], in database: Int) throws(FollowFailure) -> [RESPValue] {
+        func select(_ number: Int) -> [[[UInt8]]] { [["SELECT", String(number)].map { Array($0.utf8) }] }
+        return Array(try require(select(database) + commands + select(0)).dropFirst().dropLast())
+    }
+
+    func info(_ field: String) throws(FollowFailure) -> String {
+        let lines = try require("INFO", "server").text?.split(whereSeparator: \.isNewline) ?? []
+        return lines.first { $0.hasPrefix(field + ":") }.map { String($0.dropFirst(field.count + 1)) } ?? ""
+    }
+
+    /// The number of keys in each database that has any.
+    func keyCounts() throws(FollowFailure) -> [Int: Int] {
+        let databases = ExpiryRelease.databases(try require("INFO", "keyspace").text ?? "")
+        return Dictionary(uniqueKeysWithValues: databases.filter { $0.1 > 0 }.map { ($0.0, $0.1) })
+    }
+
+    /// Returns the next cursor, or nil at the end.
+    func scan(_ database: Int, from cursor: String) throws(FollowFailure) -> (next: String?, keys: [[UInt8]]) {
+        let reply =
+            try require([["SCAN", cursor, "COUNT", "1000"].map { Array($0.utf8) }], in: database)[0].elements ?? []
+        guard reply.count == 2, let next = reply[0].text else { throw .fatal("\(endpoint.name) does not answer SCAN") }
+        return (next == "0" ? nil : next, reply[1].elements?.compactMap(\.bytes) ?? [])
+    }
+}
+
+/// The connection to the node that an export follows. The node tells it of every key that changes.
+final class FollowSource {
+    let client: BlockingRedisClient
+    let clusterID: String
+
+    /// Connects to the first node that answers.
+    init(_ endpoints: [RedisEndpoint]) throws(FollowFailure) {
+        do { client = try ImportTarget.connect(endpoints) } catch { throw .interrupted(error.reason) }
+        _ = try client.require("HELLO", "3", "SETNAME", "vencejo-export")
+        guard try client.info("redis_mode") == "standalone" else { throw .fatal("--from must be a node's resp_port") }
+        // Older owners do not report changes of consumer groups. This command exists from the same feature level on.
+        let probe = try? client.ask("SUNIONCARD", "0", "level")
+        if let error = probe?.errorText, error.hasPrefix("TRYAGAIN") || error.hasPrefix("ERR unknown") {
+            throw .fatal("--follow needs feature level 6. Upgrade the cluster first")
+        }
+        clusterID = try client.info("vencejo_cluster_id")
+        guard !clusterID.isEmpty else { throw .interrupted("\(client.endpoint.name) does not know its cluster yet") }
+        _ = try client.require("CLIENT", "TRACKING", "ON", "BCAST")
+    }
+
+    /// The keys that have changed before the last reply. Nil if any key may have changed.
+    func takeChanges() -> [[UInt8]]? {
+        var keys: [[UInt8]] = []
+        for push in client.takePushes() where push.first?.text == "invalidate" {
+            guard let names = push.last?.elements else { return nil }
+            keys += names.compactMap(\.bytes)
+        }
+        return keys
+    }
+
+    /// Adds the commands that make these keys of the target equal to the source's. Returns the size of each.
+    func read(_ keys: [[UInt8]], in databases: [Int], into writes: inout GuardedWrites) throws(FollowFailure)
+        -> [[UInt8]: Int]
+    {
+        var sizes: [[UInt8]: Int] = [:]
+        for database in databases {
+            let keys = keys.filter { database != 0 || !$0.elementsEqual(GuardedWrites.record.utf8) }
+            let commands = keys.flatMap { key in ["PEXPIRETIME", "DUMP"].map { [Array($0.utf8), key] } }
+            let replies = try client.require(commands, in: database)
+            for (row, key) in keys.enumerated() {
+                let dump = replies[2 * row + 1].bytes
+                writes.set(key, in: database, to: dump, deadline: replies[2 * row].number.flatMap { $0 > 0 ? $0 : nil })
+                sizes[key, default: 0] += dump?.count ?? 0
+            }
+        }
+        return sizes
+    }
+}

@@ -1,0 +1,58 @@
+import DequeModule
+
+/// The names of the keys that an export has yet to copy, in the order of their first change. A name stands for its keys
+/// in all databases, because invalidations do not say which one has changed.
+///
+/// A key that is slow to copy rests afterwards, so that constant changes of it leave time for the others.
+package struct ChangedKeys {
+    private static let largeBytes = 1 << 20
+    private static let batchBytes = 4 << 20
+    private static let batchKeys = 512
+    /// A large key takes at most a fifth of the time.
+    private static let restFactor = 4.0
+
+    private var queue: Deque<[UInt8]> = []
+    /// When each key in `queue` or `resting` first changed, in seconds.
+    private var since: [[UInt8]: Double] = [:]
+    /// The large keys, and when each may be copied again.
+    private var large: [[UInt8]: Double] = [:]
+    /// The large keys that have changed.
+    private var resting: [[UInt8]] = []
+    /// Adapts to the sizes of the values, which are only known once they are read.
+    private var batchSize = 16
+
+    package init() {}
+
+    package var count: Int { since.count }
+
+    /// For how many seconds the oldest change has waited.
+    package func lag(at now: Double) -> Double {
+        now - ((queue.prefix(1) + resting).compactMap { since[$0] }.min() ?? now)
+    }
+
+    package mutating func add(_ key: [UInt8], at now: Double) {
+        guard since[key] == nil else { return }
+        since[key] = now
+        if large[key] == nil { queue.append(key) } else { resting.append(key) }
+    }
+
+    /// Returns the keys to copy next. A change during the copy adds them again.
+    package mutating func take(at now: Double) -> [[UInt8]] {
+        var keys: [[UInt8]] = []
+        if let row = resting.firstIndex(where: { large[$0, default: 0] <= now }) {
+            keys.append(resting.remove(at: row))
+        }
+        while keys.count < batchSize, let key = queue.popFirst() { keys.append(key) }
+        for key in keys { since[key] = nil }
+        return keys
+    }
+
+    /// - Parameter sizes: the bytes of each key that was copied.
+    package mutating func noteCopied(_ sizes: [[UInt8]: Int], from start: Double, to end: Double) {
+        let bytes = sizes.values.reduce(0, +)
+        batchSize = bytes > ChangedKeys.batchBytes ? max(2, batchSize / 2) : min(ChangedKeys.batchKeys, batchSize * 2)
+        for (key, size) in sizes {
+            large[key] = size < ChangedKeys.largeBytes ? nil : end + (end - start) * ChangedKeys.restFactor
+        }
+    }
+}

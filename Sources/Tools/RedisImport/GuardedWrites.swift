@@ -1,0 +1,109 @@
+import Keys
+import Primitives
+import RESP
+
+/// Commands for the target of `vencejo export --follow`, which only run if nobody else has written there.
+///
+/// A script adds up the calls of all writing commands in `INFO commandstats`, and compares the sum with the one that it
+/// stored at its last run. Redis runs a script as a whole, so no write can come between the check and the commands.
+package struct GuardedWrites {
+    /// What the script accepts instead of its own last record.
+    package enum Start: String, Sendable {
+        case unchanged
+        /// A server that has no record.
+        case unused
+        /// A server that has restarted, and taken no write since.
+        case restarted
+    }
+
+    /// The key of the record, in database 0.
+    package static let record = "vencejo:export"
+    /// Begins the error for a write of somebody else.
+    package static let conflict = "WRITTEN"
+
+    private var arguments: [[UInt8]] = []
+    private var database = 0
+
+    package init() {}
+
+    package var isEmpty: Bool { arguments.isEmpty }
+
+    /// Replaces a key. Without a dump, it removes the key.
+    ///
+    /// - Parameter deadline: in milliseconds since 1970, or nil for none.
+    package mutating func set(_ key: [UInt8], in database: Int, to dump: [UInt8]?, deadline: Int64?) {
+        if exchange(&self.database, with: database) != database { add("SELECT", [Decimal.bytes(of: Int64(database))]) }
+        guard let dump else { return add("UNLINK", [key]) }
+        guard dump.first == RDBLayout.expiringHash else {
+            return add(
+                "RESTORE",
+                [key, Decimal.bytes(of: deadline ?? 0), dump, Array("REPLACE".utf8), Array("ABSTTL".utf8)]
+            )
+        }
+        // Redis and Valkey refuse each other's dumps of fields that expire.
+        add("UNLINK", [key])
+        var pieces = RDBPieces(key: key, type: RDBLayout.expiringHash, limit: dump.count)
+        var rest = dump.dropFirst().dropLast(RedisDump.footer)
+        while case .commands(let commands, let consumed)? = try? pieces.take(rest) {
+            for words in commands { addInParts(words) }
+            rest = rest.dropFirst(consumed)
+        }
+        precondition(rest.isEmpty, "a node's dump can be read")
+        if let deadline { add("PEXPIREAT", [key, Decimal.bytes(of: deadline)]) }
+    }
+
+    /// Lua passes only a few thousand arguments to a command.
+    private mutating func addInParts(_ words: [[UInt8]]) {
+        let isExpiry = words[0] != Array("HSET".utf8)
+        for start in stride(from: isExpiry ? 5 : 2, to: words.count, by: 1000) {
+            let part = Array(words[start...].prefix(1000))
+            let head = isExpiry ? Array(words[1...3]) + [Decimal.bytes(of: Int64(part.count))] : [words[1]]
+            add(isExpiry ? "HPEXPIREAT" : "HSET", head + part)
+        }
+    }
+
+    private mutating func add(_ name: String, _ words: [[UInt8]]) {
+        arguments += [Decimal.bytes(of: Int64(words.count + 1)), Array(name.utf8)] + words
+    }
+
+    /// - Parameter script: the result of `script(writing:)`.
+    package func command(_ script: [UInt8], _ start: Start) -> [[UInt8]] {
+        [Array("EVAL".utf8), script, Array("0".utf8), Array(start.rawValue.utf8)] + arguments
+    }
+
+    /// - Parameter commands: the names of the target's commands that write. Those for functions do not count, because a
+    ///   script cannot call them.
+    package static func script(writing commands: [String]) -> [UInt8] {
+        let names = commands.filter { name in
+            !name.hasPrefix("function") && name.utf8.allSatisfy { $0 > 32 && $0 != UInt8(ascii: "]") }
+        }
+        let text = """
+            local writing = [[ \(names.joined(separator: " ").lowercased()) ]]
+            local function writes()
+                local sum = 0
+                for name, calls in redis.call('INFO', 'commandstats'):gmatch('cmdstat_([^:]+):calls=(%d+)') do
+                    if writing:find(' ' .. name:lower() .. ' ', 1, true) then sum = sum + tonumber(calls) end
+                end
+                return sum
+            end
+            local run = redis.call('INFO', 'server'):match('run_id:(%w+)')
+            local record, count = redis.call('GET', '\(record)'), writes()
+            if not (record == string.format('%s %d', run, count) or ARGV[1] == 'unused' and not record
+                or ARGV[1] == 'restarted' and count == 0) then
+                return redis.error_reply('\(conflict) by somebody else')
+            end
+            local at, failure = 2, nil
+            while at <= #ARGV and not failure do
+                local reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
+                if type(reply) == 'table' and reply.err then failure = reply end
+                at = at + ARGV[at] + 1
+            end
+            redis.call('SELECT', 0)
+            if at > 2 or ARGV[1] ~= 'unchanged' then
+                redis.call('SET', '\(record)', string.format('%s %d', run, writes() + 1))
+            end
+            return failure or 1
+            """
+        return Array(text.utf8)
+    }
+}

@@ -1,0 +1,82 @@
+import Broker
+import Hubs
+import Keys
+import PeerProtocol
+import Primitives
+import Raft
+import Testing
+
+@Suite struct ReplicaReadTests {
+    private let cluster: MiniCluster
+    private let owner: Int
+    private let node: Int
+    private let reader: MiniClient
+    private let writer: MiniClient
+
+    init() throws {
+        cluster = try MiniCluster.three { $0.replicaReadLag = .milliseconds(100) }
+        owner = try #require(cluster.keyOwner())
+        node = cluster.others(than: owner).0
+        reader = MiniClient(cluster, on: node)
+        writer = MiniClient(cluster, on: owner)
+    }
+
+    private var localReads: UInt64 { cluster.broker(node).status().counters.replicaReads }
+
+    private func wait(_ client: MiniClient, _ command: UInt64, milliseconds: Int = 0) -> String {
+        cluster.settle()
+        cluster.run(milliseconds: milliseconds)
+        MiniClient.deliver(cluster, [reader, writer])
+        return client.reply(command)
+    }
+
+    private func read(_ line: String = "GET k", milliseconds: Int = 0) -> String {
+        wait(reader, reader.readNearby(line), milliseconds: milliseconds)
+    }
+
+    private func write(_ line: String, by client: MiniClient) {
+        _ = wait(client, client.execute(line), milliseconds: 20)
+    }
+
+    private func stopReplication() {
+        cluster.isLost = { [node] _, to, message in
+            if case .raft = message { to == NodeID(UInt64(node)) } else { false }
+        }
+    }
+
+    @Test func `a current replica answers without asking the owner`() {
+        write("SET k 1", by: writer)
+        #expect(read() == "$1\r\n1\r\n")
+        cluster.isLost = { _, _, _ in true }
+        #expect(read() == "$1\r\n1\r\n")
+        #expect(localReads == 2)
+    }
+
+    @Test(arguments: [true, false])
+    func `a node never falls behind what the owner has told it`(isOwnWrite: Bool) {
+        #expect(read() == "$-1\r\n")
+        stopReplication()
+        write("SET k 1", by: isOwnWrite ? reader : writer)
+        if !isOwnWrite { #expect(wait(reader, reader.execute("GET k", isReadOnly: true)) == "$1\r\n1\r\n") }
+        #expect(read(milliseconds: 150) == "$1\r\n1\r\n")
+        #expect(localReads == 1)
+    }
+
+    @Test func `a replica that is further behind than the lag asks the owner`() {
+        #expect(read() == "$-1\r\n")
+        stopReplication()
+        write("SET k 1", by: writer)
+        #expect(read() == "$-1\r\n")
+        cluster.run(milliseconds: 100)
+        #expect(read(milliseconds: 150) == "$1\r\n1\r\n")
+    }
+
+    @Test func `a replica shows no expired key, although it has not heard of the expiry`() {
+        write("SET k 1 PX 60", by: writer)
+        #expect(read() == "$1\r\n1\r\n")
+        stopReplication()
+        cluster.run(milliseconds: 60)
+        #expect(read(milliseconds: 20) == "$-1\r\n")
+        #expect(localReads == 1)
+    }
+}

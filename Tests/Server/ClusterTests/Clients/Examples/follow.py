@@ -1,0 +1,237 @@
+"""Drills of `vencejo export --follow`, against a real Redis or Valkey.
+
+Usage: [TARGET=redis-server] follow.py VENCEJO [DRILL…]
+"""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import redis
+from starter import PROGRAM, Starter, main, until
+
+SERVER = os.environ.get("TARGET", "redis-server")
+TARGET_PORT = 7379
+RECORD = b"vencejo:export"
+LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"
+TAKE_JOB = """
+    local job = redis.call('LPOP', KEYS[1])
+    if job then redis.call('ZADD', KEYS[2], ARGV[1], job) redis.call('HINCRBY', 'taken', job % 7, 1) end
+"""
+
+
+def connect(starter, port, db=0):
+    client = redis.Redis(starter.host, port, db, protocol=2, socket_timeout=30)
+    client.response_callbacks.clear()
+    return client.execute_command
+
+
+def start_target(starter):
+    server = starter.spawn(SERVER, "--bind", starter.host, "--port", str(TARGET_PORT), "--protected-mode", "no")
+    until(lambda: connect(starter, TARGET_PORT)("PING"), ignoring=[redis.RedisError])
+    return server
+
+
+class Export:
+    def __init__(self, starter, *options):
+        command = [PROGRAM, "export", "--follow", f"redis://{starter.host}:{TARGET_PORT}", "--json", *options]
+        self.process = subprocess.Popen(
+            command, cwd=starter.folder, env=starter.environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+        )
+        starter.callback(self.process.wait)
+        starter.callback(self.process.kill)
+        self.lines = []
+        self.reader = threading.Thread(target=lambda: self.lines.extend(map(json.loads, self.process.stdout)))
+        self.reader.start()
+
+    def await_equal(self):
+        known = len(self.lines) + 1
+        until(lambda: any(line.get("equal") for line in self.lines[known:]), lambda: self.lines[-1:])
+
+    def result(self):
+        status = self.process.wait(60)
+        self.reader.join()
+        assert (status == 0) == self.lines[-1]["complete"]
+        return self.lines[-1]
+
+    def finish(self):
+        self.process.send_signal(signal.SIGINT)
+        assert self.result()["complete"], self.lines[-1]
+
+
+def value(call, key):
+    kind = call("TYPE", key)
+    if kind == b"hash":
+        fields = sorted(call("HKEYS", key))
+        return fields, call("HMGET", key, *fields), call("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)
+    if kind == b"stream":
+        return call("XRANGE", key, "-", "+"), call("XPENDING", key, "g")
+    queries = {b"string": "GET", b"list": "LRANGE 0 -1", b"set": "SORT ALPHA", b"zset": "ZRANGE 0 -1 WITHSCORES"}
+    name, *options = queries[kind].split()
+    return call(name, key, *options)
+
+
+def contents(starter, port):
+    found = {}
+    for db in (0, 3):
+        call = connect(starter, port, db)
+        found |= {(db, key): (value(call, key), call("PEXPIRETIME", key)) for key in call("KEYS", "*") if key != RECORD}
+    return found
+
+
+def compare(starter, port=6379):
+    ours, theirs = contents(starter, port), contents(starter, TARGET_PORT)
+    assert ours and ours == theirs, [key for key in ours | theirs if ours.get(key) != theirs.get(key)][:9]
+
+
+@contextmanager
+def working(starter, port):
+    """A job queue, a script, a consumer group and a cache, in two databases."""
+    stop = threading.Event()
+
+    def work():
+        call, other = connect(starter, port), connect(starter, port, 3)
+        call("XGROUP", "CREATE", "events", "g", "0", "MKSTREAM")
+        while not stop.wait(0.002):
+            step = random.randrange(100000)
+            with suppress(redis.ConnectionError):
+                call("RPUSH", "jobs", step, step + 1)
+                call("EVAL", TAKE_JOB, 2, "jobs", "running", step)
+                call("XADD", "events", "MAXLEN", 50, "*", "step", step)
+                call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "events", ">")
+                call("HSETEX", "sessions", "EX", 9000, "FIELDS", 1, step % 50, step)
+                other("SET", f"cache:{step % 300}", step, "EX", 9000)
+                other("DEL", f"cache:{step * 7 % 300}")
+
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(work)
+        try:
+            yield
+        finally:
+            stop.set()
+        worker.result()
+
+
+def node_kills(starter):
+    starter.serve(nodes=3)
+    start_target(starter)
+    connect(starter, 6381)("FUNCTION", "LOAD", LIBRARY)
+    export = Export(starter)
+    with working(starter, 6381):
+        for index in (0, 1):
+            time.sleep(1.5)
+            starter.nodes[index].kill()
+            starter.nodes[index].wait()
+            time.sleep(1.5)
+            starter.start_node(index)
+            starter.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", starter.nodes[index])
+    stopped = time.monotonic()
+    export.await_equal()
+    print(f"equal {time.monotonic() - stopped:.1f} s after the last write")
+    compare(starter)
+    # A change that only concerns a consumer group.
+    node = connect(starter, 6379)
+    node("XACK", "events", "g", node("XPENDING", "events", "g")[2])
+    export.finish()
+    compare(starter)
+    assert connect(starter, TARGET_PORT)("FCALL", "seven", 0) == 7
+
+
+def used_target(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    node("MSET", "a", "new", "b", "new")
+    target("MSET", "a", "old", "gone", "old")
+    assert "--replace" in Export(starter).result()["error"]
+    assert target("GET", "a") == b"old"
+    export = Export(starter, "--replace")
+    export.await_equal()
+    export.finish()
+    compare(starter)
+    # A later run goes on with its own target, and finds what has changed meanwhile.
+    node("DEL", "b")
+    export = Export(starter)
+    export.await_equal()
+    compare(starter)
+    node("FLUSHALL")
+    node("SET", "c", 1)
+    export.finish()
+    compare(starter)
+
+
+def applications_went_back(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    node("SET", "a", "ours")
+    export = Export(starter)
+    export.await_equal()
+    target("EVAL", "redis.call('SET', 'a', 'theirs')", 0)
+    node("SET", "a", "stale")
+    assert "somebody else" in export.result()["error"]
+    assert "somebody else" in Export(starter, "--replace").result()["error"]
+    assert target("GET", "a") == b"theirs"
+
+
+def target_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    export = Export(starter)
+    with working(starter, 6379):
+        until(lambda: export.lines)
+        server.kill()
+        server.wait()
+        start_target(starter)
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+def restored_source(starter):
+    starter.serve()
+    start_target(starter)
+    connect(starter, 6379)("SET", "a", "old")
+    starter.run("vencejo", "backup", "--to", "backup.vjb")
+    connect(starter, 6379)("SET", "a", "new")
+    export = Export(starter)
+    export.await_equal()
+    starter.nodes[0].kill()
+    starter.nodes[0].wait()
+    (starter.folder / "data").rename(starter.folder / "lost")
+    starter.run("vencejo", "restore", "backup.vjb", "--node", "n1")
+    starter.start_node(0)
+    assert "restored" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "a") == b"new"
+
+
+def large_key(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    for _ in range(100):
+        node("RPUSH", "large", *(os.urandom(100) for _ in range(2000)))
+    export = Export(starter)
+    export.await_equal()
+    waits = []
+    for step in range(40):
+        node("LSET", "large", 0, step)
+        start = time.monotonic()
+        node("SET", "small", step)
+        until(lambda step=step: target("GET", "small") == b"%d" % step, pause=0.005)
+        waits.append(time.monotonic() - start)
+    print(f"beside 20 MB that change, a key took {sorted(waits)[20]:.3f} s, at worst {max(waits):.3f} s")
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+if __name__ == "__main__":
+    drills = [node_kills, used_target, applications_went_back, target_restart, restored_source, large_key]
+    main({drill.__name__: (drill, Starter) for drill in drills})
