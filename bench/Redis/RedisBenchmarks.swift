@@ -5,7 +5,9 @@ struct RedisBenchmarks: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
         abstract: "Measures the key store against redis-server and Valkey.",
-        subcommands: [RedisCommands.self, Replicated.self, Memory.self, Neighbours.self, Cache.self],
+        subcommands: [
+            RedisCommands.self, Applications.self, Replicated.self, Memory.self, Neighbours.self, Cache.self,
+        ],
         defaultSubcommand: RedisCommands.self
     )
 }

@@ -123,11 +123,11 @@ struct RedisCommands: ParsableCommand {
                         let load = RedisCommandsRound(
                             servers: target.servers,
                             port: target.port,
-                            workload: workload,
+                            name: workload.rawValue,
+                            batches: workload.batches(pipeline: shape.depth, size: shape.size),
                             connections: shape.connections,
                             pipeline: shape.depth,
-                            seconds: seconds,
-                            size: shape.size
+                            seconds: seconds
                         )
                         // Wait until the servers are idle, so that the remaining work of one, such as writing a
                         // snapshot, does not affect the others. Several nodes are never completely idle, so the wait is

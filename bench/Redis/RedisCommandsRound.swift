@@ -1,6 +1,6 @@
 import Histogram
 
-/// One round of one command on one server, with a number of connections that each have `pipeline` commands in flight.
+/// One round of load on one server, with a number of connections that each have `pipeline` commands in flight.
 struct RedisCommandsRound {
     struct Result {
         var rate: Double
@@ -15,11 +15,12 @@ struct RedisCommandsRound {
     /// All processes of the server.
     var servers: [ServerProcess]
     var port: UInt16
-    var workload: RedisWorkload
+    var name: String
+    /// Encoded batches of `pipeline` commands, which the connections send in turn.
+    var batches: [[UInt8]]
     var connections: Int
     var pipeline: Int
     var seconds: Double
-    var size: Int
 
     func run() throws -> Result {
         let loop = try LoadLoop()
@@ -31,7 +32,7 @@ struct RedisCommandsRound {
         var sentAt = [UInt64](repeating: 0, count: connections)
         var isStopping = false
         var failure: String?
-        let batches = workload.batches(pipeline: pipeline, size: size)
+
         var next = 0
 
         func send(_ connection: Connection) {
@@ -65,8 +66,8 @@ struct RedisCommandsRound {
         let own = Double(ownProcessorMicroseconds() - before.2)
         isStopping = true
         _ = loop.turn(seconds: 5) { failure != nil || waiting.allSatisfy { $0 == 0 } }
-        if let failure { throw BenchError("\(workload.rawValue): \(failure)") }
-        guard done > 0 else { throw BenchError("\(workload.rawValue): no reply in \(seconds) s") }
+        if let failure { throw BenchError("\(name): \(failure)") }
+        guard done > 0 else { throw BenchError("\(name): no reply in \(seconds) s") }
         return Result(
             rate: Double(done) / elapsed,
             cpuMicroseconds: cpu / Double(done),

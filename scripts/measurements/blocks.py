@@ -115,6 +115,11 @@ def memory(report: Report) -> str:
     return table(list(rows.values()), "data set=keys", *servers)
 
 
+def applications(report: Report) -> str:
+    stores = ["one node", "three, at the owner", "three, at another node", "with replica reads"]
+    return table(detail(report, "Rate"), "work", *stores)
+
+
 def regions(report: Report) -> str:
     lags = [f"{spread(row['median ms'], row['range'])} ms at {row['lag']}" for row in detail(report, "Lag")]
     return f"A message reaches a subscriber at the standby after {', and '.join(lags)}."
@@ -136,8 +141,7 @@ BLOCKS: dict[str, Callable[..., str]] = {
     "publish": peers("work", PUBLISH),
     "fanout": peers("in flight", FAN_OUT),
     "connections": peers("per connection", CONNECTIONS),
-    "commands": peers("per second", {"SET.*": "`SET`", "ZADD.*": "`ZADD`"}),
-    **{make.__name__: make for make in (controls, faults, crowd, ramp, compare, memory, regions)},
+    **{make.__name__: make for make in (applications, controls, faults, crowd, ramp, compare, memory, regions)},
 }
 # Any other block shows the section of its own name.
 SOURCES = {"faults": ["kills", "faults"]}

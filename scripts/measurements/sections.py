@@ -29,7 +29,7 @@ SECTIONS = [
     Section("kills", 160, "faults --victims owner --cells kill --rounds 30", TINY_FAULT),
     peers("fanout", 420, "fan-out,tls-fan-out --no-redis --no-valkey"),
     peers("connections", 230, "connections,tls-connections"),
-    peers("commands", 340, "commands --commands SET,ZADD"),
+    Section("applications", 400, "redis applications", f"{BRIEFLY} --works get,job"),
     Section("controls", 420, "controls --seconds 10 --controls tls,tokens,audit", BRIEFLY),
     Section("faults", 300, "faults --victims owner --cells stop,loss,mtu --balancers haproxy --rounds 5", TINY_FAULT),
     Section(
@@ -57,6 +57,7 @@ SECTIONS = [
 ]
 # These run only when named, and leave a report but no table.
 ON_REQUEST = [
+    peers("commands", 340, "commands --commands SET,ZADD"),
     Section("cluster", 160, "peers --workloads idle,shards,crowd", "--scale 0.02 --rounds 1"),
     Section("overload", 45, "overload", "--seconds 2 --publishers 2 --fan-out 2"),
     Section("link", 70, "faults --cells link --nodes 3 --rounds 1", "--quick --balancers nginx"),

@@ -28,6 +28,19 @@ extension RealProcesses {
         }
 
         @Test(
+            "every kind of an application's work runs without errors at one node and at three",
+            .thorough,
+            .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
+            .timeLimit(.minutes(3))
+        )
+        func applications() async throws {
+            let report = try await run("redis applications --rounds 1 --seconds 0.1")
+            let table = try #require(report.details.first)
+            #expect(table.rows.count == 15)
+            for column in table.columns.dropFirst() { #expect(report.number(table.title, column, row: 14) ?? 0 > 0) }
+        }
+
+        @Test(
             "every data set is written and deleted, and memory usage reflects that",
             .enabled(if: RedisProcess.isInstalled, "needs redis-server"),
             .timeLimit(.minutes(3))
