@@ -908,6 +908,17 @@ groups:
           command: "redis-cli INFO memory"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#keysevicted"
 
+      - alert: VencejoKeysFlushed
+        expr: |-
+          increase(resp_flushes_total{job="vencejo"}[5m]) > 0
+        for: 0m
+        labels:
+          severity: info
+        annotations:
+          summary: "A Redis client of {{ $labels.node }} has deleted all keys of a database"
+          command: "vencejo events --kind flushes"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#keysflushed"
+
       - alert: VencejoRedisClientsGrowing
         expr: |-
           (delta(connected_clients{job="vencejo"}[1m]) > 20)

@@ -1231,6 +1231,21 @@ tests:
         eval_time: 570s
         exp_samples: [{labels: '{alertname="VencejoKeysEvicted", node="n1"}', value: 1}]
 
+  - name: KeysFlushed
+    interval: 30s
+    input_series:
+      - series: 'resp_flushes_total{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 0+0x13 0+1x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 480s
+        exp_samples: [{labels: '{alertname="VencejoKeysFlushed", node="n1"}', value: 1}]
+
   - name: RedisClientsGrowing
     interval: 30s
     input_series:

@@ -11,6 +11,7 @@ package struct ClientIncidents: Sendable {
         case errors, gaps
         case redisErrors = "redis_errors"
         case slowCommands = "slow_commands"
+        case flushes
 
         /// Fewer incidents in a minute are not worth an event.
         fileprivate var threshold: Int { self == .reconnects ? 10 : 1 }
@@ -25,6 +26,7 @@ package struct ClientIncidents: Sendable {
             case .gaps: "retention removed messages before consumers got them"
             case .redisErrors: "Redis commands failed"
             case .slowCommands: "Redis commands took over 100 ms"
+            case .flushes: "Redis clients deleted all keys of a database"
             }
         }
     }

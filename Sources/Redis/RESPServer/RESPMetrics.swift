@@ -67,6 +67,7 @@ package struct RESPMetrics: Sendable {
     /// See `CommandTrouble`.
     package var failedCommands: UInt64 = 0
     package var slowCommands: UInt64 = 0
+    package var flushCommands: UInt64 = 0
     /// Connections that were closed because the outcome of a write is not known.
     package var unknownOutcomes: UInt64 = 0
     /// Connections that were closed because they read too slowly, by class.
@@ -153,6 +154,7 @@ package struct RESPMetrics: Sendable {
         bigReplies &+= other.bigReplies
         failedCommands &+= other.failedCommands
         slowCommands &+= other.slowCommands
+        flushCommands &+= other.flushCommands
         unknownOutcomes &+= other.unknownOutcomes
         slowNormal &+= other.slowNormal
         slowSubscribers &+= other.slowSubscribers

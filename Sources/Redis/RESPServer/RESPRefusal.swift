@@ -36,6 +36,11 @@ extension RESPConnection {
         tracer.record(kind == .slowClients ? .dropped : .refused, subject, self, reason)
     }
 
+    func noteFlush(_ command: String) {
+        shard.metrics.flushCommands += 1
+        countIncident(.flushes, command.uppercased())
+    }
+
     private func countIncident(
         _ kind: ClientIncidents.Kind,
         in room: RoomName? = nil,

@@ -241,8 +241,8 @@ package struct StatusReport: AdminReport, Sendable {
         /// All kinds of events.
         package static let kinds = [
             "backup", "breaker", "clock", "condition", "control", "damage", "dead_letters", "disk", "drain", "errors",
-            "gaps",
-            "gossip", "health", "load", "member", "memory", "node", "outbox", "owner", "peer", "placement", "quorum",
+            "flushes", "gaps", "gossip", "health", "load", "member", "memory", "node", "outbox", "owner", "peer",
+            "placement", "quorum",
             "reconnects", "recovery", "redis", "redis_errors", "refusals", "region", "settings", "slow_clients",
             "slow_commands", "snapshot", "webhook",
         ]

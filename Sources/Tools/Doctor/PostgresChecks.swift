@@ -38,7 +38,8 @@ struct PostgresChecks {
             let connection = try PostgresConnection(url: outbox.url.text)
             fix = """
                 The table needs the columns and the primary key that `vencejo postgres schema` prints. The role needs \
-                USAGE on its schema, SELECT and DELETE on it, and BYPASSRLS under row-level security
+                USAGE on its schema, SELECT and DELETE on it, and BYPASSRLS under row-level security. For a timeout, \
+                look in pg_locks for a transaction that holds the table
                 """
             // The statements are the reader's, but no row has this digest.
             let nobody = OutboxRowKey(id: .min + 1, digest: [0])

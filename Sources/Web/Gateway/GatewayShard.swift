@@ -41,7 +41,7 @@ package final class GatewayShard: @unchecked Sendable {
         guard configuration.takesProxyHeaders, let handler, let peer = IPAddress(stream.peerAddress),
             configuration.trustedProxies.contains(where: { $0.contains(peer) })
         else { return handler }
-        return ProxyHeaderReader(stream, before: handler)
+        return ProxyHeaderReader(stream, before: handler) { [edge] in edge.noteMissingProxyHeader() }
     }
 
     private static let refusal = {

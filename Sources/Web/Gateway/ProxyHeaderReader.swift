@@ -16,8 +16,10 @@ final class ProxyHeaderReader: ByteStreamHandler {
 
     private let stream: ByteStream
     private let next: any ByteStreamHandler
+    private let onRefusal: () -> Void
 
-    init(_ stream: ByteStream, before next: any ByteStreamHandler) {
+    init(_ stream: ByteStream, before next: any ByteStreamHandler, onRefusal: @escaping () -> Void) {
+        self.onRefusal = onRefusal
         self.stream = stream
         self.next = next
     }
@@ -30,6 +32,7 @@ final class ProxyHeaderReader: ByteStreamHandler {
             // Without its address, the client would be mistaken for the proxy.
             stream.proxiedAddress = try found.client.map { try SocketAddress(ipAddress: $0.address, port: $0.port) }
         } catch {
+            onRefusal()
             stream.write(ProxyHeaderReader.refusal)
             stream.finish(linger: .seconds(1))
             return bytes.count

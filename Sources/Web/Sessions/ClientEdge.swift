@@ -133,6 +133,8 @@ package final class ClientEdge {
         @inline(__always) _read { yield context.metrics }
         @inline(__always) _modify { yield &context.metrics }
     }
+
+    package func noteMissingProxyHeader() { metrics.proxyMismatches += 1 }
     package var diagnostics: EdgeDiagnostics { context.diagnostics }
     var now: Instant { context.now }
     var wall: Timestamp { context.wall }

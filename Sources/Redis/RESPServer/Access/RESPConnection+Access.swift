@@ -115,6 +115,7 @@ extension RESPConnection {
         let command = registry.commands[row]
         let subcommand = command.subcommands.isEmpty || arguments.count < 2 ? nil : command.subcommand(arguments[1])
         shard.node.actions.commandAudit?.note(subcommand ?? command, arguments, by: client)
+        if command.name.hasPrefix("flush") { noteFlush(command.name) }
     }
 
     // MARK: Checks
@@ -194,7 +195,9 @@ extension RESPConnection {
             case .refusal(.command, let object): self.note(.command, object, in: .lua)
             case .refusal(.key, let object): self.note(.key, object, in: .lua)
             case .refusal(.channel, let object): self.note(.channel, object, in: .lua)
-            case .flush(let flush): shard.node.actions.commandAudit?.note(flush, by: client)
+            case .flush(let flush):
+                shard.node.actions.commandAudit?.note(flush, by: client)
+                noteFlush(flush.command)
             case .call(let database, let arguments):
                 showMonitors("\(database) lua", arguments.map(RESPConnection.quoted))
             }

@@ -12,6 +12,8 @@ struct Door {
 
     enum Reason: String, CaseIterable, Sendable {
         case origin, credentials, limit
+        /// The load balancer and the node disagree on the PROXY protocol.
+        case proxy
         /// The signature is good, so the token does not come from a stranger.
         case claims
         case redisCredentials = "redis_credentials"
@@ -22,6 +24,7 @@ struct Door {
             case .origin: gateway.refused(ClientRefusal.origin)
             case .credentials: gateway.refused(ClientRefusal.credentials)
             case .limit: gateway.refused(ClientRefusal.limit)
+            case .proxy: gateway.proxyMismatches
             case .claims:
                 [TokenRefusal.Reason.expired, .early, .audience, .issuer].reduce(0) { $0 + gateway.refused($1) }
             case .redisCredentials: resp?.refusals[RESPRefusal.credentials.rawValue]
@@ -35,7 +38,7 @@ struct Door {
             case .origin: ["auth.origins"]
             case .credentials:
                 ["auth.stage", "auth.token_audience", "auth.token_cookie", "auth.token_issuer", "auth.user_header"]
-            case .limit, .claims, .redisCredentials, .redisLimit: []
+            case .limit, .proxy, .claims, .redisCredentials, .redisLimit: []
             }
         }
     }
@@ -78,7 +81,7 @@ struct Door {
             switch reason {
             case .redisCredentials, .redisLimit: max(refused, recent[.admitted(.redis)])
             case .claims: refused + recent[.accepted(.token)]
-            case .origin, .credentials, .limit: refused + recent[.admitted(.gateway)]
+            case .origin, .credentials, .limit, .proxy: refused + recent[.admitted(.gateway)]
             }
         let threshold = reason == .limit || reason == .redisLimit ? Door.many : Door.nearlyAll
         let differing = reason.settings.filter(differences.contains)

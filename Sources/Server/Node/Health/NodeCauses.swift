@@ -79,6 +79,8 @@ struct NodeCauses {
                 case .credentials: "new clients: their tokens are missing, malformed or revoked"
                 case .claims: "signed tokens: they have expired, are not valid yet, or have another issuer or audience"
                 case .limit: "new clients: they exceed \(limit)"
+                case .proxy:
+                    "new clients: their balancer disagrees with gateway.proxy_protocol or gateway.trusted_proxies"
                 case .redisCredentials: "new Redis clients: their passwords are wrong or missing"
                 case .redisLimit: "new Redis clients: it has reached resp.max_clients"
                 }

@@ -47,6 +47,7 @@ extension NodeMetrics {
                 sum: \.failedCommands
             ),
             .counter("resp_commands_slow_total", "Commands on keys that took over 100 ms.", sum: \.slowCommands),
+            .counter("resp_flushes_total", "FLUSHALL and FLUSHDB.", sum: \.flushCommands),
             .counter("resp_publishes_total", "PUBLISH and SPUBLISH.", sum: \.publishes),
             .counter("resp_deliveries_total", "Messages written to Redis subscribers.", sum: \.deliveries),
             Metric(

@@ -141,7 +141,10 @@ final class HTTPExchange: APICaller {
             edge.router.route(request)
             return head.byteCount
         } catch {
-            refuse(error.status, error.reason)
+            // The second version's signature begins with line breaks, which are skipped above.
+            let isProxyHeader = raw.starts(with: "PROXY ".utf8) || raw.starts(with: "\0\r\nQUIT\n".utf8)
+            if isProxyHeader { edge.metrics.proxyMismatches += 1 }
+            refuse(error.status, error.reason, because: isProxyHeader ? "an unexpected PROXY protocol header" : nil)
             return raw.count
         }
     }

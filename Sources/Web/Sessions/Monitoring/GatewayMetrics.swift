@@ -67,6 +67,8 @@ package struct GatewayMetrics: Sendable {
     /// Calls of backends that could not be decoded.
     package var invalidCalls: UInt64 = 0
     package var errorReplies: UInt64 = 0
+    /// Connections that began with a PROXY header although none was expected, or the other way round.
+    package var proxyMismatches: UInt64 = 0
     /// Webhooks and the lifecycle stream, by name.
     package internal(set) var forwarders: [String: ForwarderMetrics] = [:]
     package var sendErrors: UInt64 = 0

@@ -5,6 +5,7 @@ import JSON
 import Primitives
 import Rooms
 import Tracing
+import WebSocket
 
 /// Where an edge reports what goes wrong for its clients. It always counts incidents, and also traces them while a
 /// trace is active.
@@ -118,7 +119,11 @@ package final class EdgeDiagnostics {
         let isLost = cause != nil && cause != .deploy
         if isLost || cause == nil && life < EdgeDiagnostics.shortLife {
             if lastClose.code != code || lastClose.reason != reason { lastClose = (code, reason, "\(code) \(reason)") }
-            incidents.count(.reconnects, lastClose.text, user: identity.user, address: identity.address)
+            // A proxy's idle timeout shows as many losses after the same time.
+            let silence = (session.edge.now - session.connection.lastHeard + .milliseconds(500)).milliseconds / 1000
+            let isIdle = code == CloseCode.abnormal.rawValue && silence >= 5
+            let text = isIdle ? "\(lastClose.text) after \(silence) s idle" : lastClose.text
+            incidents.count(.reconnects, text, user: identity.user, address: identity.address)
         }
         deliveries?.record(
             .disconnected,

@@ -152,6 +152,7 @@ struct ConditionExample {
         "KeysMemoryHigh": "keys_memory_usage_ratio 0.79 0.81",
         "KeysMemoryFull": "keys_memory_usage_ratio 0.79 1",
         "KeysEvicted": "keys_evicted_total +240 +260; keys 10000",
+        "KeysFlushed": "resp_flushes_total +0 +1",
         "RedisClientsGrowing": "connected_clients 200 +20",
         "ChannelsGrowing": "pubsub_channels 500 +100; connected_clients 10",
         "RedisClientsBlocked": "blocked_clients 3; total_commands_processed +20 +0",

@@ -33,6 +33,7 @@ import Testing
         #expect(reasons([.turnedAway(.claims): 90, .turnedAway(.credentials): 90, .accepted(.token): 10]) == [.claims])
         #expect(reasons([.turnedAway(.claims): 89, .accepted(.token): 11]).isEmpty)
         #expect(reasons([.turnedAway(.limit): 4]).isEmpty)
+        #expect(reasons([.turnedAway(.proxy): 9, .admitted(.gateway): 1]) == [.proxy])
         #expect(reasons([.turnedAway(.redisCredentials): 9, .admitted(.redis): 10]) == [.redisCredentials])
         #expect(reasons([.turnedAway(.redisCredentials): 9, .admitted(.redis): 11]).isEmpty)
     }

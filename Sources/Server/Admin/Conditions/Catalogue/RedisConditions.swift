@@ -77,6 +77,14 @@ enum RedisConditions: ConditionGroup {
             run: "redis-cli INFO memory"
         ),
         Condition(
+            "KeysFlushed",
+            .info,
+            "A Redis client of {node} has deleted all keys of a database",
+            when: .increase("resp_flushes_total", window: 300).above(0),
+            for: 0,
+            run: "vencejo events --kind flushes"
+        ),
+        Condition(
             "RedisClientsGrowing",
             .info,
             "The number of Redis clients of {node} keeps growing",

@@ -610,6 +610,12 @@ def overfill_the_cache(lab):
     lab.every(1, lambda: redis(lab, *(f"SETRANGE {key} 20000 x" for key in random_names(20)), connection=connection))
 
 
+@drill("KeysFlushed", "FLUSHALL.*users: default")
+def flush_all_keys(lab: Lab) -> None:
+    lab.cluster()
+    lab.every(60, lambda: redis(lab, "SET a 1", "FLUSHALL"))
+
+
 @drill("RedisClientsGrowing", "name=leaky")
 def leak_connections(lab):
     lab.cluster()
