@@ -14,6 +14,8 @@ package struct GuardedWrites {
         case unused
         /// A server that has restarted, and taken no write since.
         case restarted
+        /// A server that has lost all its keys, and taken no write since.
+        case emptied
     }
 
     /// The key of the record, in database 0.
@@ -88,8 +90,13 @@ package struct GuardedWrites {
             end
             local run = redis.call('INFO', 'server'):match('run_id:(%w+)')
             local record, count = redis.call('GET', '\(record)'), writes()
-            if not (record == string.format('%s %d', run, count) or ARGV[1] == 'unused' and not record
-                or ARGV[1] == 'restarted' and count == 0) then
+            local function isAccepted(start)
+                if start == 'unused' then return not record end
+                if start == 'unchanged' or count > 0 then return false end
+                if start == 'emptied' then return not redis.call('INFO', 'keyspace'):find('db%d') end
+                return not record or record:sub(1, #run) ~= run
+            end
+            if record ~= string.format('%s %d', run, count) and not isAccepted(ARGV[1]) then
                 return redis.error_reply('\(conflict) by somebody else')
             end
             local at, failure = 2, nil

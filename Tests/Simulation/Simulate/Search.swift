@@ -93,7 +93,7 @@ final class Search: Sendable {
         var left = scenario.names.count
         _ = scenario.shrunk { smaller in
             let seconds = Date().timeIntervalSince(began)
-            guard seconds < Search.shrinkSeconds else { return false }
+            guard seconds < Search.shrinkSeconds, !smaller.names.isEmpty else { return false }
             let time = "\(Int(seconds)) of \(Int(Search.shrinkSeconds)) s"
             progress("shrinking seed \(scenario.seed): \(left) features and faults left after \(time)")
             let result = SeedProcess.run(smaller)

@@ -16,6 +16,8 @@ struct KeyReads {
         fileprivate var early: [Read] = []
         /// Empty between reads. Keeps its memory.
         fileprivate var probes = KeyProbes()
+        /// True once another node has asked for the position of the log, to answer reads itself.
+        fileprivate var hasReadingReplicas = false
 
         fileprivate var count: Int { confirmed.count + early.count + clock.waiting.count }
         var all: [Read] { confirmed.all + early + clock.waiting }
@@ -32,10 +34,18 @@ struct KeyReads {
     private var context: ShardContext { owner.context }
     private var now: Instant { owner.now }
 
+    /// The last entry that a read may depend on. If only the owner answers, and only what it has applied, reads need
+    /// not wait for any entry. A replica that answers too may have shown more, while the owner's disk is behind.
+    private var readableIndex: LogIndex {
+        let replicasAnswer = context.settings.replicaReadLag > .zero || owner.readState.hasReadingReplicas
+        return replicasAnswer && !owner.answersEarly ? owner.withKeys { $0.applied } : .max
+    }
+
     /// Runs a read-only batch synchronously if no other node can have taken the keys over. Returns nil otherwise.
     func runInline(_ batch: [UInt8], from relay: RelayID, at instant: Instant?) -> KeyOutcome? {
         guard !owner.slow.isBusy, owner.levels.isAgreed, owner.replica.raft.leadsAlone || holdsLease(at: instant),
-            !isSlow(batch: batch[...])
+            !isSlow(batch: batch[...]), case let readable = readableIndex,
+            readable == .max || readable >= owner.replica.raft.commitIndex
         else { return nil }
         let time = owner.time
         if batch.withUnsafeBytes({ batch in owner.withKeys { owner.readState.clock.mustWait(batch, at: time, &$0) } }) {
@@ -134,9 +144,7 @@ struct KeyReads {
     /// Answers the reads that are confirmed, and queues those that are slow.
     func serveQuick() {
         for read in owner.readState.clock.takeReady(logTime: owner.newestTime) { run(read) }
-        // Only the owner answers, and only what it has applied. So reads need not wait for entries that are committed
-        // after a slow one, which may be slow as well.
-        let ready = owner.readState.confirmed.takeReady(applied: .max)
+        let ready = owner.readState.confirmed.takeReady(applied: readableIndex)
         var probedTo = 0
         for position in ready.indices {
             if position == probedTo { probedTo = prefetch(ready[position...]) }
@@ -171,6 +179,7 @@ struct KeyReads {
     }
 
     private func answer(_ read: Read, confirmedAt index: LogIndex) {
+        if read.batch.first == KeyBatch.Kind.position.rawValue { owner.readState.hasReadingReplicas = true }
         guard let outcome = ReplicationQuery.answer(read.batch, confirmedAt: index, by: owner) else { return run(read) }
         reply(outcome, to: read.requester)
     }

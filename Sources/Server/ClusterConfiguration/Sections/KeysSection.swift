@@ -65,7 +65,7 @@ extension ClusterConfiguration.Keys {
             \.partitions,
             0...16384,
             """
-            Number of partitions that share the 16384 hash slots. Must be a power of two. Once the cluster exists, \
+            Number of partitions that share the 16384 hash slots evenly. Once the cluster exists, \
             only `vencejo restore --change-key-partitions` changes it. With 1, transactions and multi-key commands are \
             atomic, as in Redis. With more, their keys must be in the same slot. 0: no keys, only Pub/Sub.
             """

@@ -54,7 +54,9 @@ struct RESPListeners: Sendable {
         let settings = RESPListenerSettings(kind: .standalone, port: 0, address: own.respSocket, proxiesKeys: true)
         do { try await all.open(listener, settings, nil, configuration) } catch {
             await all.stop()
-            throw NodeError.socketFile(path: own.respSocket, reason: NodeError.reason(error))
+            let isTaken = (error as? IOError)?.errnoCode == EADDRINUSE
+            let reason = isTaken ? "another file or a running process has this path" : NodeError.reason(error)
+            throw NodeError.socketFile(path: own.respSocket, reason: reason)
         }
         return all
     }

@@ -55,7 +55,7 @@ final class FollowReport {
         }
         let text =
             "\(copied) keys copied, \(waiting) waiting, "
-            + (isInPass ? "going through all keys" : "\(milliseconds) ms behind")
+            + (isInPass ? "going through all keys" : isEqual ? "equal" : "\(milliseconds) ms behind")
         terminal.setFooter([String(text.prefix(Terminal.columns - 1))])
         if !terminal.isInteractive, ImportClock.now - lastLine >= 10 {
             lastLine = ImportClock.now

@@ -68,13 +68,12 @@ final class FollowRun {
         // Asked after the changes were heard, so that their databases are known.
         let counts = try source.client.keyCounts()
         databases.formUnion(counts.keys)
-        if !keys.isEmpty {
-            var writes = GuardedWrites()
-            let sizes = try source.read(keys, in: databases.sorted(), into: &writes)
-            try target.write(writes)
-            changed.noteCopied(sizes, from: start, to: ImportClock.now)
-            report.copied += keys.count
-        }
+        // Even without keys, this checks for the writes of others.
+        var writes = GuardedWrites()
+        let sizes = keys.isEmpty ? [:] : try source.read(keys, in: databases.sorted(), into: &writes)
+        try target.write(writes)
+        if !keys.isEmpty { changed.noteCopied(sizes, from: start, to: ImportClock.now) }
+        report.copied += keys.count
         if changed.count < 10_000 { try advancePass() }
         if keys.isEmpty, case .complete = pass { usleep(20_000) }
         guard ImportClock.now - lastCheck >= 0.5 else { return false }
@@ -90,7 +89,8 @@ final class FollowRun {
 
     private func check(_ counts: [Int: Int]) throws(FollowFailure) -> Bool {
         let dump = try source.client.require("FUNCTION", "DUMP").bytes ?? []
-        if dump == functions { try target.write(GuardedWrites()) } else { try target.replaceFunctions(with: dump) }
+        try target.check()
+        if dump != functions { try target.replaceFunctions(with: dump) }
         functions = dump
         try takeChanges()
         lastCheck = ImportClock.now

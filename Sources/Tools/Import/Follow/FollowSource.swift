@@ -31,8 +31,8 @@ extension BlockingRedisClient {
         return Array(try require(select(database) + commands + select(0)).dropFirst().dropLast())
     }
 
-    func info(_ field: String) throws(FollowFailure) -> String {
-        let lines = try require("INFO", "server").text?.split(whereSeparator: \.isNewline) ?? []
+    func info(_ field: String, in section: String = "server") throws(FollowFailure) -> String {
+        let lines = try require("INFO", section).text?.split(whereSeparator: \.isNewline) ?? []
         return lines.first { $0.hasPrefix(field + ":") }.map { String($0.dropFirst(field.count + 1)) } ?? ""
     }
 

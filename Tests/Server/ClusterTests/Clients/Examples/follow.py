@@ -186,12 +186,51 @@ def target_restart(starter):
     export = Export(starter)
     with working(starter, 6379):
         until(lambda: export.lines)
+        connect(starter, TARGET_PORT)("SAVE")
         server.kill()
         server.wait()
         start_target(starter)
     export.await_equal()
     export.finish()
     compare(starter)
+
+
+def unwatched_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    export.process.send_signal(signal.SIGSTOP)
+    target = connect(starter, TARGET_PORT)
+    target("SET", "theirs", 1)
+    target("SAVE")
+    server.kill()
+    server.wait()
+    start_target(starter)
+    time.sleep(1)
+    export.process.send_signal(signal.SIGCONT)
+    assert "somebody else" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "theirs") == b"1"
+
+
+def foreign_library(starter):
+    starter.serve()
+    start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    connect(starter, TARGET_PORT)("FUNCTION", "LOAD", LIBRARY)
+    assert "somebody else" in export.result()["error"]
+
+
+def eviction(starter):
+    starter.serve()
+    start_target(starter)
+    connect(starter, TARGET_PORT)("CONFIG", "SET", "maxmemory", "4mb", "maxmemory-policy", "volatile-lru")
+    export = Export(starter)
+    for key in range(80):
+        connect(starter, 6379)("SET", key, os.urandom(100_000), "EX", 9000)
+        time.sleep(0.01)
+    assert "maxmemory" in export.result()["error"]
 
 
 def restored_source(starter):
@@ -233,5 +272,6 @@ def large_key(starter):
 
 
 if __name__ == "__main__":
-    drills = [node_kills, used_target, applications_went_back, target_restart, restored_source, large_key]
+    drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
+    drills += [eviction, restored_source, large_key]
     main({drill.__name__: (drill, Starter) for drill in drills})
