@@ -29,7 +29,7 @@ SECTIONS = [
     Section("kills", 160, "faults --victims owner --cells kill --rounds 30", TINY_FAULT),
     peers("fanout", 420, "fan-out,tls-fan-out --no-redis --no-valkey"),
     peers("connections", 230, "connections,tls-connections"),
-    Section("applications", 400, "redis applications", f"{BRIEFLY} --works get,job"),
+    Section("applications", 280, "redis applications --seconds 0.7", f"{BRIEFLY} --works get,job"),
     Section("controls", 420, "controls --seconds 10 --controls tls,tokens,audit", BRIEFLY),
     Section("faults", 300, "faults --victims owner --cells stop,loss,mtu --balancers haproxy --rounds 5", TINY_FAULT),
     Section(
