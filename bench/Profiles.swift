@@ -117,6 +117,7 @@ struct List: ParsableCommand {
                     "redis commands", "Redis commands and Pub/Sub at one node's Redis listener",
                     "rate and CPU each, beside redis-server",
                 ],
+                ["redis applications", "14 kinds of work on 1 and 3 nodes", "rate, beside redis-server"],
                 ["redis replicated", "Redis commands on 3 nodes", "p50 and rate, beside a master with two replicas"],
                 ["redis memory", "many small keys of each type", "bytes per key, beside redis-server and Valkey"],
                 ["redis neighbours", "long Redis commands on 3 nodes", "longest silence of rooms, new leaders"],
