@@ -28,8 +28,6 @@ package struct GuardedWrites {
 
     package init() {}
 
-    package var isEmpty: Bool { arguments.isEmpty }
-
     /// Replaces a key. Without a dump, it removes the key.
     ///
     /// - Parameter deadline: in milliseconds since 1970, or nil for none.

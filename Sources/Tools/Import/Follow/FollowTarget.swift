@@ -32,6 +32,10 @@ final class FollowTarget {
         guard replaces || count == 0 || wasTarget else {
             throw .fatal("\(endpoint.name) has \(count) keys. To overwrite or delete them all: --replace")
         }
+        let hasLibraries = try !readLibraries().isEmpty
+        guard replaces || !hasLibraries || wasTarget else {
+            throw .fatal("\(endpoint.name) has functions. To overwrite or delete them all: --replace")
+        }
         evictions = try client.info("evicted_keys", in: "stats")
         try write(GuardedWrites(), .unused)
     }
@@ -46,7 +50,10 @@ final class FollowTarget {
         client = try FollowTarget.connect(client.endpoint)
         evictions = try client.info("evicted_keys", in: "stats")
         try write(GuardedWrites(), gap <= FollowTarget.unwatchedMax ? .restarted : .emptied)
-        (unwatched, libraries) = (nil, nil)
+        // A restart may lose libraries, but only somebody else adds one.
+        let found = try readLibraries()
+        guard found.isSubset(of: libraries ?? found) else { throw conflict }
+        (unwatched, libraries) = (nil, libraries.map { _ in found })
     }
 
     /// Without any writes, this only checks that nobody else has written.

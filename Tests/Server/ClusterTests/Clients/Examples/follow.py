@@ -222,6 +222,29 @@ def foreign_library(starter):
     assert "somebody else" in export.result()["error"]
 
 
+def library_before_start(starter):
+    starter.serve()
+    start_target(starter)
+    target = connect(starter, TARGET_PORT)
+    target("FUNCTION", "LOAD", LIBRARY)
+    assert "--replace" in Export(starter).result()["error"]
+    assert target("FCALL", "seven", 0) == 7
+
+
+def library_during_outage(starter):
+    starter.serve()
+    start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    starter.nodes[0].kill()
+    starter.nodes[0].wait()
+    time.sleep(1)
+    target = connect(starter, TARGET_PORT)
+    target("FUNCTION", "LOAD", LIBRARY)
+    assert "somebody else" in export.result()["error"]
+    assert target("FCALL", "seven", 0) == 7
+
+
 def eviction(starter):
     starter.serve()
     start_target(starter)
@@ -273,5 +296,5 @@ def large_key(starter):
 
 if __name__ == "__main__":
     drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
-    drills += [eviction, restored_source, large_key]
+    drills += [library_before_start, library_during_outage, eviction, restored_source, large_key]
     main({drill.__name__: (drill, Starter) for drill in drills})
