@@ -35,7 +35,8 @@ struct BackupCut {
                 entry = ControlCommand.mark(context.wall).encoded()
             }
             guard case .accepted(let term, let index) = replica.raft.propose(entry) else { continue }
-            replica.owner?.proposed(index, entry)
+            // An owner of rooms counts only the entries that it has gathered, which the hold keeps behind this one.
+            replica.keyOwner?.proposed(index, entry)
             replica.mark()
             cuts.append(GroupCut(group: replica.group, index: index, term: term))
         }
