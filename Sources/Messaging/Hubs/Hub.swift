@@ -162,7 +162,6 @@ package final class Hub {
         supportsStreams = level >= FeatureLevel.durableStreams
         supportsStreamParameters = level >= FeatureLevel.streamParameters
         supportsEdits = level >= FeatureLevel.edits
-        context.marksCursorStarts = level >= FeatureLevel.cursorStarts
         supportsOutboxCreations = level >= FeatureLevel.outboxCreations
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
     }

@@ -9,8 +9,6 @@ final class HubContext {
     var directives: [EdgeDirective] = []
     /// See `Hub.tracksAuthorsAndAttempts`.
     var tracksAuthorsAndAttempts = false
-    /// Whether the rooms' owners support `CursorDetails.isStart`.
-    var marksCursorStarts = false
     /// See `Hub.supportsEdits`.
     var supportsEdits = false
     /// See `Hub.writeRefusal`.

@@ -237,7 +237,7 @@ struct PeerDecoder {
         let flags = try reader.readByte()
         let parts: UInt8 = FetchReply.detailsFlag | FetchReply.streamFlag | FetchReply.epochsFlag
         let presence: UInt8 = flags & ~(parts | FetchReply.erasuresFlag)
-        guard presence <= 2 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
+        guard presence <= 3 else { throw .unknown(field: "cursor presence", value: UInt64(presence)) }
         let cursor = presence == 0 ? nil : try reader.readVarint()
         var reply = FetchReply(
             partition: partition,
@@ -249,6 +249,7 @@ struct PeerDecoder {
             cursor: cursor
         )
         reply.isCursorOfFormerEpoch = presence == 2
+        reply.keepsFirstCursor = presence == 3
         if flags & FetchReply.streamFlag != 0 { reply.stream = try StreamStatus(from: &reader) }
         if flags & FetchReply.epochsFlag != 0 {
             for _ in 0..<(try elements(atLeast: 2, "epochs")) {

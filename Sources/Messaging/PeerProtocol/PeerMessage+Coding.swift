@@ -325,7 +325,7 @@ extension FetchReply {
         writer.writeVarint(head.first)
         writer.writeVarint(head.next)
         writer.write(publications)
-        let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : 1
+        let presence: UInt8 = cursor == nil ? 0 : isCursorOfFormerEpoch ? 2 : keepsFirstCursor ? 3 : 1
         let hasDetails = failures != .zero || !lineage.isEmpty
         var flags: UInt8 = (hasDetails ? FetchReply.detailsFlag : 0) | (stream == nil ? 0 : FetchReply.streamFlag)
         if erasures > 0 { flags |= FetchReply.erasuresFlag }

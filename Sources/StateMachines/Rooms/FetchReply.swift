@@ -24,6 +24,8 @@ package struct FetchReply: Equatable, Sendable {
     package var mayBeOvertaken = false
     /// The room has begun a new epoch since the cursor last moved.
     package var isCursorOfFormerEpoch = false
+    /// A `CursorUpdate.isStart` does not move the cursor. False from owners before 0.6.0.
+    package var keepsFirstCursor = false
     /// The failed attempts stored with the requested cursor. Since feature level 4, like `lineage` and `stream`.
     package var failures = FailedAttempts.zero
     package var lineage = EpochLineage()

@@ -384,10 +384,7 @@ struct RandomMessages {
     private mutating func cursorDetails() -> CursorDetails {
         guard flip() else { return CursorDetails() }
         let author = Author(UserKey(user: bytes(8)), limits: UserLimits(rooms: 3, cursors: 300))
-        let (failures, limit) = (FailedAttempts(7, at: number()), number())
-        var details = CursorDetails(author: author, failures: failures, backlogLimit: limit >> 1)
-        details.isStart = limit & 1 == 1
-        return details
+        return CursorDetails(author: author, failures: FailedAttempts(7, at: number()), backlogLimit: number())
     }
 
     private mutating func publications() -> [Publication] {

@@ -237,19 +237,6 @@ extension Partition {
         #expect(try partition.store("phone", in: "c", CursorDetails(author: ann)))
     }
 
-    @Test("a consumer's start creates a cursor, but never moves one")
-    func cursorStart() throws {
-        var (partition, start) = (try Partition(level: 4), CursorDetails())
-        start.isStart = true
-        try partition.store("c", start)
-        try partition.publish("a", ["1"])
-        try partition.store("c", at: 1, start)
-        #expect(partition.state.cursor(Array("c".utf8), in: room) == 0)
-        #expect(partition.state.cursorDetails(Array("c".utf8), in: room).isEmpty)
-        try partition.store("c", at: 1, CursorDetails())
-        #expect(partition.state.cursor(Array("c".utf8), in: room) == 1)
-    }
-
     @Test("at a user's limit, a new cursor only replaces an idle one of the same user")
     func cursorsOfUser() throws {
         var partition = try Partition(level: 4)

@@ -37,7 +37,8 @@ final class CursorRelay {
         var update = update
         update.consumer = known(update.consumer)
         guard !isUrgent else {
-            if let owner = relay.owner { context.send(.acknowledge(relay.partition, [update]), to: owner) }
+            guard let owner = relay.owner else { return }
+            context.send(.acknowledge(relay.partition, CursorStarts.message(for: update)), to: owner)
             return
         }
         next.note(update)

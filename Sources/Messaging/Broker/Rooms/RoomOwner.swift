@@ -26,6 +26,7 @@ final class RoomOwner: Owner {
     private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
     private var receipts = CursorReceipts()
+    private var starts = CursorStarts()
     private var deletions = RoomDeletions()
     private var sweeper: LogSweeper!
     private let releasing = PacedTask(.timers)
@@ -121,6 +122,7 @@ final class RoomOwner: Owner {
         earlyQueries = []
         audience = Audience(context.settings.channelNames)
         receipts = CursorReceipts()
+        starts = CursorStarts()
         reads = ConfirmedReads()
         expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
@@ -456,14 +458,30 @@ final class RoomOwner: Owner {
     // MARK: Cursors
 
     /// - Parameter node: that of the relay, which may ask for a receipt.
-    func receive(_ updates: [CursorUpdate], from node: NodeID? = nil) {
+    func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
         guard acceptsWrites else { return }
+        starts.noteApplied(withState { $0.applied })
+        let start = CursorStarts.start(in: message)
+        if let start, hasCursor(for: start) || starts.isCreating(start) { return }
+        let updates = start.map { [$0] } ?? message
+        let new = updates.filter { !hasCursor(for: $0) }
         failures.note(updates, at: now)
         if let node { receipts.noteCursors(from: node) }
         gather { $0.cursors(updates) }
+        for update in new { starts.noteCreation(update, behind: unproposedEntries) }
     }
 
-    override func proposed(_ index: LogIndex, _ data: [UInt8]) { receipts.noteProposed(index) }
+    private func hasCursor(for update: CursorUpdate) -> Bool {
+        withState {
+            $0.cursor(update.consumer, in: update.room) != nil
+                && !$0.isCursorOfFormerEpoch(update.consumer, in: update.room)
+        }
+    }
+
+    override func proposed(_ index: LogIndex, _ data: [UInt8]) {
+        receipts.noteProposed(index)
+        starts.noteProposed(index)
+    }
 
     private func sendReceipts() {
         for (node, token) in receipts.takeDue(applied: withState { $0.applied }) {
@@ -541,6 +559,8 @@ final class RoomOwner: Owner {
         reply.stream = state.stream(of: room, at: time)
         reply.erasures = withState { $0.erasures.count }
         if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
+        reply.keepsFirstCursor =
+            reply.cursor != nil && !reply.isCursorOfFormerEpoch && CursorStarts.isSupported(by: request)
         let isOtherEpoch = request.epoch != 0 && request.epoch != head.epoch
         if request.register { audience.register(node, in: room, subscribers: request.subscribers) }
         if request.register || isOtherEpoch { reply.continuedEpochs = withState { $0.continuedEpochs(of: room) } }

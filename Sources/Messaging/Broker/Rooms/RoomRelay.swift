@@ -492,6 +492,7 @@ final class RoomRelay: Relay {
             consumer: cursors.known(fetch.consumer)
         )
         (request.author, request.foldOrder) = (fetch.author, fetch.foldOrder)
+        CursorStarts.announceSupport(in: &request)
         ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
     }
 
@@ -512,7 +513,6 @@ final class RoomRelay: Relay {
             let count = SubscriberCount(room: name, count: UInt32(clamping: rooms[name]?.subscribers ?? 0))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
-
         case .patterns: sendAllPatterns(token: token)
         case .announce: assertionFailure("a message is sent only once")
         case .channels(let query, _, _): context.send(.channelQuery(partition, token: token, query), to: owner)

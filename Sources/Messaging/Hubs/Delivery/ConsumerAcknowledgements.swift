@@ -83,9 +83,9 @@ final class ConsumerAcknowledgements {
         let room = registry[subscription.room]
         let position = Position(epoch: room.epoch, offset: offset ?? subscription.acknowledged)
         if consumer.details.failures.offset <= position.offset { consumer.details.failures = .zero }
-        var details = context.tracksAuthorsAndAttempts ? consumer.details : CursorDetails()
-        details.isStart = isStart && context.marksCursorStarts
-        let update = CursorUpdate(room: room.name, consumer: consumer.name, position: position, details: details)
+        let details = context.tracksAuthorsAndAttempts ? consumer.details : CursorDetails()
+        var update = CursorUpdate(room: room.name, consumer: consumer.name, position: position, details: details)
+        update.isStart = isStart
         router.send(.acknowledge(room.partition, update, isUrgent: isUrgent), to: room.partition)
     }
 }

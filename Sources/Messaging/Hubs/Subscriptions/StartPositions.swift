@@ -34,6 +34,12 @@ final class StartPositions {
             if let gap, gap.reason == .trimmed { gap.from - 1 } else { offset }
         }
 
+        /// Whether the stored cursor is that of another attempt, and storing this start will not move it.
+        func isSuperseded(by reply: FetchReply) -> Bool {
+            guard let cursor = reply.cursor, !reply.isCursorOfFormerEpoch else { return false }
+            return cursor > acknowledged || cursor < acknowledged && reply.keepsFirstCursor
+        }
+
         /// Moves past the messages that retention has removed, and records the gap.
         mutating func skip(toFirstRetained first: UInt64, fromBeginning: Bool) {
             if isNewEpoch {
@@ -244,9 +250,7 @@ final class StartPositions {
             chooseStart(for: request, row: row, cursor: reply.cursor, ofFormerEpoch: reply.isCursorOfFormerEpoch)
         case (.readMessages(let start), .success(let reply)): messagesRead(reply, for: request, row: row, from: start)
         // Another attempt has stored its cursor first.
-        case (.verifyCursor(let start), .success(let reply))
-        where context.marksCursorStarts && !reply.isCursorOfFormerEpoch
-            && reply.cursor ?? start.acknowledged != start.acknowledged:
+        case (.verifyCursor(let start), .success(let reply)) where start.isSuperseded(by: reply):
             chooseStart(for: request, row: row, cursor: reply.cursor)
         case (.verifyCursor(var start), .success(let reply)):
             // The cursor may still be on its way through the log, even behind that of an abandoned attempt.

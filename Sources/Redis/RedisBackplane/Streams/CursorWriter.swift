@@ -125,7 +125,10 @@ final class CursorWriter {
             commands.append(RESPCommand("XGROUP", verb, key, RESPArgument(group), RESPArgument(id.description)))
         }
         for update in updates {
-            advance(RedisNames.group(update.consumer), to: StreamPosition.id(update.position))
+            let group = RedisNames.group(update.consumer)
+            let first = StreamPosition.id(Position(epoch: update.position.epoch, offset: 0))
+            if update.isStart, let old = stored[group], old >= first, old.milliseconds <= epoch { continue }
+            advance(group, to: StreamPosition.id(update.position))
             guard update.details.failures != .zero else { continue }
             let attempts = StreamPosition.id(update.details.failures, in: update.position.epoch)
             advance(RedisNames.attemptsGroup(update.consumer), to: attempts)

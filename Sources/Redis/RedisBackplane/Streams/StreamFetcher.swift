@@ -101,6 +101,7 @@ struct StreamFetcher {
         if !fetch.consumer.isEmpty, let cursor {
             reply.cursor = cursor.offset
             reply.isCursorOfFormerEpoch = cursor.isOfFormerEpoch
+            reply.keepsFirstCursor = true
             reply.failures = stream.failures(of: fetch.consumer)
         }
         if wantsMessages, values.count > 3 {

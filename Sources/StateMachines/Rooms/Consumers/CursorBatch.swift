@@ -22,8 +22,10 @@ package struct CursorBatch {
         let owner = Owner(room: update.room, consumer: update.consumer)
         if let index = indices[owner] {
             let former = updates[index]
+            let isSameEpoch = former.position.epoch == update.position.epoch
+            if isSameEpoch, update.isStart { return }
             updates[index] = update
-            guard former.position.epoch == update.position.epoch else { return }
+            guard isSameEpoch, !former.isStart else { return }
             if former.position.offset > update.position.offset { updates[index].position = former.position }
             updates[index].details.failures = max(former.details.failures, update.details.failures)
         } else if updates.count < CursorBatch.limit {

@@ -37,11 +37,6 @@ package struct CursorDetails: Equatable, Sendable {
     package var failures: FailedAttempts
     /// The room keeps up to this many bytes of unacknowledged messages for the consumer, even beyond its retention.
     package var backlogLimit: UInt64
-    /// The update only creates a cursor. It may be from an abandoned subscribe, and arrive after the consumer has begun
-    /// elsewhere. Never stored. Since feature level 6, as the highest bit of the encoded `backlogLimit`.
-    package var isStart = false
-
-    private static let startBit: UInt64 = 1 << 63
 
     package init(author: Author = .unknown, failures: FailedAttempts = .zero, backlogLimit: UInt64 = 0) {
         self.author = author
@@ -54,15 +49,13 @@ package struct CursorDetails: Equatable, Sendable {
     package func encode(into writer: inout ByteWriter) {
         author.encode(into: &writer)
         failures.encode(into: &writer)
-        writer.writeVarint(backlogLimit | (isStart ? CursorDetails.startBit : 0))
+        writer.writeVarint(backlogLimit)
     }
 
     package init(from reader: inout ByteReader) throws(DecodeError) {
         author = try Author(from: &reader)
         failures = try FailedAttempts(from: &reader)
-        let limit = try reader.readVarint()
-        backlogLimit = limit & ~CursorDetails.startBit
-        isStart = limit & CursorDetails.startBit != 0
+        backlogLimit = try reader.readVarint()
     }
 }
 
@@ -72,6 +65,9 @@ package struct CursorUpdate: Equatable, Sendable {
     package var consumer: [UInt8]
     package var position: Position
     package var details: CursorDetails
+    /// The update may create a cursor, but must not move one: it can be from an abandoned subscribe, and arrive after
+    /// the consumer has begun elsewhere. It is not encoded; see `CursorStarts`.
+    package var isStart = false
 
     package init(room: RoomName, consumer: [UInt8], position: Position, details: CursorDetails = CursorDetails()) {
         self.room = room

@@ -55,11 +55,6 @@ extension PartitionState {
     mutating func applyCursor(_ update: CursorUpdate) -> Bool {
         var update = update
         update.consumer = knownName(of: update.consumer)
-        if exchange(&update.details.isStart, with: false),
-            row(update.consumer, in: update.room)?.isOfFormerEpoch == false
-        {
-            return false
-        }
         let position = update.position
         // An acknowledgement that arrives after its room was deleted must not create the room again.
         if format > PartitionState.firstFormat, head(of: update.room).epoch != position.epoch { return false }

@@ -44,6 +44,32 @@ import Testing
         #expect(answers.count { if case .failure(.tooManyCursors) = $0 { true } else { false } } == 25)
     }
 
+    @Test("only a consumer's first start is stored, below feature level 6 too", arguments: [0, 200])
+    func lateStart(afterMilliseconds delay: Int) throws {
+        let cluster = try start()
+        let first = consumer("first", cluster, on: 1)
+        cluster.run(milliseconds: 200)
+        for text in ["1", "2"] { first.publish("jobs", text) }
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [first])
+        let epoch = try #require(try first.subscribed["jobs"]?.get()).epoch
+        let (hub, room) = (cluster.broker(1).hub, RoomName("jobs"))
+        let partition = hub.settings.map.partition(of: room)
+        for offset: UInt64 in [0, 2] {
+            var update = CursorUpdate(room: room, consumer: [99], position: Position(epoch: epoch, offset: offset))
+            update.isStart = true
+            hub.requests.append(
+                (hub.settings.map.shard(of: partition), .acknowledge(partition, update, isUrgent: true))
+            )
+            if delay > 0 { cluster.run(milliseconds: 200) }
+        }
+        cluster.run(milliseconds: 200)
+        let second = consumer("c", cluster, on: 2)
+        cluster.run(milliseconds: 200)
+        MiniClient.deliver(cluster, [second])
+        #expect(second.received["jobs"]?.map(\.text) == ["1", "2"])
+    }
+
     @Test("a consumer cannot acknowledge a message that it has not been sent, or one of another epoch")
     func unseenMessages() throws {
         let cluster = try start()

@@ -86,9 +86,8 @@ import Testing
         scene.expect("urgent cursor 5; look up with quorum; started after 5 []")
     }
 
-    @Test func `from level 6, a new consumer starts at the cursor of whichever attempt was first`() {
+    @Test func `a new consumer starts at a later cursor that another attempt has stored first`() {
         let scene = HubScene()
-        scene.hub.follow(featureLevel: FeatureLevel.cursorStarts)
         scene.subscribe(consumer)
         scene.answerRead()
         scene.expect("look up with quorum; urgent cursor 5; look up with quorum")

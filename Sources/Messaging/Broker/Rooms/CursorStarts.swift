@@ -1,0 +1,70 @@
+import DequeModule
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Lets only the first start of a new consumer into the log. A later one would move the cursor forward, past messages
+/// that a session has been given but has not acknowledged.
+///
+/// This must work at every feature level, so the messages are ones that older nodes accept. A relay sends a start twice
+/// in one message, and looks up a cursor with a limit but without a first offset. Only such a lookup is answered with
+/// `FetchReply.keepsFirstCursor`.
+struct CursorStarts {
+    private struct Cursor: Hashable {
+        let room: RoomName
+        let consumer: [UInt8]
+        let epoch: UInt64
+    }
+
+    /// The cursors that will be created by commands which are not applied yet.
+    private var creating: Set<Cursor> = []
+    /// The same, with the number of proposals after which each is in the log, or with its index there.
+    private var unproposed: Deque<(cursor: Cursor, proposals: Int)> = []
+    private var proposed: Deque<(cursor: Cursor, index: LogIndex)> = []
+    private var proposals = 0
+
+    static func message(for update: CursorUpdate) -> [CursorUpdate] {
+        var plain = update
+        plain.isStart = false
+        return update.isStart ? [plain, plain] : [plain]
+    }
+
+    static func start(in message: [CursorUpdate]) -> CursorUpdate? {
+        message.count == 2 && message[0] == message[1] ? message[0] : nil
+    }
+
+    static func announceSupport(in request: inout FetchRequest) {
+        if !request.consumer.isEmpty, request.from == 0 { request.limit = 1 }
+    }
+
+    static func isSupported(by request: FetchRequest) -> Bool { request.from == 0 && request.limit == 1 }
+
+    func isCreating(_ update: CursorUpdate) -> Bool { creating.contains(CursorStarts.cursor(of: update)) }
+
+    /// The update has been gathered for a cursor that does not exist.
+    ///
+    /// - Parameter entries: how many gathered entries are not proposed yet.
+    mutating func noteCreation(_ update: CursorUpdate, behind entries: Int) {
+        let cursor = CursorStarts.cursor(of: update)
+        if creating.insert(cursor).inserted { unproposed.append((cursor, proposals + entries)) }
+    }
+
+    mutating func noteProposed(_ index: LogIndex) {
+        proposals += 1
+        while let next = unproposed.first, next.proposals <= proposals {
+            unproposed.removeFirst()
+            proposed.append((next.cursor, index))
+        }
+    }
+
+    mutating func noteApplied(_ index: LogIndex) {
+        while let next = proposed.first, next.index <= index {
+            proposed.removeFirst()
+            creating.remove(next.cursor)
+        }
+    }
+
+    private static func cursor(of update: CursorUpdate) -> Cursor {
+        Cursor(room: update.room, consumer: update.consumer, epoch: update.position.epoch)
+    }
+}
