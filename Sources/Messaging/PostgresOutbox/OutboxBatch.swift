@@ -117,11 +117,12 @@ final class OutboxBatch {
         let row = rows[decoded]
         decoded += 1
         steps = []
+        if row.progress.isDone { return true }
         switch api.steps(of: row.row) {
         case .failure(let refusal): row.progress.failure = refusal.reason
         case .success(let all):
             steps = all[...]
-            if row.progress.isDecided.isEmpty {
+            if row.progress.isDecided.count != all.count {
                 row.progress.isDecided = Array(repeating: false, count: all.count)
                 row.progress.undecided = all.count
             }

@@ -68,8 +68,7 @@ package final class OutboxReader {
         var nextLookAhead: Instant?
         /// A claim has come since the table's first rows were read, so their IDs may belong to other rows by now.
         var hasNewClaim = false
-        /// The rows that were read, and are not done.
-        var unfinished: [OutboxRowKey: OutboxBatch.Progress] = [:]
+        var rows = RowsInProgress()
         /// Done, but the standby may lack them. It is being asked about the first `awaited`.
         var kept: [OutboxRowKey] = []
         var awaited = 0
@@ -217,6 +216,7 @@ package final class OutboxReader {
     private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {
         tenure.deleting.removeFirst(request.deleting.count)
         tenure.otherReaders.note(page, at: api.now)
+        tenure.rows.note(page, afterDeleting: request.deleting)
         if let id = page.undeleted.min() {
             tenure.undeleted += request.deleting.filter { page.undeleted.contains($0.id) }
             tenure.nextDeletion = api.now + OutboxReader.deletionPause
@@ -226,8 +226,7 @@ package final class OutboxReader {
         if !page.rows.isEmpty { tenure.pace.noteRows(at: api.now) }
         if tenure.lookAhead == nil { noteAge(of: page, tenure) }
         tenure.partitions.noteFloor(page.lowestID, at: api.now)
-        tenure.unfinished = tenure.unfinished.filter { $0.key.id >= page.lowestID ?? .max }
-        let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.unfinished[$0.key] ?? OutboxBatch.Progress()) }
+        let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.rows.progress(of: $0)) }
         let (earlier, room, start) = (tenure.lookAhead?.last, settings.failedRoom, api.now)
         let batch = OutboxBatch(rows, after: earlier, tenure.partitions, api, failedRoom: room) { [weak self] batch in
             self?.finish(batch, startedAt: start, limit: request.limit)
@@ -244,12 +243,7 @@ package final class OutboxReader {
 
     private func finish(_ batch: OutboxBatch, startedAt start: Instant, limit: Int) {
         guard let tenure else { return }
-        for (row, progress) in batch.rows {
-            guard progress.isDone else {
-                tenure.unfinished[row.key] = progress
-                continue
-            }
-            tenure.unfinished[row.key] = nil
+        for (row, progress) in batch.rows where progress.isDone {
             tenure.setbacks = 0
             if settings.waitsForStandby { tenure.kept.append(row.key) } else { tenure.deleting.append(row.key) }
             if let reason = progress.failure {

@@ -71,7 +71,15 @@ package struct OutboxExchanges {
         page.hasMissedRows = countsDeletions && !options.isolatesRows && deleted < wanted.count
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[3...].map(OutboxSQL.hash)
-        let columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
+        var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
+        // Both lists begin with `created_at`.
+        let lists = facts[4...].map { $0.split(separator: ",") }
+        columns.ofTime = UInt32(
+            truncatingIfNeeded: OutboxSQL.hash(lists.flatMap { $0.prefix(1) }.joined(separator: ","))
+        )
+        columns.ofContent = UInt32(
+            truncatingIfNeeded: OutboxSQL.hash(lists.flatMap { $0.dropFirst() }.joined(separator: ","))
+        )
         page.columns = columns
         for index in page.rows.indices {
             page.rows[index].creation?.columns = columns
@@ -91,6 +99,8 @@ package struct OutboxExchanges {
         )
         row.key.isReadable = String(cString: values[7]) == "t"
         row.creation = OutboxCreation(microseconds: number(6), columns: OutboxColumns(table: 0, types: 0, revision: 0))
+        let checksum = CRC32C.checksum(Array(row.method.utf8) + row.payload)
+        row.creation?.checksum = checksum
         return row
     }
 }

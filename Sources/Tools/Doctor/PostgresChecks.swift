@@ -108,7 +108,7 @@ struct PostgresChecks {
                 check(
                     .warning,
                     "created_at has no time zone, so the lag may be wrong",
-                    fix: "Make it a timestamptz. If rows from below feature level 6 may still wait, let them go first"
+                    fix: "Make it a timestamptz. Below feature level 6, do not restart nodes meanwhile"
                 )
             ),
             (

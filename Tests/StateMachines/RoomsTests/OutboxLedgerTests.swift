@@ -91,9 +91,27 @@ extension Partition {
         let before = OutboxCreation(microseconds: time, columns: OutboxColumns(table: 1, types: 1, revision: 1))
         _ = try partition.step(1, row: 1, batch: 1, creation: before)
         partition.state = try PartitionState(partition: PartitionID(3), snapshot: partition.state.encodeSnapshot())
-        let changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
+        var changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
+        changed.ofTime = 1
         let after = OutboxCreation(microseconds: time + shift, columns: changed)
         _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: after)
         #expect(try partition.read("a", from: 1).count == (isSame ? 1 : 2))
+    }
+
+    @Test func `a migration explains only changes of the columns that it has altered`() {
+        let before = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        func isSameRow(altering column: WritableKeyPath<OutboxColumns, UInt32>, shift: Int64, checksum: UInt32) -> Bool
+        {
+            var after = before
+            after.columns.types = 2
+            after.columns[keyPath: column] = 1
+            after.microseconds += shift
+            after.checksum = checksum
+            return after.isMigration(of: before)
+        }
+        #expect(isSameRow(altering: \.ofContent, shift: 0, checksum: 7))
+        #expect(!isSameRow(altering: \.ofContent, shift: 3_600_000_000, checksum: 7))
+        #expect(isSameRow(altering: \.ofTime, shift: 3_600_000_000, checksum: 0))
+        #expect(!isSameRow(altering: \.ofTime, shift: 3_600_000_000, checksum: 7))
     }
 }

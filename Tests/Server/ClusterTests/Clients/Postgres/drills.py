@@ -205,6 +205,12 @@ def migrated_rows(shop: Shop) -> None:
     same(messages(shop, "orders"), list(range(len(MIGRATIONS))))
 
 
+def migrated_rows_at_level_5(shop: Shop) -> None:
+    """The receipts of 0.5.0 do not say when a row was created."""
+    shop.settings["cluster.highest_feature_level"] = 5
+    migrated_rows(shop)
+
+
 def renamed_columns(shop: Shop) -> None:
     """A row waits while a column is missing, and does not count as a bad one."""
     shop.open()
@@ -482,7 +488,7 @@ if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
-    drills += [renamed_columns]
+    drills += [renamed_columns, migrated_rows_at_level_5]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

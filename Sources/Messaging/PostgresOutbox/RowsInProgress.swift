@@ -1,0 +1,36 @@
+import Rooms
+
+/// How far a reader has got with the rows that may still be in the table.
+///
+/// A migration changes the digests of rows. From feature level 6, the partitions recognize such rows by themselves, but
+/// not those whose receipts are older, so the reader does too.
+struct RowsInProgress {
+    private struct Entry {
+        let key: OutboxRowKey
+        let creation: OutboxCreation?
+        let progress: OutboxBatch.Progress
+    }
+
+    private var entries: [Int64: Entry] = [:]
+
+    /// Returns what has been done for the row so far, and remembers it in its current form.
+    mutating func progress(of row: OutboxRow) -> OutboxBatch.Progress {
+        var progress = OutboxBatch.Progress()
+        if let known = entries[row.key.id] {
+            let isMigrated = known.creation.flatMap { row.creation?.isMigration(of: $0) } ?? false
+            if isMigrated || known.key == row.key && !known.progress.isDone { progress = known.progress }
+        }
+        entries[row.key.id] = Entry(key: row.key, creation: row.creation, progress: progress)
+        return progress
+    }
+
+    /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
+    mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
+        for key in keys where !page.undeleted.contains(key.id) {
+            if let known = entries[key.id], known.key == key, known.creation?.columns == page.columns {
+                entries[key.id] = nil
+            }
+        }
+        entries = entries.filter { $0.key >= page.lowestID ?? .max }
+    }
+}
