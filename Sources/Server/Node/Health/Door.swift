@@ -16,6 +16,8 @@ struct Door {
         case proxy
         /// Requests for a WebSocket arrive without a valid handshake.
         case upgrade
+        /// The connect hook answers, and says no.
+        case hook
         /// The signature is good, so the token does not come from a stranger.
         case claims
         case redisCredentials = "redis_credentials"
@@ -28,6 +30,7 @@ struct Door {
             case .limit: gateway.refused(ClientRefusal.limit)
             case .proxy: gateway.proxyMismatches
             case .upgrade: gateway.invalidHandshakes
+            case .hook: gateway.hooks[.connect]?.refusals
             case .claims:
                 [TokenRefusal.Reason.expired, .early, .audience, .issuer].reduce(0) { $0 + gateway.refused($1) }
             case .redisCredentials: resp?.refusals[RESPRefusal.credentials.rawValue]
@@ -41,6 +44,7 @@ struct Door {
             case .origin: ["auth.origins"]
             case .credentials:
                 ["auth.stage", "auth.token_audience", "auth.token_cookie", "auth.token_issuer", "auth.user_header"]
+            case .hook: ["auth.connect_url"]
             case .limit, .proxy, .upgrade, .claims, .redisCredentials, .redisLimit: []
             }
         }
@@ -84,7 +88,7 @@ struct Door {
             switch reason {
             case .redisCredentials, .redisLimit: max(refused, recent[.admitted(.redis)])
             case .claims: refused + recent[.accepted(.token)]
-            case .origin, .credentials, .limit, .proxy, .upgrade: refused + recent[.admitted(.gateway)]
+            case .origin, .credentials, .limit, .proxy, .upgrade, .hook: refused + recent[.admitted(.gateway)]
             }
         let threshold = reason == .limit || reason == .redisLimit ? Door.many : Door.nearlyAll
         let differing = reason.settings.filter(differences.contains)

@@ -83,6 +83,7 @@ struct NodeCauses {
                 case .proxy:
                     "new clients: their balancer disagrees with gateway.proxy_protocol or gateway.trusted_proxies"
                 case .upgrade: "new clients: a proxy drops their Upgrade header, or speaks HTTP/1.0"
+                case .hook: "new clients: the backend at auth.connect_url rejects them"
                 case .redisCredentials: "new Redis clients: their passwords are wrong or missing"
                 case .redisLimit: "new Redis clients: it has reached resp.max_clients"
                 }

@@ -35,6 +35,8 @@ package struct HookMetrics: Sendable {
     /// Calls in which the backend has made no decision, and why it has not in the last of them.
     package var failures: UInt64 = 0
     package var lastFailure = ""
+    /// Calls in which the backend has said no.
+    package var refusals: UInt64 = 0
 }
 
 /// Counters of one shard since its start. They are a plain value, so the admin port gets a copy.
@@ -154,7 +156,8 @@ package struct GatewayMetrics: Sendable {
     mutating func count<Answer>(_ answer: Result<Answer, ConnectRefusal>, of hook: Hook, after time: Interval) {
         hooks[hook, default: HookMetrics()].calls += 1
         hooks[hook]?.milliseconds += time.milliseconds
-        guard case .failure(let refusal) = answer, refusal.isOutage else { return }
+        guard case .failure(let refusal) = answer else { return }
+        guard refusal.isOutage else { return hooks[hook, default: HookMetrics()].refusals += 1 }
         hooks[hook]?.failures += 1
         hooks[hook]?.lastFailure = refusal.cause
     }

@@ -27,6 +27,8 @@ import Testing
     }
 
     @Test func `requests without a handshake only count if nobody gets in`() {
+        #expect(reasons([.turnedAway(.hook): 1000]).isEmpty)
+        #expect(reasons([.turnedAway(.hook): 1000], hasClients: false) == [.hook])
         #expect(reasons([.turnedAway(.upgrade): 1000]).isEmpty)
         #expect(reasons([.turnedAway(.upgrade): 1000], hasClients: false) == [.upgrade])
     }
