@@ -12,7 +12,7 @@ package struct GuardedWrites {
         case unchanged
         /// A server that has no record.
         case unused
-        /// A server that has restarted, and taken no write since.
+        /// A server that has restarted with keys, and taken no write since. The caller has checked these keys.
         case restarted
         /// A server that has lost all its keys, and taken no write since.
         case emptied
@@ -23,6 +23,7 @@ package struct GuardedWrites {
     /// Begins the error for a write of somebody else.
     package static let conflict = "WRITTEN"
 
+    package private(set) var changes: [CopiedKeys.Change] = []
     private var arguments: [[UInt8]] = []
     private var database = 0
 
@@ -32,6 +33,7 @@ package struct GuardedWrites {
     ///
     /// - Parameter deadline: in milliseconds since 1970, or nil for none.
     package mutating func set(_ key: [UInt8], in database: Int, to dump: [UInt8]?, deadline: Int64?) {
+        changes.append(CopiedKeys.Change(key, in: database, dump: dump, deadline: deadline))
         if exchange(&self.database, with: database) != database { add("SELECT", [Decimal.bytes(of: Int64(database))]) }
         guard let dump else { return add("UNLINK", [key]) }
         guard dump.first == RDBLayout.expiringHash else {
@@ -66,9 +68,18 @@ package struct GuardedWrites {
         arguments += [Decimal.bytes(of: Int64(words.count + 1)), Array(name.utf8)] + words
     }
 
-    /// - Parameter script: the result of `script(writing:)`.
-    package func command(_ script: [UInt8], _ start: Start) -> [[UInt8]] {
-        [Array("EVAL".utf8), script, Array("0".utf8), Array(start.rawValue.utf8)] + arguments
+    /// - Parameters:
+    ///   - script: the result of `script(writing:)`.
+    ///   - number: stored in the record, unless there is nothing to write and `start` is `unchanged`.
+    package func command(_ script: [UInt8], _ start: Start, number: Int) -> [[UInt8]] {
+        [Array("EVAL".utf8), script] + ["0", start.rawValue, String(number)].map { Array($0.utf8) } + arguments
+    }
+
+    /// Returns the server's run that has stored a record, and the number of the commands that it was stored with.
+    package static func parse(record: String) -> (run: String, number: Int)? {
+        let words = record.split(separator: " ")
+        guard words.count == 3, let number = Int(words[2]) else { return nil }
+        return (String(words[0]), number)
     }
 
     /// - Parameter commands: the names of the target's commands that write. Those for functions do not count, because a
@@ -92,20 +103,21 @@ package struct GuardedWrites {
                 if start == 'unused' then return not record end
                 if start == 'unchanged' or count > 0 then return false end
                 if start == 'emptied' then return not redis.call('INFO', 'keyspace'):find('db%d') end
-                return not record or record:sub(1, #run) ~= run
+                return record and record:sub(1, #run) ~= run
             end
-            if record ~= string.format('%s %d', run, count) and not isAccepted(ARGV[1]) then
+            local isUnchanged = record and record:match('^%S+ %d+') == string.format('%s %d', run, count)
+            if not isUnchanged and not isAccepted(ARGV[1]) then
                 return redis.error_reply('\(conflict) by somebody else')
             end
-            local at, failure = 2, nil
+            local at, failure = 3, nil
             while at <= #ARGV and not failure do
                 local reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
                 if type(reply) == 'table' and reply.err then failure = reply end
                 at = at + ARGV[at] + 1
             end
             redis.call('SELECT', 0)
-            if at > 2 or ARGV[1] ~= 'unchanged' then
-                redis.call('SET', '\(record)', string.format('%s %d', run, writes() + 1))
+            if at > 3 or ARGV[1] ~= 'unchanged' then
+                redis.call('SET', '\(record)', string.format('%s %d %s', run, writes() + 1, ARGV[2]))
             end
             return failure or 1
             """

@@ -42,6 +42,18 @@ extension BlockingRedisClient {
         return Dictionary(uniqueKeysWithValues: databases.filter { $0.1 > 0 }.map { ($0.0, $0.1) })
     }
 
+    /// Reads keys, except the export's record. Those that do not exist have no dump.
+    func dumps(of keys: [[UInt8]], in database: Int) throws(FollowFailure)
+        -> [(key: [UInt8], dump: [UInt8]?, deadline: Int64?)]
+    {
+        let keys = keys.filter { database != 0 || !$0.elementsEqual(GuardedWrites.record.utf8) }
+        let commands = keys.flatMap { key in ["PEXPIRETIME", "DUMP"].map { [Array($0.utf8), key] } }
+        let replies = try require(commands, in: database)
+        return keys.enumerated().map { row, key in
+            (key, replies[2 * row + 1].bytes, replies[2 * row].number.flatMap { $0 > 0 ? $0 : nil })
+        }
+    }
+
     /// Returns the next cursor, or nil at the end.
     func scan(_ database: Int, from cursor: String) throws(FollowFailure) -> (next: String?, keys: [[UInt8]]) {
         let reply =
@@ -101,12 +113,8 @@ final class FollowSource {
     {
         var sizes: [[UInt8]: Int] = [:]
         for database in databases {
-            let keys = keys.filter { database != 0 || !$0.elementsEqual(GuardedWrites.record.utf8) }
-            let commands = keys.flatMap { key in ["PEXPIRETIME", "DUMP"].map { [Array($0.utf8), key] } }
-            let replies = try client.require(commands, in: database)
-            for (row, key) in keys.enumerated() {
-                let dump = replies[2 * row + 1].bytes
-                writes.set(key, in: database, to: dump, deadline: replies[2 * row].number.flatMap { $0 > 0 ? $0 : nil })
+            for (key, dump, deadline) in try client.dumps(of: keys, in: database) {
+                writes.set(key, in: database, to: dump, deadline: deadline)
                 sizes[key, default: 0] += dump?.count ?? 0
             }
         }

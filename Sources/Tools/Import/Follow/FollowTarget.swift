@@ -3,20 +3,19 @@ import RedisImport
 
 /// The Redis or Valkey server that an export keeps up to date.
 final class FollowTarget {
-    /// A restart resets the statistics that show the writes of others. A server that comes back with keys is therefore
-    /// only trusted if it was checked at most this many seconds before it failed.
-    private static let unwatchedMax = 1.0
-
     private(set) var client: BlockingRedisClient
     private let script: [UInt8]
-    /// When it was last certain that nobody else had written.
-    private var checkedAt = 0.0
-    /// For how long nothing was checked before the current failure was noticed.
-    private var unwatched: Double?
     /// The server's `evicted_keys` when the connection was made.
     private var evictions = ""
     /// The code of the libraries that the export has put there. Nil until then.
     private var libraries: Set<[UInt8]>?
+    /// The number of the first writes after they were put there.
+    private var librariesNumber = 0
+    private var copied = CopiedKeys()
+    /// The number of the last writes that were sent.
+    private var sent = 0
+    /// The changes of the last writes, until the server confirms them.
+    private var unconfirmed: [CopiedKeys.Change] = []
 
     /// - Parameter replaces: the server may have keys that no export has written.
     init(_ endpoint: RedisEndpoint, replaces: Bool) throws(FollowFailure) {
@@ -45,20 +44,60 @@ final class FollowTarget {
     }
 
     func reconnect() throws(FollowFailure) {
-        let gap = unwatched ?? ImportClock.now - checkedAt
-        unwatched = gap
         client = try FollowTarget.connect(client.endpoint)
         evictions = try client.info("evicted_keys", in: "stats")
-        try write(GuardedWrites(), gap <= FollowTarget.unwatchedMax ? .restarted : .emptied)
-        // A restart may lose libraries, but only somebody else adds one.
+        let record = try client.require("GET", GuardedWrites.record).text.flatMap { GuardedWrites.parse(record: $0) }
+        if record?.number == sent { confirmWrites() }
         let found = try readLibraries()
-        guard found.isSubset(of: libraries ?? found) else { throw conflict }
-        (unwatched, libraries) = (nil, libraries.map { _ in found })
+        // A restart may lose libraries, with the writes that followed them, but only somebody else adds one.
+        let hasLibraries = record.map { $0.number >= librariesNumber } ?? false
+        guard hasLibraries ? found == libraries ?? found : found.isSubset(of: libraries ?? found) else {
+            throw conflict
+        }
+        libraries = libraries.map { _ in found }
+        guard let record else {
+            copied = CopiedKeys()
+            return try write(GuardedWrites(), .emptied)
+        }
+        guard try client.info("run_id") != record.run else { return try write(GuardedWrites()) }
+        guard copied.rewind(to: record.number), try hasOnlyCopiedKeys() else { throw conflict }
+        try write(GuardedWrites(), .restarted)
     }
+
+    private func hasOnlyCopiedKeys() throws(FollowFailure) -> Bool {
+        var missing = copied
+        for database in try client.keyCounts().keys {
+            var cursor: String? = "0"
+            while let from = cursor {
+                let page = try client.scan(database, from: from)
+                cursor = page.next
+                let (keys, time) = (try client.dumps(of: page.keys, in: database), try readTime())
+                for (key, dump, deadline) in keys where dump != nil {
+                    let found = CopiedKeys.Change(key, in: database, dump: dump, deadline: deadline)
+                    guard copied.contains(found, at: time) else { return false }
+                    missing.remove(found)
+                }
+            }
+        }
+        return missing.haveAllExpired(at: try readTime())
+    }
+
+    /// The server's time in milliseconds, rounded up.
+    private func readTime() throws(FollowFailure) -> Int64 {
+        let parts = try client.require("TIME").elements?.compactMap { $0.text.flatMap { Int64($0) } } ?? []
+        guard parts.count == 2 else { throw .fatal("\(client.endpoint.name) does not answer TIME") }
+        return parts[0] * 1000 + parts[1] / 1000 + 1
+    }
+
+    private func confirmWrites() { copied.apply(exchange(&unconfirmed, with: []), number: sent) }
 
     /// Without any writes, this only checks that nobody else has written.
     func write(_ writes: GuardedWrites, _ start: GuardedWrites.Start = .unchanged) throws(FollowFailure) {
-        do { _ = try client.require([writes.command(script, start)]) } catch {
+        if start != .unchanged || !writes.changes.isEmpty {
+            sent += 1
+            unconfirmed = writes.changes
+        }
+        do { _ = try client.require([writes.command(script, start, number: sent)]) } catch {
             guard case .fatal(let reason) = error else { throw error }
             if reason.contains("Unknown Redis command") {
                 throw .fatal("\(client.endpoint.name) is too old: expiring hash fields need Redis 7.4 or Valkey 9.0")
@@ -67,12 +106,12 @@ final class FollowTarget {
             try checkEvictions()
             throw conflict
         }
-        checkedAt = ImportClock.now
+        if start != .unchanged || !writes.changes.isEmpty { confirmWrites() }
     }
 
     private var conflict: FollowFailure {
         .fatal(
-            "somebody else has written to \(client.endpoint.name), or it has restarted or reset its statistics, "
+            "somebody else has written to \(client.endpoint.name), or that cannot be ruled out, "
                 + "so it is left alone. If no application uses it, delete its key \(GuardedWrites.record) "
                 + "and use --replace"
         )
@@ -100,6 +139,9 @@ final class FollowTarget {
         try write(GuardedWrites())
         _ = try client.require([["FUNCTION", "RESTORE"].map { Array($0.utf8) } + [dump, Array("FLUSH".utf8)]])
         libraries = try readLibraries()
+        librariesNumber = sent + 1
+        // Unlike a mere check, this stores a new record.
+        try write(GuardedWrites(), .restarted)
     }
 
     /// The number of keys in each database that has any, without the export's own.

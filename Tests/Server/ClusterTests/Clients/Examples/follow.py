@@ -14,6 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 from starter import PROGRAM, Starter, main, until
 
 SERVER = os.environ.get("TARGET", "redis-server")
@@ -206,6 +208,76 @@ def target_restart(starter):
     compare(starter)
 
 
+def restart_gently(starter, server, *commands):
+    """Redis runs the commands, saves and exits before the export can look again."""
+    pipeline = redis.Redis(starter.host, TARGET_PORT, protocol=2, retry=Retry(NoBackoff(), 0)).pipeline(False)
+    for command in (*commands, ("SHUTDOWN", "SAVE")):
+        pipeline.execute_command(*command)
+    with suppress(redis.ConnectionError):
+        pipeline.execute()
+    server.wait()
+    return start_target(starter)
+
+
+def gentle_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    node = connect(starter, 6379)
+    for size in (3, 3000):
+        node("SADD", f"numbers:{size}", *range(size))
+        node("SADD", f"words:{size}", *(f"w{n}" for n in range(size)))
+        node("RPUSH", f"list:{size}", *range(size))
+        node("HSET", f"hash:{size}", *range(2 * size))
+        node("ZADD", f"scores:{size}", *(part for n in range(size) for part in (n / 7 * 1e18, n)))
+        node("MSET", f"number:{size}", size, f"text:{size}", "ab" * size)
+    export = Export(starter)
+    with working(starter, 6379):
+        time.sleep(1)
+        known = len(export.lines)
+        until(lambda: any(not line["in_pass"] for line in export.lines[known:]))
+        node("HSETEX", "brief", "PX", 150, "FIELDS", 1, "gone", 1)
+        node("HSET", "brief", "kept", 1)
+        time.sleep(0.1)
+        restart_gently(starter, server)
+        time.sleep(1)
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+def write_before_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    connect(starter, 6379)("MSET", "a", "ours", "b", "ours")
+    for command in ("SET", "a", "theirs"), ("SET", "new", 1), ("DEL", "b"), ("EXPIRE", "a", 9000):
+        connect(starter, TARGET_PORT)("FLUSHALL")
+        export = Export(starter)
+        export.await_equal()
+        server = restart_gently(starter, server, command)
+        assert "somebody else" in export.result()["error"], command
+        assert contents(starter, TARGET_PORT) != contents(starter, 6379), command
+
+
+def write_between_restarts(starter):
+    """The target crashes back to a snapshot, takes a write, and restarts again."""
+    starter.serve()
+    server = start_target(starter)
+    node = connect(starter, 6379)
+    node("SET", "a", "old")
+    export = Export(starter)
+    export.await_equal()
+    connect(starter, TARGET_PORT)("SAVE")
+    node("SET", "a", "new")
+    until(lambda: connect(starter, TARGET_PORT)("GET", "a") == b"new")
+    export.process.send_signal(signal.SIGSTOP)
+    server.kill()
+    server.wait()
+    restart_gently(starter, start_target(starter), ("SET", "a", "theirs"))
+    export.process.send_signal(signal.SIGCONT)
+    assert "somebody else" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "a") == b"theirs"
+
+
 def unwatched_restart(starter):
     starter.serve()
     server = start_target(starter)
@@ -308,4 +380,5 @@ def large_key(starter):
 if __name__ == "__main__":
     drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
     drills += [library_before_start, library_during_outage, eviction, restored_source, large_key, drained_source]
+    drills += [gentle_restart, write_before_restart, write_between_restarts]
     main({drill.__name__: (drill, Starter) for drill in drills})
