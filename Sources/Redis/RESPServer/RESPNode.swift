@@ -244,6 +244,9 @@ package final class RESPNode: Sendable {
 
     var users: UserRegistry { state.withLock { $0.users } }
 
+    /// Whether the default user has rules of its own, instead of those of the settings.
+    package var hasEditedDefaultUser: Bool { state.withLock { $0.users.defaultUser !== $0.users.initial } }
+
     /// Applies changes to the cluster's users. Always called on the same thread.
     package func setUsers(_ changes: [RESPUserChange], revision: UInt64, overrules: Bool = false) {
         guard overrules || revision > users.revision else { return }

@@ -43,8 +43,8 @@ struct AuditArchive {
         return early
     }
 
-    /// The file that was rotated last, by the node or by logrotate, which may have dated and compressed it.
-    var newestContent: [UInt8]? {
+    /// The end of the file that was rotated last, by the node or by logrotate, which may have dated and compressed it.
+    var newestEnd: [UInt8]? {
         // `.1` wins a tie with older numbers. The other logs have suffixes of letters.
         let rotated = suffixes.filter { $0.first.map("-._".contains) == true && $0.dropFirst().first?.isNumber == true }
         let newest = rotated.compactMap { suffix in
@@ -56,7 +56,11 @@ struct AuditArchive {
         guard let newest, let file = gzopen(path + newest.suffix, "rbe") else { return nil }
         defer { gzclose(file) }
         var (content, block) = ([UInt8](), [UInt8](repeating: 0, count: 1 << 16))
-        while case let count = gzread(file, &block, 1 << 16), count > 0 { content += block[..<Int(count)] }
+        while case let count = gzread(file, &block, 1 << 16), count > 0 {
+            content += block[..<Int(count)]
+            // No line is that long.
+            if content.count > 4 << 20 { content.removeFirst(2 << 20) }
+        }
         return content
     }
 

@@ -137,7 +137,7 @@ package final class AuditLog: @unchecked Sendable {
         size = content.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         let lines = content[..<size].split(separator: UInt8(ascii: "\n"))
         // Right after a rotation, the chain continues from the previous file.
-        let before = lines.last ?? archive.newestContent?.split(separator: UInt8(ascii: "\n")).last
+        let before = lines.last ?? archive.newestEnd?.split(separator: UInt8(ascii: "\n")).last
         last = before.map { AuditLog.digest(Array($0)) } ?? ""
         if size < content.count { ftruncate(descriptor, off_t(size)) }
         if retention > .zero { queue.sync { expirePeriodically() } }

@@ -101,11 +101,14 @@ extension ClusterConfiguration {
             limited.maxMessageSize = min(match.maxMessageSize, maxSize)
             return limited
         }
-        for row in roles.indices {
-            guard let role = new.roles.first(where: { $0.name == roles[row].name }) else { continue }
-            running.roles[row].publishesPerUser = role.publishesPerUser
-            running.roles[row].publishesPerAddress = role.publishesPerAddress
-        }
+        // Only the rates of roles change. Their limits on connections stay, even those of a role that is removed.
+        let former = Dictionary(roles.map { ($0.name, $0.withRates(of: nil)) }) { first, _ in first }
+        let names = Set(new.roles.map(\.name))
+        running.roles =
+            new.roles.map { (former[$0.name] ?? Role(named: $0.name)).withRates(of: $0) }
+            + roles.filter { !names.contains($0.name) }.map { $0.withRates(of: nil) }.filter {
+                $0 != Role(named: $0.name)
+            }
         return running
     }
 

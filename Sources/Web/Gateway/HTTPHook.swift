@@ -48,7 +48,9 @@ package final class HTTPHook: BackendHook {
         let (caller, key) = (request.caller, apiKey())
         var headers = request.trace.headers + caller.headers
         headers.append(("Content-Type", "application/json"))
-        if !key.isEmpty { headers.append(("X-API-Key", key)) }
+        if !key.isEmpty, !fixedHeaders.contains(where: { $0.name.lowercased() == "x-api-key" }) {
+            headers.append(("X-API-Key", key))
+        }
         headers += fixedHeaders
         // A user gains nothing by opening more connections.
         let share: [UInt8] = caller.user.isEmpty ? [0] + caller.client : [1] + caller.user

@@ -14,6 +14,16 @@ extension ClusterConfiguration {
         package var clusterPublishesPerUser = 0
 
         package init() {}
+
+        init(named name: String) { self.name = name }
+
+        /// Nil removes the rates.
+        func withRates(of other: Role?) -> Role {
+            var role = self
+            role.publishesPerUser = other?.publishesPerUser ?? 0
+            role.publishesPerAddress = other?.publishesPerAddress ?? 0
+            return role
+        }
     }
 
     func validateRoles(_ problems: inout ProblemList) {

@@ -107,6 +107,12 @@ final class NodeRESPServer: Sendable {
         }
     }
 
+    func warning(from former: ClusterConfiguration, to running: ClusterConfiguration) -> String? {
+        guard former.auth.deniesByDefault != running.auth.deniesByDefault, node.hasEditedDefaultUser else { return nil }
+        return "auth.default_access does not apply to the Redis user default, because ACL SETUSER has changed it: "
+            + "check its commands with ACL GETUSER default"
+    }
+
     /// Returns a closure that applies reloaded settings.
     func prepare(_ running: ClusterConfiguration) -> @Sendable () -> Void {
         let limits = MessageLimits(running)

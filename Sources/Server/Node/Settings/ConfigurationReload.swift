@@ -40,7 +40,7 @@ package final class ConfigurationReload: Sendable {
                 return report
             }
             live.commit(plan)
-            live.noteReload(of: .configuration, failure: nil)
+            live.noteReload(of: .configuration, failure: report.obstacle.map(ConfigurationReload.explain))
             log(report)
             return report
         }
@@ -72,16 +72,20 @@ package final class ConfigurationReload: Sendable {
             report.applied = plan.outcome.taken
             report.waitingForRestart = plan.outcome.waiting
             report.obstacle = plan.outcome.obstacle
-            report.warnings = new.warnings.filter { !known.contains($0) }
+            report.warnings = new.warnings.filter { !known.contains($0) } + plan.warnings
             return (report, plan)
         } catch {
             return (ReloadReport(node: node, error: "\(error)"), nil)
         }
     }
 
+    private static func explain(_ obstacle: String) -> String {
+        "the application's settings need a restart: \(obstacle)"
+    }
+
     private func log(_ report: ReloadReport) {
         for warning in report.warnings { logger.warning("\(warning)") }
-        if let obstacle = report.obstacle { logger.warning("the application's settings need a restart: \(obstacle)") }
+        if let obstacle = report.obstacle { logger.warning("\(ConfigurationReload.explain(obstacle))") }
         func list(_ keys: [String]) -> String { keys.isEmpty ? "nothing" : keys.joined(separator: ", ") }
         logger.notice(
             "the configuration and its certificates were reloaded",

@@ -30,10 +30,14 @@ package final class LiveSettings: Sendable {
     typealias RunningPart =
         @Sendable (_ running: ClusterConfiguration, _ file: ClusterConfiguration) throws -> @Sendable () -> Void
 
+    /// Says where a change would not have the effect that an operator expects.
+    typealias Warning = @Sendable (_ former: ClusterConfiguration, _ running: ClusterConfiguration) -> String?
+
     /// A file that every part has accepted.
     struct Plan {
         let outcome: Outcome
         let running: RunningConfiguration
+        let warnings: [String]
         fileprivate let file: ClusterConfiguration
         fileprivate let changes: [@Sendable () -> Void]
     }
@@ -44,6 +48,7 @@ package final class LiveSettings: Sendable {
         var wasReloaded = false
         var keys: [String] = []
         var parts: [RunningPart] = []
+        var warnings: [Warning] = []
         var failures: [Subject: String] = [:]
     }
 
@@ -90,6 +95,8 @@ package final class LiveSettings: Sendable {
         if let missed, let change = try? part(missed.running, missed.file) { change() }
     }
 
+    func warn(_ warning: @escaping Warning) { state.withLock { $0.warnings.append(warning) } }
+
     /// Runs `body`, and then unregisters the parts that it has added.
     func scoped<Value>(_ body: () async throws -> Value) async rethrows -> Value {
         let before = state.withLock { ($0.keys, $0.parts) }
@@ -116,7 +123,8 @@ package final class LiveSettings: Sendable {
             waiting: new.differences(from: running.current).filter { !before.keys.contains($0) },
             obstacle: running.obstacle
         )
-        return Plan(outcome: outcome, running: running, file: new, changes: changes)
+        let warnings = before.warnings.compactMap { $0(before.running.current, running.current) }
+        return Plan(outcome: outcome, running: running, warnings: warnings, file: new, changes: changes)
     }
 
     func commit(_ plan: Plan) {

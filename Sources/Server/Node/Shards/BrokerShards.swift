@@ -52,6 +52,7 @@ struct BrokerShards: Sendable {
 
     /// Passes the settings of each reload to the brokers, the webhooks and the Redis clients.
     func followReloads(of node: NodeRuntime) {
+        node.setup.live.warn { node.respServer.warning(from: $0, to: $1) }
         node.setup.live.follow { running, file in
             let shared = SharedSettings(running.adoptingSecrets(of: file))
             let (keyedRooms, webhooks) = (KeyedRooms(running), WebhookDefinition.all(in: running))

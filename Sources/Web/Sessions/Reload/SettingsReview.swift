@@ -43,7 +43,11 @@ struct SettingsReview {
         let sessions = edge.sessions.all { session in
             if let disconnect = disconnect(for: session) { return disconnect != .forceReconnect }
             return session.memberships.contains {
-                if case .expel = verdict(on: $0, of: session) { true } else { false }
+                switch verdict(on: $0, of: session) {
+                case .keep: false
+                case .renew: $0.isServerSide && $0.ackWindow == nil
+                case .expel: true
+                }
             }
         }
         return sessions.count + edge.streams.readers.count { if case .expel = verdict(on: $0) { true } else { false } }
@@ -189,6 +193,9 @@ struct SettingsReview {
         } else if membership.isServerSide {
             // The server gives nobody a room that a hook guards.
             _ = session.dialect?.dismiss(from: membership.name)
+        } else if session is PlainSession {
+            // Its protocol cannot ask for a new join.
+            close(session, .forceReconnect)
         } else {
             session.dialect?.expel(from: membership.name, .insufficientState)
         }

@@ -22,7 +22,10 @@ extension RealProcesses {
 
         @Test("a reload changes the application, and leaves other clients alone")
         func reloads() async throws {
-            try await run("reloads.py", Effort.of(["cluster", "command", "hooks", "consumer"], thorough: []))
+            try await run(
+                "reloads.py",
+                Effort.of(["cluster", "command", "hooks", "new_rules", "consumer"], thorough: [])
+            )
         }
 
         @Test("the manual's examples do what their pages say")

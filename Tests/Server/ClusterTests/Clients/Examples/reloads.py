@@ -186,6 +186,17 @@ def hooks(starter):
     assert len(requests) == 2
 
 
+def new_rules(starter):
+    """A new role limits at once, and a client of /ws is told to come back for a room that has got a hook."""
+    serve(starter, namespace("a:", "anonymous_subscribe = true"))
+    link = join(starter, "a:room")
+    role = '[[role]]\nname = "anonymous"\npublishes_per_address = 5'
+    hooked = namespace("a:", "anonymous_subscribe = true", f'subscribe_url = "{BACKEND}/subscribe"')
+    report = reload(starter, hooked, role, '[auth]\nconnect_headers = []')[0]
+    assert "role" in report["applied"] and not report["waiting_for_restart"], report
+    assert close_code(link) == 3011
+
+
 def consumer(starter):
     """A consumer that has to resubscribe is not charged with an attempt. A monitor without the right is closed."""
     jobs = ["anonymous_subscribe = true", "max_attempts = 1", 'dead_letter_room = "failed"']
@@ -213,6 +224,11 @@ def consumer(starter):
     expect("a job")
     reload(starter, '[auth]\ndefault_access = "deny"\n[tls]\nallow_plaintext = true')
     assert monitor.recv(100) == b""
+    # A default user with rules of its own keeps them.
+    editor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
+    editor.sendall(b"ACL SETUSER default +keys\r\n")
+    assert editor.recv(100) == b"+OK\r\n"
+    assert "ACL GETUSER default" in str(reload(starter)[0]["warnings"])
 
 
 def majority(starter):
@@ -255,5 +271,5 @@ def level_memory(starter):
 
 
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
-TESTS |= {test.__name__: test for test in (command, hooks, consumer, majority, watched, level_memory)}
+TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
 main({name: (test, Starter) for name, test in TESTS.items()})
