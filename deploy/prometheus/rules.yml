@@ -288,6 +288,17 @@ groups:
           command: "vencejo status"
           runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#certificateexpiring"
 
+      - alert: VencejoRecordsNearLimit
+        expr: |-
+          records_usage_ratio{job="vencejo"} > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.kind }} that {{ $labels.node }} knows are near their limit"
+          command: "vencejo status"
+          runbook_url: "{{ $externalLabels.vencejo_docs }}docs/operations/runbooks.md#recordsnearlimit"
+
       - alert: VencejoStandbyLagging
         expr: |-
           (region_lag_seconds{job="vencejo"}

@@ -390,6 +390,21 @@ tests:
         eval_time: 540s
         exp_samples: [{labels: '{alertname="VencejoCertificateExpiring", node="n1"}', value: 1}]
 
+  - name: RecordsNearLimit
+    interval: 30s
+    input_series:
+      - series: 'records_usage_ratio{job="vencejo", instance="n1:9000", node="n1", kind="revocations"}'
+        values: 0.79+0x13 0.81+0x13
+      - series: 'up{job="vencejo", instance="n1:9000", node="n1"}'
+        values: 1+0x13 1+0x13
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 390s
+        exp_samples: []
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 540s
+        exp_samples: [{labels: '{alertname="VencejoRecordsNearLimit", node="n1"}', value: 1}]
+
   - name: StandbyLagging
     interval: 30s
     input_series:

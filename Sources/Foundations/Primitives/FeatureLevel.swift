@@ -149,6 +149,6 @@ package enum FeatureLevel {
     @inlinable package static var replicaReads: UInt16 { 6 }
     /// Key partitions know which channels have subscribers, for the PUBLISH of scripts.
     @inlinable package static var scriptSubscribers: UInt16 { 6 }
-    /// The start of a new consumer does not move a cursor that exists by then.
-    @inlinable package static var cursorStarts: UInt16 { 6 }
+    /// Revocations do not count against the size of the cluster's records, and a standby copies only those that differ.
+    @inlinable package static var manyRevocations: UInt16 { 6 }
 }

@@ -37,9 +37,13 @@ package struct StateInventory: Sendable {
                 for source in KeyListing.functionSources(of: keys) { tally.add(1) { $0.writeRaw(source) } }
                 // Every partition has all libraries.
                 tally.count = max(count, tally.count - count)
-            case .users, .revocations:
-                for (name, value) in records?.rows(kind == .users ? RecordPrefix.users : RecordPrefix.revoked) ?? [:] {
+            case .users:
+                for (name, value) in records?.rows(RecordPrefix.users) ?? [:] {
                     tally.add(1) { writer in for part in [name, value] { writer.writeBytes(part) } }
+                }
+            case .revocations:
+                for (user, record) in records?.revocations.rows ?? [] {
+                    tally.add(1) { writer in for part in [user, record.encoded] { writer.writeBytes(part) } }
                 }
             }
             self[kind] = tally

@@ -110,6 +110,7 @@ extension NodeService {
             region: NodeRegion(node),
             outboxes: outboxes,
             keySampler: KeySampler(inboxes, partitions: shards.runtimes[0].broker.keyPartitions),
+            recordUsage: { node.records.usage.withLock { $0 } },
             gossip: gossip,
             relay: relay
         )

@@ -38,6 +38,8 @@ struct NodeBackplane: Sendable {
     var region: NodeRegion?
     var outboxes: NodeOutboxes?
     var keySampler: KeySampler?
+    /// See `ClusterRecords.usage`.
+    var recordUsage: (@Sendable () -> Double)?
 
     // Nil unless the node has peers.
     var gossip: NodeGossip?

@@ -100,9 +100,9 @@ final class RedisRooms {
             pass.take(try RedisRooms.checked(page).elements ?? [])
         }
         _ = log.finish(pass, at: WallClock.now())
-        let active = log.active
-        for start in stride(from: 0, to: active.count, by: 64) {
-            try await node.adopt(revocations: Array(active[start...].prefix(64)))
+        let active = log.table.rows
+        for start in stride(from: 0, to: active.count, by: 512) {
+            try await node.adopt(revocations: Array(active[start...].prefix(512)))
         }
     }
 

@@ -24,7 +24,7 @@ package protocol TakeoverHost: Sendable {
     /// Writes encoded parts of rooms to the cluster's log, and returns their outcomes in the same order.
     func store(_ parts: [(room: RoomName, part: [UInt8])]) async -> [Result<PublishOutcome, RequestError>]
     /// Stores revocations of tokens in the cluster.
-    func adopt(revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)]) async throws
+    func adopt(revocations: [RevocationTable.Row]) async throws
     func logFailure(_ error: any Error)
 }
 

@@ -18,4 +18,6 @@ package enum LogLimits {
     package static let snapshotChunk = 1 << 20
     /// Maximum bytes of a file in `meta/`.
     package static let meta = 1 << 20
+    /// The content of a file in `meta`. The largest has the cluster's revocations.
+    package static let metaFile = 80 << 20
 }

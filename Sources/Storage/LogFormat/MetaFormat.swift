@@ -11,7 +11,7 @@ package enum MetaFormat {
     static let version: UInt32 = 1
 
     package static func encode(name: String, bytes content: [UInt8]) -> [UInt8] {
-        precondition(content.count <= LogLimits.meta, "the meta file is too large")
+        precondition(content.count <= LogLimits.metaFile, "the meta file is too large")
         var bytes = [UInt8](repeating: 0, count: headSize)
         bytes.append(contentsOf: content)
         bytes.withUnsafeMutableBytes { target in

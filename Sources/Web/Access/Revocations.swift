@@ -1,25 +1,32 @@
 import Primitives
 
 /// Users whose earlier tokens are not accepted any more.
-package struct Revocations: Equatable, Sendable {
-    /// Tokens that were issued up to this time, in milliseconds since 1970, are revoked.
-    private var times: [[UInt8]: Timestamp]
+package struct Revocations: Sendable {
+    package let table: RevocationTable
+    /// Rows that have ended by this time do not count.
+    private let now: Timestamp
 
-    package init(_ times: [[UInt8]: Timestamp] = [:]) { self.times = times }
+    package init(_ table: RevocationTable = RevocationTable(), at now: Timestamp = 0) {
+        self.table = table
+        self.now = now
+    }
+
+    /// The user's tokens that were issued up to this time, in milliseconds since 1970, are revoked.
+    private func time(of user: [UInt8]) -> Timestamp? { table[user].flatMap { $0.until > now ? $0.since : nil } }
 
     /// - Parameter issued: when the credentials were issued. If unknown (nil), they may predate the revocation.
     package func cover(_ user: [UInt8], since issued: Timestamp?) -> Bool {
-        guard !times.isEmpty, let time = times[user] else { return false }
-        return issued ?? 0 <= time
+        time(of: user).map { issued ?? 0 <= $0 } ?? false
     }
 
     /// The issue time for credentials that are known to be new. A revocation may reach into the future.
     package func issueTime(for user: [UInt8], at now: Timestamp) -> Timestamp {
-        max(now, times[user].map { $0 + 1 } ?? 0)
+        max(now, time(of: user).map { $0 + 1 } ?? 0)
     }
 
     /// Whether the user has been revoked, or revoked again, since the `former` state.
     package func hasRevoked(_ user: [UInt8], since former: Revocations) -> Bool {
-        times[user].map { $0 != former.times[user] } ?? false
+        guard table.mayDiffer(from: former.table, for: user), let time = time(of: user) else { return false }
+        return time != former.time(of: user)
     }
 }

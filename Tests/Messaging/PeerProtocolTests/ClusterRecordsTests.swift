@@ -31,7 +31,7 @@ import Testing
             [row(1, bytes: nil), row(1, bytes: nil), row(2, bytes: most + 1)],
             [row(1, bytes: nil), row(2, bytes: most)],
         ]
-        let accepted = changes.map { records.accepts(ClusterRecords.Change(revision: 2, rows: $0)) }
+        let accepted = changes.map { records.accepts(ClusterRecords.Change(revision: 2, rows: $0), at: 5) }
         #expect(accepted == [false, false, false, true])
     }
 
@@ -39,10 +39,37 @@ import Testing
     func revocations() throws {
         let first = RevocationRecord(since: 500, until: 900)
         let records = try changing(ClusterRecords(), .revocation(of: [1], first), Row(name: [2], value: [1, 1]))
-        let renewed = [400, 600].map { records.newRevocation(of: [1], for: .seconds(1), at: $0) }
+        let renewed = [400, 600].map { records.revocations.newRevocation(of: [1], for: .seconds(1), at: $0) }
         let times: [Timestamp] = renewed.flatMap { [$0.since, $0.until] }
         #expect(times == [501, 1400, 600, 1600])
-        let end = records.revocations(at: 0).firstEnd ?? 1
-        #expect([end - 1, end].map { records.revocations(at: $0).times } == [[[1]: 500], [:]])
+    }
+
+    @Test("revocations pass 1 MiB from feature level 6, survive encoding, and leave the users their space")
+    func manyRevocations() throws {
+        let record = RevocationRecord(since: 1, until: 2)
+        let rows: [Row] = (0..<12_000).map {
+            .revocation(of: Array("\($0)".utf8) + repeatElement(0, count: 80), record)
+        }
+        let change = ClusterRecords.Change(revision: 0, rows: rows)
+        #expect(ClusterRecords().refusal(of: change, at: 5)?.contains("feature level 6") == true)
+        let many = try #require(ClusterRecords().changed(by: change, at: 6))
+        let records = try changing(many, Row(name: [1], value: Array(repeating: 0, count: 1_000_000)))
+        var writer = ByteWriter()
+        records.encode(into: &writer)
+        let decoded = try writer.bytes.decoded { reader throws(DecodeError) in try ClusterRecords(from: &reader) }
+        #expect(decoded == records && decoded.revocations.count == 12_000)
+    }
+
+    @Test("at the limit of revocations, the error names it, and known users can still be revoked or lifted")
+    func revocationLimit() throws {
+        let record = RevocationRecord(since: 1, until: 2)
+        func user(_ number: UInt8) -> [UInt8] { Array(repeating: number, count: RevocationTable.bytesMax / 128) }
+        let all = ClusterRecords.Change(revision: 0, rows: (0..<128).map { .revocation(of: user($0), record) })
+        let records = try #require(ClusterRecords().changed(by: all))
+        let rows: [Row] = [
+            .revocation(of: [1], record), .revocation(of: user(0), record), .revocation(of: user(0), nil),
+        ]
+        let refusals = rows.map { records.refusal(of: .init(revision: 1, rows: [$0]), at: 6) }
+        #expect(refusals == [RevocationTable.refusal, nil, nil])
     }
 }

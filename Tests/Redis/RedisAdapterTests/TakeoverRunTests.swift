@@ -44,7 +44,7 @@ private final class Deployment: TakeoverHost, TakeoverSource {
     func isClusterHealthy() -> Bool { state.withLock { $0.isHealthy } }
     func source() -> (any TakeoverSource)? { self }
     func masters() -> [RedisAddress] { [RedisAddress(host: "a", port: 1)] }
-    func adopt(revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)]) {
+    func adopt(revocations: [RevocationTable.Row]) {
         state.withLock { $0.revoked += revocations.count }
     }
     func logFailure(_ error: any Error) {}

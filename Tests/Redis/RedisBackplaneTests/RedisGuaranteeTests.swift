@@ -69,10 +69,24 @@ import Testing
         #expect(appends.isEmpty)
     }
 
-    private func acknowledge(_ offset: UInt64, at node: ModelNode, isUrgent: Bool = true) {
+    private func acknowledge(_ offset: UInt64, at node: ModelNode, isUrgent: Bool = true, isStart: Bool = false) {
         let position = Position(epoch: node.head?.epoch ?? 0, offset: offset)
-        let update = CursorUpdate(room: node.room, consumer: Array("c".utf8), position: position)
+        var update = CursorUpdate(room: node.room, consumer: Array("c".utf8), position: position)
+        update.isStart = isStart
         node.notify(.acknowledge(partition, update, isUrgent: isUrgent))
+    }
+
+    @Test("only a consumer's first start is stored, within a batch and later")
+    func lateStart() {
+        let (redis, node) = (ModelRedis("h"), ModelNode("n1"))
+        node.connect(redis)
+        node.subscribe()
+        for number in 1...3 { node.publish("\(number)") }
+        acknowledge(0, at: node, isUrgent: false, isStart: true)
+        for offset: UInt64 in [2, 3] { acknowledge(offset, at: node, isStart: true) }
+        #expect(node.history(from: 1, consumer: "c")?.cursor == 0)
+        acknowledge(1, at: node)
+        #expect(node.history(from: 1, consumer: "c")?.cursor == 1)
     }
 
     @Test("a shared cursor only moves forward, within a batch and when two nodes race")
@@ -253,7 +267,7 @@ import Testing
             revocation(3, "bob", since: 7, lifted: 1), revocation(4, "bob", since: 6),
         ])
         _ = log.finish(pass, at: 0)
-        let active = log.active.map { $0.user }
+        let active = log.table.rows.map { $0.user }
         #expect(active == [ann] && log.revision == 3 && log.extend(ann, to: 5) == nil)
         let lift = log.revoke(ann, for: nil, at: 1)?.arguments.map { String(decoding: $0.bytes, as: UTF8.self) }
         #expect(lift?.joined(separator: " ") == "XADD p:revocations * user ann since 6 until 9000 lifted 1")
@@ -267,18 +281,25 @@ import Testing
 
     @Test("revocations are read beyond the first page, and a full log only takes users that it knows")
     func manyRevocations() {
-        let entries = (1...RevocationLog.limit).map { revocation($0, "u\($0)") }
+        let padding = String(repeating: "x", count: RevocationTable.bytesMax / 10_000)
+        let entries = (1...10_000).map { revocation($0, "\($0)" + padding) }
         var log = RevocationLog(names)
         var pass = log.startPass(at: 0)
         pass.take(Array(entries[..<1000]))
         #expect(pass.nextPage != nil)
         pass.take(Array(entries[999...]))
         _ = log.finish(pass, at: 0)
-        let taken = ["u1", "new"].map { log.revoke(Array($0.utf8), for: .seconds(1), at: 0) != nil }
+        let taken = ["1" + padding, "new"].map { log.revoke(Array($0.utf8), for: .seconds(1), at: 0) != nil }
         #expect(taken == [true, false])
         for (now, start) in [(Timestamp(599_999), "10000-0"), (600_000, "-")] {
             let page = RESPCommand("XRANGE", "p:revocations", RESPArgument(start), "+", "COUNT", "1000")
             #expect(log.startPass(at: now).nextPage == page, "the whole log is read every ten minutes")
         }
+    }
+}
+
+extension RevocationLog {
+    fileprivate var times: [[UInt8]: Timestamp] {
+        Dictionary(uniqueKeysWithValues: table.rows.map { ($0.user, $0.record.since) })
     }
 }

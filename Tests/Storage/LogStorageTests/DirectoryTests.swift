@@ -58,10 +58,10 @@ struct DirectoryTests {
         for name in ["", ".a", "a.tmp", "a/b", "a b", longest + "a"] {
             #expect(throws: StorageError.invalidName(name)) { try write(name) }
         }
-        #expect(throws: StorageError.self) { try write("large", bytes: LogLimits.meta + 1) }
-        try write(longest, bytes: LogLimits.meta)
+        #expect(throws: StorageError.self) { try write("large", bytes: LogLimits.metaFile + 1) }
+        try write(longest, bytes: LogLimits.metaFile)
         let content = try isNote ? store.readNote(longest) : store.readMeta(longest)
-        #expect(content?.count == LogLimits.meta)
+        #expect(content?.count == LogLimits.metaFile)
     }
 
     @Test("wherever the power fails during an erasure, the marker stays as long as anything else does")

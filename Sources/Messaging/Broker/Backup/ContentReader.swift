@@ -62,7 +62,7 @@ package struct ContentReader: Sendable {
         case .control(let state):
             // Backing up an unused cluster does not make it used.
             let backups = state.records.rows(RecordPrefix.backups).count
-            let hasOnlyBackups = backups > 0 && backups == state.records.rows().count
+            let hasOnlyBackups = backups > 0 && backups == state.records.rows().count + state.records.revocations.count
             return (state.records.revision == 0 || hasOnlyBackups) && state.members.count <= 1
         case .rooms(let state): return state.roomCount == 0 && state.era == 0 && state.scheduledCount == 0
         case .keys(let state): return state.keyspace.statistics.changes == 0

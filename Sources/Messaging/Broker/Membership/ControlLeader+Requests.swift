@@ -81,9 +81,7 @@ extension ControlLeader {
                 return .refused("all nodes need a newer version first (feature level 2)")
             }
             guard change.revision == control.records.revision else { return .outdated }
-            guard control.records.accepts(change) else {
-                return .refused("the cluster's records would take more than \(ClusterRecords.bytesMax) bytes")
-            }
+            if let reason = control.records.refusal(of: change, at: control.featureLevel) { return .refused(reason) }
             return propose(.write(change)) ? .accepted : .outdated
         }
     }

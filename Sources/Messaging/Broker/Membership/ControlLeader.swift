@@ -35,6 +35,8 @@ final class ControlLeader {
     private var nodeLoads: [(node: NodeID, at: Instant, loads: [PartitionLoad])] = []
     private var loadBalance = LoadBalance()
     private var nextBalance = Instant.zero
+    private var nextRemoval = Instant.zero
+    private static let removalBatch = 1000
 
     init(
         _ context: ShardContext,
@@ -92,8 +94,18 @@ final class ControlLeader {
         guard isIdle else { return }
         noteAway()
         if admitNext() || raiseFeatureLevel() || agreeOnSettings() { return }
-        if changeVoters() || replan() { return }
+        if changeVoters() || replan() || removeEndedRevocations() { return }
         balanceLoad()
+    }
+
+    /// Every change of the records holds up a standby for a moment, so they are removed in batches.
+    private func removeEndedRevocations() -> Bool {
+        guard now >= nextRemoval, context.acceptsWrites else { return false }
+        let ended = control.records.revocations.ended(by: context.wall, limit: ControlLeader.removalBatch)
+        // The pause leaves room for other changes, which are refused while one is in progress.
+        nextRemoval = now + (ended.count < ControlLeader.removalBatch ? .seconds(10) : .milliseconds(200))
+        let rows = ended.map { ClusterRecords.Change.Row.revocation(of: $0.user, nil) }
+        return !rows.isEmpty && propose(.write(ClusterRecords.Change(revision: control.records.revision, rows: rows)))
     }
 
     // MARK: Members

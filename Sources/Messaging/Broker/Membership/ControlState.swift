@@ -112,7 +112,7 @@ package struct ControlState: Equatable, Sendable {
             guard placement != nil, level > featureLevel else { return false }
             featureLevel = level
         case .write(let change):
-            guard let changed = records.changed(by: change) else { return false }
+            guard let changed = records.changed(by: change, at: featureLevel) else { return false }
             records = changed
         case .mark: return false
         case .foundStandby:

@@ -56,7 +56,9 @@ final class RegionAgent {
         guard let state = context.control.region, peer.admits(message) else { return }
         switch message.body {
         case .hello(let hello): leader?.offerRecords(to: node, whose: hello.state)
-        case .records(let rows): leader?.copy(rows, sentIn: message.term)
+        case .pageDigests(let revision, let digests): leader?.compare(digests, ofRevision: revision, from: node)
+        case .leafDigests(let revision, let digests): leader?.sendPatch(for: digests, ofRevision: revision, to: node)
+        case .records(let rows, let patch): leader?.copy(rows, patch, sentIn: message.term)
         case .conflict: leader?.noteConflict()
         case .drained(let handOver): leader?.noteDrained(message.group, for: handOver)
         case .pull, .batch, .unknownStream, .forkQuery, .fork:

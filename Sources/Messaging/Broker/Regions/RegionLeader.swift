@@ -12,6 +12,7 @@ final class RegionLeader {
         start the standby with empty data directories
         """
     private static let copiedPrefixes = [RecordPrefix.users, RecordPrefix.revoked]
+    private static let patchBytes = 1 << 20
 
     private let context: ShardContext
     private let replica: Replica
@@ -23,6 +24,8 @@ final class RegionLeader {
     private var announced: (state: RegionState, isDrained: Bool)?
     private var nextHello = Instant.zero
     private var nextRecords = Instant.zero
+    /// The records whose digests the standby is comparing with its own.
+    private var offered: ClusterRecords?
     /// The primary's leader that offers records older than those that were copied.
     private var olderRecords: (term: Term, since: Instant)?
     /// The term of the primary's leader whose records were last compared with this cluster's. A primary that has gone
@@ -150,10 +153,9 @@ final class RegionLeader {
 
     static func isCopied(_ name: [UInt8]) -> Bool { copiedPrefixes.contains { name.starts(with: $0) } }
 
-    private var copiedRows: [ClusterRecords.Change.Row] {
-        context.control.records.rows().filter { RegionLeader.isCopied($0.key) }
-            .sorted { $0.key.lexicographicallyPrecedes($1.key) }
-            .map { ClusterRecords.Change.Row(name: $0.key, value: $0.value) }
+    /// - Parameter hasPatch: leaves out the revocations.
+    private func copiedRows(of records: ClusterRecords, hasPatch: Bool) -> [ClusterRecords.Change.Row] {
+        records.sortedRows(withRevocations: !hasPatch).filter { RegionLeader.isCopied($0.name) }
     }
 
     /// Sends the records to the standby's control leader if it has others.
@@ -163,10 +165,32 @@ final class RegionLeader {
             !other.hasConflict, other.recordsRevision != revision, context.now >= nextRecords
         else { return }
         nextRecords = context.now + context.settings.region.heartbeat * 2
-        peer.send(.records(ClusterRecords.Change(revision: revision, rows: copiedRows)), from: replica, to: node)
+        let records = context.control.records
+        guard context.control.featureLevel >= FeatureLevel.manyRevocations else { return send(records, nil, to: node) }
+        offered = records
+        peer.send(.pageDigests(revision: revision, records.revocations.pageDigests), from: replica, to: node)
     }
 
-    func copy(_ source: ClusterRecords.Change, sentIn term: Term) {
+    func compare(_ pageDigests: [UInt64], ofRevision revision: UInt64, from node: NodeID) {
+        let digests = context.control.records.revocations.leafDigests(ofPagesUnlike: pageDigests)
+        peer.send(.leafDigests(revision: revision, digests), from: replica, to: node)
+    }
+
+    func sendPatch(for leafDigests: [UInt64], ofRevision revision: UInt64, to node: NodeID) {
+        guard state.isSource, let records = offered, records.revision == revision else { return }
+        offered = nil
+        send(records, records.revocations.patch(for: leafDigests, limit: RegionLeader.patchBytes), to: node)
+    }
+
+    private func send(_ records: ClusterRecords, _ patch: RevocationTable.Patch?, to node: NodeID) {
+        let rows = ClusterRecords.Change(
+            revision: records.revision,
+            rows: copiedRows(of: records, hasPatch: patch != nil)
+        )
+        peer.send(.records(rows, patch), from: replica, to: node)
+    }
+
+    func copy(_ source: ClusterRecords.Change, _ patch: RevocationTable.Patch?, sentIn term: Term) {
         var next = state
         guard isIdle, next.role == .standby || next.role == .promoting, term == peer.current?.term, !next.hasConflict
         else { return }
@@ -178,11 +202,13 @@ final class RegionLeader {
             return
         }
         let (records, names) = (context.control.records, Set(source.rows.map(\.name)))
-        let removed = copiedRows.filter { !names.contains($0.name) }
+        let removed = copiedRows(of: records, hasPatch: patch != nil).filter { !names.contains($0.name) }
         var rows =
             removed.map { ClusterRecords.Change.Row(name: $0.name, value: nil) }
             + source.rows.filter { RegionLeader.isCopied($0.name) && records[$0.name] != $0.value }
-        if rows.isEmpty, next.recordsRevision == source.revision { return comparedTerm = term }
+        let (revocations, isComplete) = patch.map { records.revocations.changes(by: $0) } ?? ([], true)
+        rows += revocations.map { .revocation(of: $0.user, $0.record) }
+        if rows.isEmpty, isComplete, next.recordsRevision == source.revision { return comparedTerm = term }
         // A new leader may have started on older disks, which the partitions take a moment to find out. Only its newer
         // revocations are taken until then.
         let isTrusted = next.recordsRevision == nil || peer.hasSteadyLeader
@@ -192,10 +218,12 @@ final class RegionLeader {
         }
         if !rows.isEmpty {
             let change = ClusterRecords.Change(revision: records.revision, rows: rows)
-            guard records.accepts(change), case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
+            guard records.accepts(change, at: context.control.featureLevel),
+                case .accepted = replica.raft.propose(ControlCommand.write(change).encoded())
             else { return }
+            replica.mark()
         }
-        guard isTrusted else { return }
+        guard isTrusted, isComplete else { return }
         (next.recordsRevision, comparedTerm) = (source.revision, term)
         propose(.setRegion(next))
     }

@@ -67,8 +67,11 @@ package struct RegionMessage: Equatable, Sendable {
 
     enum Body: Equatable {
         case hello(Hello)
-        /// All rows that a standby copies, and the primary's revision.
-        case records(ClusterRecords.Change)
+        /// All rows that a standby copies, and the primary's revision. From feature level 6, a patch stands for the
+        /// revocations among them, and two messages precede it: see `RevocationTable.pageDigests`.
+        case records(ClusterRecords.Change, RevocationTable.Patch?)
+        case pageDigests(revision: UInt64, [UInt64])
+        case leafDigests(revision: UInt64, [UInt64])
         case drained(handOver: UInt64)
         /// The standby's copy of this partition is not a prefix of the primary's.
         case conflict
@@ -113,9 +116,16 @@ extension RegionMessage {
             } else {
                 writer.writeVarint(0)
             }
-        case .records(let rows):
+        case .records(let rows, let patch):
             writer.writeVarint(2)
             rows.encode(into: &writer)
+            patch?.encode(into: &writer)
+        case .pageDigests(let revision, let digests):
+            writer.writeVarints(10, revision)
+            for digest in digests { writer.write(digest) }
+        case .leafDigests(let revision, let digests):
+            writer.writeVarints(11, revision)
+            for digest in digests { writer.write(digest) }
         case .drained(let handOver): writer.writeVarints(3, handOver)
         case .pull(let pull):
             writer.writeVarints(4, pull.stream, pull.feed, pull.attempt, pull.acknowledged)
@@ -150,7 +160,9 @@ extension RegionMessage {
     private static func readBody(_ reader: inout ByteReader) throws(DecodeError) -> Body {
         switch try reader.readVarint() {
         case 1: return .hello(try readHello(&reader))
-        case 2: return .records(try ClusterRecords.Change(from: &reader))
+        case 2:
+            let rows = try ClusterRecords.Change(from: &reader)
+            return .records(rows, reader.isAtEnd ? nil : try RevocationTable.Patch(from: &reader))
         case 3: return .drained(handOver: try reader.readVarint())
         case 4: return .pull(try readPull(&reader))
         case 5: return .batch(try readBatch(&reader))
@@ -158,8 +170,16 @@ extension RegionMessage {
         case 7: return .forkQuery
         case 8: return .fork(try SourcePosition(from: &reader))
         case 9: return .conflict
+        case 10: return try .pageDigests(revision: reader.readVarint(), readDigests(&reader))
+        case 11: return try .leafDigests(revision: reader.readVarint(), readDigests(&reader))
         case let tag: throw .unknown(field: "region message", value: tag)
         }
+    }
+
+    private static func readDigests(_ reader: inout ByteReader) throws(DecodeError) -> [UInt64] {
+        var digests: [UInt64] = []
+        while !reader.isAtEnd { digests.append(try reader.read()) }
+        return digests
     }
 
     private static func readHello(_ reader: inout ByteReader) throws(DecodeError) -> Hello {

@@ -128,7 +128,7 @@ final class RegionPartition {
         case .unknownStream(let stream): receiver?.noteUnknown(stream, in: message.term)
         case .forkQuery: if isSource(state) { peer.send(.fork(owner.copy.position), from: replica, to: node) }
         case .fork(let position): tail?.noteFork(position)
-        case .hello, .records, .drained, .conflict: break
+        case .hello, .records, .pageDigests, .leafDigests, .drained, .conflict: break
         }
     }
 

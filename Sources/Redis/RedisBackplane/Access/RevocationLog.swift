@@ -55,35 +55,53 @@ package struct RevocationLog: Sendable {
         }
     }
 
-    /// The maximum number of users. It is low enough for a cluster to take them over.
-    package static let limit = 10_000
     private static let pageSize = 1000
+    private static let repairsMax = 50_000
 
-    /// Counts the changes of `times`.
+    /// The latest record of each user.
+    private struct Records {
+        var inForce = RevocationTable()
+        var lifted = RevocationTable()
+
+        subscript(user: [UInt8]) -> Record? {
+            inForce[user].map { Record((user, $0), isLifted: false) }
+                ?? lifted[user].map { Record((user, $0), isLifted: true) }
+        }
+
+        mutating func remove(_ record: Record) {
+            if record.isLifted { lifted[record.user] = nil } else { inForce[record.user] = nil }
+        }
+
+        mutating func insert(_ record: Record) {
+            let value = RevocationRecord(since: record.since, until: record.until)
+            if record.isLifted { lifted[record.user] = value } else { inForce[record.user] = value }
+        }
+
+        func ended(by time: Timestamp, limit: Int = .max) -> [Record] {
+            inForce.ended(by: time, limit: limit).map { Record($0, isLifted: false) }
+                + lifted.ended(by: time, limit: limit).map { Record($0, isLifted: true) }
+        }
+    }
+
+    /// Counts the changes of `table`.
     package private(set) var revision: UInt64 = 0
     private let key: RESPArgument
-    private var records: [[UInt8]: Record] = [:]
-    /// For each user in `records`, the latest end of any record, including those that were replaced.
+    private var records = Records()
+    /// The latest end of a user's replaced records, if it is later than that of the record in `records`.
     private var latestEnds: [[UInt8]: Timestamp] = [:]
     private var last: StreamID?
     private var nextFullPass: Timestamp = 0
 
     package init(_ names: RedisNames) { key = RESPArgument(names.revocations) }
 
-    /// For each revoked user, the time up to which tokens are revoked.
-    package var times: [[UInt8]: Timestamp] { records.compactMapValues { $0.isLifted ? nil : $0.since } }
-
-    /// The revocations in force, in no particular order, for a cluster that takes over.
-    package var active: [(user: [UInt8], since: Timestamp, until: Timestamp)] {
-        records.values.filter { !$0.isLifted }.map { ($0.user, $0.since, $0.until) }
-    }
+    package var table: RevocationTable { records.inForce }
 
     // MARK: Changes
 
     /// Returns the command that revokes a user, or lifts the revocation if `period` is nil. Nil if the log is full.
     package func revoke(_ user: [UInt8], for period: Interval?, at now: Timestamp) -> RESPCommand? {
         let known = records[user]
-        guard known != nil || records.count < Self.limit else { return nil }
+        guard known != nil || period == nil || table.usage < 1 else { return nil }
         let since = max(now, (known?.since ?? 0) + 1)
         let until = period.map { since + $0.milliseconds } ?? known?.until ?? now
         return append(Record(user: user, since: since, until: until, isLifted: period == nil))
@@ -113,28 +131,32 @@ package struct RevocationLog: Sendable {
     /// Adopts what a pass has read. Returns the commands that restore lost records and delete obsolete ones.
     package mutating func finish(_ pass: Pass, at now: Timestamp) -> [RESPCommand] {
         for (_, record) in pass.entries {
-            latestEnds[record.user] = max(latestEnds[record.user] ?? 0, record.until)
-            guard records[record.user].map(record.supersedes) ?? true else { continue }
-            records[record.user] = record
+            let known = records[record.user]
+            let winner = known.flatMap { record.supersedes($0) ? nil : $0 } ?? record
+            let end = max(latestEnds[record.user] ?? 0, known?.until ?? 0, record.until)
+            latestEnds[record.user] = end > winner.until ? end : nil
+            guard winner != known else { continue }
+            if let known { records.remove(known) }
+            records.insert(winner)
             revision += 1
         }
         last = pass.last
-        for record in records.values where record.until <= now { end(record, at: now) }
+        for record in records.ended(by: now) { end(record, at: now) }
         guard pass.isFull else { return [] }
         var missing = records
         var deletions: [RESPCommand] = []
         for (id, record) in pass.entries {
             if missing[record.user] == record {
-                missing[record.user] = nil
-            } else {
+                missing.remove(record)
+            } else if deletions.count < Self.repairsMax {
                 deletions.append(RESPCommand("XDEL", key, RESPArgument(id.description)))
             }
         }
         // Nothing is deleted until its replacement is in the stream.
-        let lost = missing.values.sorted { $0.user.lexicographicallyPrecedes($1.user) }
+        let lost = missing.ended(by: .max, limit: Self.repairsMax).sorted { $0.user.lexicographicallyPrecedes($1.user) }
         let repairs = lost.isEmpty ? deletions : lost.map(append)
         nextFullPass = repairs.isEmpty ? now + 600_000 : now
-        return Array(repairs.prefix(Self.pageSize))
+        return repairs
     }
 
     /// If the record has replaced a longer one, it is lifted rather than forgotten. A node that missed the replacement
@@ -142,12 +164,15 @@ package struct RevocationLog: Sendable {
     private mutating func end(_ record: Record, at now: Timestamp) {
         let user = record.user
         revision += 1
-        if let until = latestEnds[user], until > now {
-            records[user] = Record(user: user, since: record.since + 1, until: until, isLifted: true)
-            nextFullPass = now
-        } else {
-            records[user] = nil
-            latestEnds[user] = nil
-        }
+        records.remove(record)
+        guard let until = latestEnds.removeValue(forKey: user), until > now else { return }
+        records.insert(Record(user: user, since: record.since + 1, until: until, isLifted: true))
+        nextFullPass = now
+    }
+}
+
+extension RevocationLog.Record {
+    fileprivate init(_ row: RevocationTable.Row, isLifted: Bool) {
+        self.init(user: row.user, since: row.record.since, until: row.record.until, isLifted: isLifted)
     }
 }

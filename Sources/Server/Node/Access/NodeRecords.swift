@@ -17,10 +17,9 @@ import Synchronization
 /// A node that starts knows the records from its disk, before it has found the others. Otherwise a user whose password
 /// was changed could log in with the old one for a moment.
 ///
-/// Confined to shard 0's loop, except for `change`, `revoke`, `awaitOtherNodes`, `revocations`, `areKnown`
-/// and `backups`.
+/// Confined to shard 0's loop, except for `change`, `revoke`, `awaitOtherNodes`, `revocations`, `areKnown`,
+/// `usage` and `backups`.
 final class NodeRecords: @unchecked Sendable {
-    static let file = "records"
     /// How long a change may take before it fails.
     private static let timeout = Interval.seconds(5)
     /// A control leader that is deposed loses what it was sent, even after accepting it. A repeat is safe, because only
@@ -45,9 +44,22 @@ final class NodeRecords: @unchecked Sendable {
         var done: @Sendable (Outcome) -> Void
     }
 
+    private struct Revocation {
+        let user: [UInt8]
+        /// Nil lifts it.
+        let record: RevocationRecord?
+        let deadline: Instant
+        let done: @Sendable (Outcome) -> Void
+    }
+
+    private static let revocationsPerChange = 64
+
     private var known: ClusterRecords
-    /// `known` is on the disk, or on its way there.
-    private var isSaved = true
+    /// They wait for this node's change in progress, which they would otherwise all compete with.
+    private var waitingRevocations: [Revocation] = []
+    private var isRevoking = false
+    private var file = RecordsFile()
+    private var level = FeatureLevel.initial
     private var isSaving = false
     private var nextSave = Instant.zero
     private var nextRevocationEnd: Timestamp?
@@ -62,6 +74,8 @@ final class NodeRecords: @unchecked Sendable {
     let revocations = RankedLock(.registry, Revocations())
     /// See `Broker.knowsCluster`.
     let areKnown = Atomic(false)
+    /// See `ClusterRecords.usage`.
+    let usage = RankedLock(.registry, 0.0)
     let backups = RankedLock(.registry, BackupHistory(ClusterRecords()))
 
     init(_ storage: NodeStorage, _ inboxes: ShardInboxes, _ events: EventLog, _ logger: Logger) {
@@ -84,7 +98,8 @@ final class NodeRecords: @unchecked Sendable {
         guard overrules || records.revision > known.revision else { return }
         let changes = records.changes(since: known)
         reportBackups(BackupHistory(records), since: BackupHistory(known))
-        (known, isSaved) = (records, false)
+        file.note(records, since: known, changes)
+        known = records
         save(at: MonotonicClock.now())
         share(changes, overrules: overrules)
         for (number, row) in pending {
@@ -110,19 +125,19 @@ final class NodeRecords: @unchecked Sendable {
         }
     }
 
-    /// Saves the records if they have changed. They are rewritten in full on the disk that the log uses, so saving is
-    /// throttled to a tenth of the time.
+    /// Saves the records if they have changed. They go to the disk that the log uses, so saving is throttled to a tenth
+    /// of the time.
     private func save(at now: Instant) {
-        guard !isSaved, !isSaving, now >= nextSave else { return }
-        (isSaving, isSaved) = (true, true)
-        var bytes = ByteWriter()
-        known.encode(into: &bytes)
-        writer.writeMeta(NodeRecords.file, bytes.bytes) { [self] result in
-            if case .failure(let error) = result {
-                logger.error("the cluster's records were not saved", metadata: ["reason": "\(error)"])
-            }
+        guard !file.isSaved, !isSaving, now >= nextSave else { return }
+        isSaving = true
+        let (name, bytes) = file.nextWrite(known, at: level)
+        writer.writeMeta(name, bytes) { [self] result in
             inboxes.post(
                 .call { [self] _ in
+                    if case .failure(let error) = result {
+                        logger.error("the cluster's records were not saved", metadata: ["reason": "\(error)"])
+                        file.noteFailure()
+                    }
                     let end = MonotonicClock.now()
                     isSaving = false
                     nextSave = end + (end - now) * 9
@@ -139,20 +154,21 @@ final class NodeRecords: @unchecked Sendable {
         redis?.setUsers(users, revision: known.revision, overrules: overrules)
         let history = BackupHistory(known)
         backups.withLock { $0 = history }
-        if changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) { shareRevocations() }
+        shareUsage()
+        if revocations.withLock({ $0.table.digest }) != known.revocations.digest { shareRevocations() }
+    }
+
+    private func shareUsage() {
+        let share = known.usage(at: level)
+        usage.withLock { $0 = share }
     }
 
     private func shareRevocations() {
         let now = WallClock.now()
-        let (times, firstEnd) = known.revocations(at: now)
-        let revocations = Revocations(times)
+        let revocations = Revocations(known.revocations, at: now)
         // Those that end within a second of each other are dropped together.
-        nextRevocationEnd = firstEnd.map { max($0, now + 1000) }
-        let isNew = self.revocations.withLock { known in
-            defer { known = revocations }
-            return known != revocations
-        }
-        guard isNew else { return }
+        nextRevocationEnd = known.revocations.firstEnd(after: now).map { max($0, now + 1000) }
+        self.revocations.withLock { $0 = revocations }
         inboxes.post(
             .call { [self] runtime in
                 for (user, issued) in runtime.gateway.use(revocations) { extendRevocation(of: user, to: issued) }
@@ -218,9 +234,11 @@ final class NodeRecords: @unchecked Sendable {
     /// - Parameter period: how long the tokens may be valid. Nil: they are accepted again.
     func revoke(_ user: [UInt8], for period: Interval?, done: @escaping @Sendable (Outcome) -> Void) {
         inboxes.post(
-            .call { [self] _ in
-                let times = period.map { known.newRevocation(of: user, for: $0, at: WallClock.now()) }
-                setRevocation(of: user, to: times, deadline: MonotonicClock.now() + NodeRecords.timeout, done)
+            .call { [self] runtime in
+                let record = period.map { known.revocations.newRevocation(of: user, for: $0, at: WallClock.now()) }
+                let deadline = MonotonicClock.now() + NodeRecords.timeout
+                waitingRevocations.append(Revocation(user: user, record: record, deadline: deadline, done: done))
+                writeRevocations(by: runtime)
             },
             to: 0
         )
@@ -232,46 +250,46 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     /// Each attempt is valid for one revision only. Repeated unchanged, it could undo what others have written since.
-    private func setRevocation(
-        of user: [UInt8],
-        to times: RevocationRecord?,
-        deadline: Instant,
-        isRetry: Bool = false,
-        _ done: @escaping @Sendable (Outcome) -> Void
-    ) {
-        inboxes.post(
-            .call { [self] runtime in
-                let current = known.revocation(of: user) ?? RevocationRecord(since: 0, until: 0)
-                if let times, current.since >= times.since, current.until >= times.until { return done(.done) }
-                guard MonotonicClock.now() < deadline else {
-                    return done(.failed("other changes kept coming first: try again"))
-                }
-                let now = WallClock.now()
-                // Rows of tokens that have expired are no longer needed. A burst of retries must not all search them.
-                var rows = (isRetry ? [:] : known.rows(RecordPrefix.revoked))
-                    .filter { $0.key != user && RevocationRecord(decoding: $0.value)?.until ?? 0 <= now }
-                    .map { ClusterRecords.Change.Row(name: RecordPrefix.revoked + $0.key, value: nil) }
-                let value = times.map { RevocationRecord(since: max($0.since, current.since), until: $0.until) }
-                rows.append(.revocation(of: user, value))
-                change(rows, revision: known.revision, by: runtime) { [self] outcome in
-                    guard case .outdated = outcome else { return done(outcome) }
-                    setRevocation(of: user, to: times, deadline: deadline, isRetry: true, done)
-                }
-            },
-            to: 0
-        )
+    private func writeRevocations(by runtime: ShardRuntime) {
+        guard !isRevoking else { return }
+        var (rows, batch) = ([ClusterRecords.Change.Row](), [Revocation]())
+        while let next = waitingRevocations.first, batch.count < NodeRecords.revocationsPerChange,
+            !batch.contains(where: { $0.user == next.user })
+        {
+            waitingRevocations.removeFirst()
+            let current = known.revocations[next.user] ?? RevocationRecord(since: 0, until: 0)
+            if let record = next.record, current.since >= record.since, current.until >= record.until {
+                next.done(.done)
+            } else if next.deadline <= MonotonicClock.now() {
+                next.done(.failed("no majority has confirmed the change in time: try again"))
+            } else {
+                let record = next.record.map { RevocationRecord(since: max($0.since, current.since), until: $0.until) }
+                rows.append(.revocation(of: next.user, record))
+                batch.append(next)
+            }
+        }
+        guard !batch.isEmpty else { return }
+        isRevoking = true
+        change(rows, revision: known.revision, by: runtime) { [self, batch] outcome in
+            if case .outdated = outcome {
+                waitingRevocations.insert(contentsOf: batch, at: 0)
+            } else {
+                for revocation in batch { revocation.done(outcome) }
+            }
+            isRevoking = false
+            if !waitingRevocations.isEmpty { inboxes.post(.call { [self] in writeRevocations(by: $0) }, to: 0) }
+        }
     }
 
     /// Adds revocations from Redis mode, except where the cluster has a later one. Called on any thread.
     func adopt(
-        revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)],
+        revocations: [RevocationTable.Row],
         done: @escaping @Sendable (Outcome) -> Void
     ) {
         inboxes.post(
             .call { [self] runtime in
-                let rows = revocations.filter { $0.since > known.revocation(of: $0.user)?.since ?? 0 }.map { row in
-                    ClusterRecords.Change.Row.revocation(of: row.user, .init(since: row.since, until: row.until))
-                }
+                let rows = revocations.filter { $0.record.since > known.revocations[$0.user]?.since ?? 0 }
+                    .map { ClusterRecords.Change.Row.revocation(of: $0.user, $0.record) }
                 if rows.isEmpty { done(.done) } else { change(rows, revision: nil, by: runtime, done) }
             },
             to: 0
@@ -282,7 +300,7 @@ final class NodeRecords: @unchecked Sendable {
     private func extendRevocation(of user: [UInt8], to issued: Timestamp) {
         inboxes.post(
             .call { [self] runtime in
-                guard let current = known.revocation(of: user), current.since < issued else { return }
+                guard let current = known.revocations[user], current.since < issued else { return }
                 let value = RevocationRecord(since: issued, until: current.until + (issued - current.since))
                 change([.revocation(of: user, value)], revision: known.revision, by: runtime) { [self] outcome in
                     switch outcome {
@@ -310,6 +328,7 @@ final class NodeRecords: @unchecked Sendable {
 
     /// Called at every tick of shard 0.
     func tick(_ now: Instant, _ runtime: ShardRuntime) {
+        if exchange(&level, with: runtime.broker.featureLevel) != level { shareUsage() }
         save(at: now)
         if let end = nextRevocationEnd, end <= WallClock.now() { shareRevocations() }
         areKnown.store(runtime.broker.knowsCluster, ordering: .releasing)
@@ -333,8 +352,10 @@ final class NodeRecords: @unchecked Sendable {
         // A leader with an older program could not read the change, and would close the link. A new cluster raises its
         // level right after its first election, so the next ticks try again.
         guard runtime.broker.featureLevel >= FeatureLevel.clusterRecords else { return }
-        guard known.accepts(change) else {
-            return end(number, .failed("the cluster's records are full: remove users or ACL rules"))
+        // The leader checks the limit of revocations, unless it refuses them anyway, as a standby does.
+        let level = runtime.broker.featureLevel
+        if !known.accepts(change, at: level), let reason = known.refusal(of: change, at: level) {
+            return end(number, .failed(reason))
         }
         pending[number]?.attempts += 1
         pending[number]?.nextAttempt = MonotonicClock.now() + NodeRecords.repeatInterval

@@ -8,6 +8,7 @@ import Gateway
 import Locks
 import Logging
 import PeerProtocol
+import Primitives
 
 /// Answers operators' requests, which come through the node's admin port or from another node.
 struct NodeAdmin: Sendable {
@@ -38,7 +39,7 @@ struct NodeAdmin: Sendable {
         _ records: ClusterRecords,
         reason: @escaping @Sendable () async -> String
     ) async throws -> NodeAdmin {
-        let revocations = Revocations(records.revocations(at: WallClock.now()).times)
+        let revocations = Revocations(records.revocations, at: WallClock.now())
         let routes = AdminRoutes(node: setup.own.id, waitingBecause: reason)
         return NodeAdmin(service: try await open(setup, routes) { revocations }, watch: nil, judge: nil)
     }

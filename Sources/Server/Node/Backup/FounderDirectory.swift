@@ -61,7 +61,7 @@ package struct FounderDirectory: RestoreDirectory {
             former: control.formerNodes,
             featureLevel: control.featureLevel
         )
-        if control.records.revision > 0 { try store.writeMeta(NodeRecords.file, cluster.records) }
+        if control.records.revision > 0 { try store.writeMeta(RecordsFile.name, cluster.records) }
         try store.writeMeta(Formation.file, formation.encoded)
         try store.writeMeta(MemberList.file, list.encoded)
         return control.cluster.map { "\($0)" } ?? ""

@@ -148,7 +148,7 @@ struct NodeStorage: Sendable {
         }
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
         keyring = try store.readMeta(GossipKeyring.file)
-        records = setup.showsBackup ? ClusterRecords() : try NodeStorage.records(in: store)
+        records = setup.showsBackup ? ClusterRecords() : try RecordsFile.read(in: store)
         agreed = try NodeStorage.agreed(in: store)
         try NodeWatermarks.Start.check(store)
         // Every reason to refuse the directory comes before this.
@@ -218,18 +218,6 @@ struct NodeStorage: Sendable {
         try store.writeMeta(file, [1])
         logger.error("log records were lost: replicas missing from this disk wait for repair by their leaders")
         return true
-    }
-
-    private static func records<D: Disk>(in store: LogStore<D>) throws -> ClusterRecords {
-        guard let bytes = try store.readMeta(NodeRecords.file) else { return ClusterRecords() }
-        do {
-            return try bytes.withUnsafeBytes { raw in
-                var reader = ByteReader(raw)
-                return try ClusterRecords(from: &reader)
-            }
-        } catch {
-            throw NodeError.damagedMeta(NodeRecords.file)
-        }
     }
 
     /// Saves the cluster that the node has formed. From then on, the node belongs to it.

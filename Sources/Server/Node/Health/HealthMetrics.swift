@@ -8,6 +8,7 @@ struct HealthMetrics {
     var failedReloads: Int
     var turnedAway: [Door.Reason] = []
     var stalledConsumers = 0
+    var records = RecordUsage()
     /// The lines, spans and events that were meant for operators and got lost, by their kind.
     var droppedTelemetry: [(String, UInt64)] = []
 
@@ -29,6 +30,10 @@ struct HealthMetrics {
             },
             Metric("consumers_stalled", .gauge, "Named consumers of rooms owned here that exceed slo.consumer_idle.") {
                 $0.stalledConsumers
+            },
+            Metric("records_usage_ratio", .gauge, "Share of the limit for Redis users or revocations.", by: "kind") {
+                node -> [(String, Double)] in
+                [("users", node.records.users), ("revocations", node.records.revocations)]
             },
             Metric(
                 "telemetry_dropped_total",
@@ -63,6 +68,13 @@ struct HealthMetrics {
             },
         ]
     }
+}
+
+/// How near the cluster's records are to their limits.
+struct RecordUsage {
+    /// Below feature level 6, this includes the revocations.
+    var users = 0.0
+    var revocations = 0.0
 }
 
 /// How near the keys are to the two limits at which writes are refused.

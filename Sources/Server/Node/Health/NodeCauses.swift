@@ -223,6 +223,15 @@ struct NodeCauses {
 
     // MARK: Settings
 
+    func records(_ usage: RecordUsage) -> [Cause] {
+        [
+            (usage.users, "1 MiB for Redis users, which revocations share below feature level 6"),
+            (usage.revocations, "1,000,000 revoked users, or 64 MiB of their names"),
+        ].filter { $0.0 > 0.8 }.map { share, limit in
+            Cause(.warning, "The cluster uses \(Int(share * 100)) % of its limit of \(limit)", see: "RecordsNearLimit")
+        }
+    }
+
     func reloads(_ failures: [(subject: LiveSettings.Subject, reason: String)]) -> [Cause] {
         failures.map { failure in
             let cure = failure.subject == .configuration ? "Correct that, and reload" : "It tries again by itself"

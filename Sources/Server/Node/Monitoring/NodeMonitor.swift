@@ -1,3 +1,4 @@
+import Access
 import Admin
 import Broker
 import ClusterConfiguration
@@ -72,6 +73,7 @@ struct NodeMonitor: Sendable {
             failedReloads: setup.live.failures.count,
             turnedAway: await doorTroubles(judge.recent(at: MonotonicClock.now())).map(\.reason),
             stalledConsumers: consumers.findings.count,
+            records: recordUsage,
             droppedTelemetry: droppedTelemetry(metrics)
         )
         metrics.add(HealthMetrics.all, of: causes)
@@ -94,6 +96,10 @@ struct NodeMonitor: Sendable {
     func investigate(_ conditions: [ActiveCondition]) async {
         await rooms.measure(backplane.diagnostics.probes, for: conditions)
         await backplane.keySampler?.sample(for: conditions)
+    }
+
+    private var recordUsage: RecordUsage {
+        RecordUsage(users: backplane.recordUsage?() ?? 0, revocations: backplane.revocations()?.table.usage ?? 0)
     }
 
     private func outboxSamples() async -> [NodeOutbox.Sample] { await backplane.outboxes?.samples() ?? [] }
@@ -139,6 +145,7 @@ struct NodeMonitor: Sendable {
         all += causes.consumers(consumers.findings)
         all += causes.gossip(await backplane.gossip?.faults ?? GossipFaults())
         all += causes.region(status.region)
+        all += causes.records(recordUsage)
         all += causes.reloads(setup.live.failures)
         all += causes.restarts(backplane.events.uncleanRestarts())
         if !conditions.isEmpty { all += causes.traffic(traffic.changes) }

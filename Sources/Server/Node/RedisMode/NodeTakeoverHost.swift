@@ -34,7 +34,7 @@ struct NodeTakeoverHost: TakeoverHost {
         await node.takeover.store(parts)
     }
 
-    func adopt(revocations: [(user: [UInt8], since: Timestamp, until: Timestamp)]) async throws {
+    func adopt(revocations: [RevocationTable.Row]) async throws {
         let outcome = await withCheckedContinuation { continuation in
             node.records.adopt(revocations: revocations) { continuation.resume(returning: $0) }
         }

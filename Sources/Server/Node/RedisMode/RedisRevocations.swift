@@ -58,9 +58,7 @@ final class RedisRevocations: Sendable {
         do {
             try await refresh()
             let command = state.withLock { $0.log.revoke(request.user, for: request.period, at: WallClock.now()) }
-            guard let command else {
-                return .refused("\(RevocationLog.limit) users are already revoked: rotate the signing key instead")
-            }
+            guard let command else { return .refused(RevocationTable.refusal) }
             try await send([command])
             try await refresh()
         } catch {
@@ -85,12 +83,14 @@ final class RedisRevocations: Sendable {
         let (repairs, revision) = state.withLock { [pass] state -> ([RESPCommand], UInt64?) in
             let repairs = state.log.finish(pass, at: WallClock.now())
             guard state.log.revision != state.enforced else { return (repairs, nil) }
-            state.current = Revocations(state.log.times)
+            state.current = Revocations(state.log.table)
             return (repairs, state.log.revision)
         }
         if let revision { try await enforce(revision) }
         // The next pass repeats repairs that have failed.
-        _ = try? await send(repairs)
+        for first in stride(from: 0, to: repairs.count, by: 1000) {
+            guard (try? await send(Array(repairs[first...].prefix(1000)))) != nil else { break }
+        }
     }
 
     private func enforce(_ revision: UInt64) async throws {

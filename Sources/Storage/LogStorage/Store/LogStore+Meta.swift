@@ -7,8 +7,8 @@ extension LogStore {
     /// Replaces the small file `name` atomically and durably. Names have up to 64 letters, digits, `-`, `_` and `.`.
     package func writeMeta(_ name: String, _ content: [UInt8]) throws(StorageError) {
         guard DataDirectory.isMetaName(name) else { throw .invalidName(name) }
-        guard content.count <= LogLimits.meta else {
-            throw .tooLarge(field: "meta", size: content.count, limit: LogLimits.meta)
+        guard content.count <= LogLimits.metaFile else {
+            throw .tooLarge(field: "meta", size: content.count, limit: LogLimits.metaFile)
         }
         try locked { (state) throws(StorageError) in try state.checkUsable() }
         try maintain { () throws(DiskError) in
@@ -29,7 +29,7 @@ extension Disk {
     func readMeta(_ directory: DataDirectory, _ name: String) throws(StorageError) -> [UInt8]? {
         let bytes: [UInt8]
         do throws(DiskError) {
-            bytes = try contents(of: "\(directory.meta)/\(name)", limit: LogLimits.meta + 64)
+            bytes = try contents(of: "\(directory.meta)/\(name)", limit: LogLimits.metaFile + 64)
         } catch {
             if error.code == ENOENT { return nil }
             throw StorageError(error)

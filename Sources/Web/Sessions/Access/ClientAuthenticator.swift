@@ -117,6 +117,7 @@ final class ClientAuthenticator {
     func use(_ revocations: Revocations, requests: [HTTPRequest]) -> [[UInt8]: Timestamp] {
         let former = self.revocations
         self.revocations = revocations
+        guard revocations.table.digest != former.table.digest else { return [:] }
         var postdated: [[UInt8]: Timestamp] = [:]
         func isHit(_ user: [UInt8], issued: Timestamp, arrived: Instant) -> Bool {
             guard revocations.hasRevoked(user, since: former) else { return false }

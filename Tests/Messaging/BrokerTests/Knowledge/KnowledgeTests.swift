@@ -19,7 +19,7 @@ import Testing
     }
 
     private func knowsRevocation(_ broker: Broker) -> Bool {
-        broker.control.records.revocation(of: KnowledgeTests.ann) != nil
+        broker.control.records.revocations[KnowledgeTests.ann] != nil
     }
 
     @Test(arguments: [FeatureLevel.newest, FeatureLevel.edits])

@@ -32,7 +32,10 @@ import Testing
             (.move(PartitionID(0), table.replicas[0][0]), .refused("that node is already the preferred owner")),
             (
                 .write(.init(revision: 0, rows: [large])),
-                .refused("the cluster's records would take more than 1048576 bytes")
+                .refused(
+                    "the cluster's records would take more than 1048576 bytes: remove Redis users or ACL rules, "
+                        + "or reach feature level 6, where revocations do not count"
+                )
             ),
             (.region(.promote), .refused("all nodes need a newer version first (feature level 4)")),
         ]

@@ -49,6 +49,22 @@ import Testing
         expectSame(prefixes.map { RegionLeader.isCopied($0 + [1]) }, [true, false])
     }
 
+    @Test("many revocations reach the standby, and leave both clusters when they end")
+    func revocations() throws {
+        let pair = try RegionPair()
+        let wall = pair.east.broker(1).context.wall
+        let rows: [ClusterRecords.Change.Row] = (0..<3000).map { number in
+            let record = RevocationRecord(since: 1, until: number == 0 ? .max : wall + 8000)
+            return .revocation(of: Array("\(number)".utf8) + repeatElement(0, count: 1000), record)
+        }
+        let revision = pair.east.broker(1).control.records.revision
+        try #require(pair.east.request(1, .write(.init(revision: revision, rows: rows))) == .accepted)
+        pair.run(6000)
+        #expect(pair.west.broker(1).control.records.revocations.count == 3000)
+        pair.run(16_000)
+        #expect([pair.east, pair.west].map { $0.broker(1).control.records.revocations.count } == [1, 1])
+    }
+
     @Test(arguments: [true, false])
     func `messages wait for the revocation before them, but not for long`(isCopied: Bool) throws {
         let pair = try RegionPair()

@@ -73,6 +73,7 @@ struct ConditionExample {
         "BackupOverdue": "backup_last_success_timestamp_seconds 0 100; slo_seconds,objective=backup_age 300",
         "CertificatesRejected": "tls_certificate_errors_total +9 +11; tls_handshakes_total +20",
         "CertificateExpiring": "tls_certificate_seconds_left 700000; mesh_certificate_seconds_left 700000 600000",
+        "RecordsNearLimit": "records_usage_ratio,kind=revocations 0.79 0.81",
         "StandbyLagging": "region_lag_seconds 9 11; region_lag_objective_seconds 10; region_paired 1",
         "NoRegionWritable": "region_role,role=primary 0; region_paired 1; region_in_contact 1 0",
         "RegionFenced": "region_role,role=fenced 0 1; region_role,role=primary 1 0",

@@ -77,7 +77,7 @@ import Tokens
             try #require(hasRecords)
             let taken: [(String, Timestamp, Timestamp)] = [("ann", 500, 1 << 60), ("bob", 500, 1), ("ann", 400, 1)]
             for (user, since, until) in taken {
-                let row = (user: Array(user.utf8), since: since, until: until)
+                let row = (user: Array(user.utf8), record: RevocationRecord(since: since, until: until))
                 await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
                     records.adopt(revocations: [row]) { _ in continuation.resume() }
                 }

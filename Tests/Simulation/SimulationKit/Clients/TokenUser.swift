@@ -36,7 +36,7 @@ final class TokenUser: CentrifugoClient {
     }
 
     private func revocation(in records: ClusterRecords?) -> Timestamp {
-        records?.revocation(of: Array(user.utf8))?.since ?? 0
+        records?.revocations[Array(user.utf8)]?.since ?? 0
     }
 
     private func isCovered(by revocation: Timestamp) -> Bool { revocation > 0 && issued ?? 0 <= revocation }
@@ -144,8 +144,13 @@ final class Revoker: Client {
     private func revoke(_ user: [UInt8], at node: SimulatedNode) {
         guard node.isRunning, node.brokers[0].featureLevel >= FeatureLevel.clusterRecords else { return }
         let known = node.records.known
-        let record = known.newRevocation(of: user, for: .seconds(30 * 86_400), at: node.wall)
-        let change = ClusterRecords.Change(revision: known.revision, rows: [.revocation(of: user, record)])
+        let record = known.revocations.newRevocation(of: user, for: .seconds(30 * 86_400), at: node.wall)
+        // Another user's revocation ends during the run, so that the control leader removes it.
+        let brief = RevocationRecord(since: node.wall, until: node.wall + 1000)
+        let rows: [ClusterRecords.Change.Row] = [
+            .revocation(of: user, record), .revocation(of: Array("passer-by \(known.revision)".utf8), brief),
+        ]
+        let change = ClusterRecords.Change(revision: known.revision, rows: rows)
         let request = NodeEvent.edge(shard: 0) { [unowned self] _ in
             node.brokers[0].requestControl(1, .write(change))
             checkSpread(of: known.revision, from: node)

@@ -7,19 +7,17 @@ import Sessions
 final class SimulatedRecords {
     private(set) var known = ClusterRecords()
 
-    func serve(_ node: SimulatedNode) { share(known.changes(since: ClusterRecords()), at: node) }
+    func serve(_ node: SimulatedNode) { share(at: node) }
 
     func adopt(_ records: ClusterRecords, overrules: Bool, at node: SimulatedNode) {
         guard overrules || records.revision > known.revision else { return }
-        let changes = records.changes(since: known)
         known = records
-        share(changes, at: node)
+        share(at: node)
         for case let user as TokenUser in node.cluster.simulation.clients { user.recordsChanged(at: node) }
     }
 
-    private func share(_ changes: [ClusterRecords.Change.Row], at node: SimulatedNode) {
-        guard changes.contains(where: { $0.name.starts(with: RecordPrefix.revoked) }) else { return }
-        let revocations = Revocations(known.revocations(at: 0).times)
+    private func share(at node: SimulatedNode) {
+        let revocations = Revocations(known.revocations)
         for edge in node.edges { _ = edge.browsers.use(revocations) }
     }
 }

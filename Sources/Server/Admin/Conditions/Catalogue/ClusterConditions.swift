@@ -200,5 +200,13 @@ enum ClusterConditions: ConditionGroup {
             for: 60,
             run: "vencejo status"
         ),
+        Condition(
+            "RecordsNearLimit",
+            .warning,
+            "The {kind} that {node} knows are near their limit",
+            when: .metric("records_usage_ratio").above(0.8),
+            for: 60,
+            run: "vencejo status"
+        ),
     ]
 }

@@ -280,6 +280,15 @@ def use_an_expiring_certificate(lab):
     lab.cluster(1, lab.certificate(days=2))
 
 
+@drill("RecordsNearLimit", "of its limit of 1 MiB for Redis users")
+def create_large_users(lab: Lab) -> None:
+    lab.cluster()
+    connection = None
+    for number in range(88):
+        patterns = " ".join(f"~{name:x<99}" for name in random_names(100))
+        connection = redis(lab, f"ACL SETUSER user{number} {patterns}", connection=connection)
+
+
 @drill("DiskSlow", "Disk syncs on n3")
 def delay_syncs(lab):
     lab.cluster(3, fault="slow disk")
