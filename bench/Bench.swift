@@ -18,7 +18,7 @@ struct Bench: ParsableCommand {
             Idle.self, Controls.self,
             Admission.self, RedisBenchmarks.self, Floor.self, Compare.self, Scale.self, Hot.self, Overload.self,
             Rooms.self,
-            BackupBenchmark.self, Resubscribe.self,
+            BackupBenchmark.self, Resubscribe.self, Reloads.self, Revocations.self,
             Filters.self, Presence.self, Table.self, Schedule.self, Capacity.self, Peers.self, List.self,
         ]
     )

@@ -101,6 +101,11 @@ struct List: ParsableCommand {
                     "controls", "TLS, tokens, rate limits and auditing, on and off",
                     "CPU per connection and per message",
                 ],
+                [
+                    "reloads", "reloads of 2,000 namespaces beside 10,000 clients",
+                    "CPU, pauses and memory; nothing lost",
+                ],
+                ["revocations", "500,000 revoked users", "CPU for a revocation and a login, memory"],
                 ["backup", "publishes on 3 nodes while they are backed up", "latency, compared with the time before"],
                 ["publish", "quorum publishes on 3 nodes", "acknowledgements/s, latency, nothing acknowledged lost"],
                 [

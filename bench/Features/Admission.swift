@@ -38,7 +38,9 @@ struct Admission: ParsableCommand {
         for round in 0..<rounds {
             progress.show("round \(round + 1)", Double(round) / Double(rounds))
             for (kind, token) in tokens.enumerated() {
-                costs[kind].append(try cost(of: token, isGood: kind == 0, cluster))
+                let meter = ProcessorMeter(cluster.servers)
+                try Self.connect(clients, inFlight: inFlight, with: token, isGood: kind == 0, to: cluster)
+                costs[kind].append(meter.microseconds / Double(clients))
             }
         }
         progress.finish()
@@ -64,9 +66,10 @@ struct Admission: ParsableCommand {
         try output.finish(report, limits.thresholds)
     }
 
-    /// The server's CPU per client, in microseconds: from accepting the connection to closing it. Valid clients also
-    /// send the connect command and wait for its reply.
-    private func cost(of token: String, isGood: Bool, _ cluster: VencejoCluster) throws -> Double {
+    /// Connects clients and closes them. Valid ones also send the connect command and wait for its reply.
+    static func connect(_ clients: Int, inFlight: Int, with token: String, isGood: Bool, to cluster: VencejoCluster)
+        throws
+    {
         let loop = try LoadLoop()
         defer { loop.closeAll() }
         var (admitted, refused) = (0, 0)
@@ -75,7 +78,6 @@ struct Admission: ParsableCommand {
             loop.close($0)
         }
         loop.onClose = { _ in refused += 1 }
-        let before = cluster.processorMicroseconds().reduce(0, +)
         for tag in 0..<clients {
             _ = try loop.openWebSocket(port: cluster.file.nodes[0].gatewayPort, tag: tag, token: token)
             guard loop.turn(seconds: 10, until: { tag + 1 - admitted - refused < inFlight }) else { break }
@@ -86,7 +88,6 @@ struct Admission: ParsableCommand {
         }
         // Give the server time to process the last disconnects.
         _ = loop.turn(seconds: 0.1) { false }
-        return Double(cluster.processorMicroseconds().reduce(0, +) - before) / Double(clients)
     }
 
     /// Creates a token with the program under test, signed with the secret of its configuration or another one.

@@ -174,6 +174,15 @@ extension RealProcesses {
             #expect(result.report.measurements.allSatisfy { $0.cpuMicroseconds ?? 0 > 0 })
         }
 
+        @Test("reloads lose no message, and revocations are measured", .timeLimit(.minutes(5)))
+        func reloadsAndRevocations() async throws {
+            let reloads = ["reloads", "--namespaces", "20", "--clients", "100", "--reloads", "2"]
+            for arguments in [reloads, ["revocations", "--users", "100", "--sample", "20"]] {
+                let result = try await BenchProgram.run(arguments, within: 140)
+                #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
+            }
+        }
+
         @Test("a message published anywhere reaches the subscribers of every node", .timeLimit(.minutes(3)))
         func propagation() async throws {
             let result = try await BenchProgram.run(
