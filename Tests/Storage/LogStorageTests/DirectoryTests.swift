@@ -58,10 +58,11 @@ struct DirectoryTests {
         for name in ["", ".a", "a.tmp", "a/b", "a b", longest + "a"] {
             #expect(throws: StorageError.invalidName(name)) { try write(name) }
         }
-        #expect(throws: StorageError.self) { try write("large", bytes: LogLimits.metaFile + 1) }
-        try write(longest, bytes: LogLimits.metaFile)
+        let limit = isNote ? LogLimits.meta : LogLimits.metaFile
+        #expect(throws: StorageError.self) { try write("large", bytes: limit + 1) }
+        try write(longest, bytes: limit)
         let content = try isNote ? store.readNote(longest) : store.readMeta(longest)
-        #expect(content?.count == LogLimits.metaFile)
+        #expect(content?.count == limit)
     }
 
     @Test("wherever the power fails during an erasure, the marker stays as long as anything else does")
