@@ -48,9 +48,10 @@ final class FoldingBrowser: CentrifugoClient {
             hasLeft = true
             moveAway()
         }
-        // A namespace only becomes editable once most members ask for that.
+        // A namespace only becomes editable once most members have the same file.
         let isAgreed = cluster.latestControl?.agreed?.settings.namespaces.hasEditableRooms == true
-        guard cluster.isUpgraded, isAgreed || !cluster.nodes.contains(where: \.isAbandoned) else { return }
+        let mayLackMajority = simulation.scenario.has(.reloads) || cluster.nodes.contains(where: \.isAbandoned)
+        guard cluster.isUpgraded, isAgreed || !mayLackMajority else { return }
         simulation.wait(.seconds(60), "browser \(number) has all folded messages") {
             guard isSubscribed, let head = cluster.head(of: EditModel.room) else { return false }
             return head.next == 1 || position == Position(epoch: head.epoch, offset: head.next - 1)
