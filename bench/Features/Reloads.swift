@@ -12,6 +12,8 @@ struct Reloads: ParsableCommand {
     var clients = 10_000
     @Option(help: "Reloads, each of which adds or removes a namespace, an app and a webhook.")
     var reloads = 100
+    @Option(help: "Publishes whose cost is measured, in hundreds.")
+    var rounds = 200
     @Flag(help: "Count the instructions of a publish with valgrind, instead of its CPU time.")
     var instructions = false
     @OptionGroup var servers: ServerOptions
@@ -23,6 +25,7 @@ struct Reloads: ParsableCommand {
     func validate() throws {
         try requireOption("namespaces", namespaces, in: Self.smallCount...3900)
         try requireOption("clients", clients, in: 100...15_000)
+        try requireOption("rounds", rounds, in: 1...10_000)
         try requireOption("reloads", reloads, in: 2...10_000)
     }
 
@@ -77,7 +80,7 @@ struct Reloads: ParsableCommand {
         }
         let publisher = try loop.openWebSocket(port: node.port, tag: 0)
         guard loop.turn(seconds: 60, until: { publisher.state == .ready }) else { throw BenchError("cannot connect") }
-        let (window, rounds) = (UInt64(100), 200)
+        let window: UInt64 = 100
         func publish() throws {
             for _ in 0..<rounds {
                 let end = replies + window

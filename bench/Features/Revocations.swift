@@ -41,18 +41,21 @@ struct Revocations: ParsableCommand {
             }
             return (median(rounds) ?? .nan) / Double(max(1, sample / 5))
         }
-        func revoke(_ numbers: Range<Int>) throws -> Double {
-            let socket = try BlockingSocket(port: cluster.file.nodes[0].adminPort, timeoutMilliseconds: 12_000)
+        func revoke(_ numbers: Range<Int>, atOnce: Int = 1) throws -> Double {
+            let port = cluster.file.nodes[0].adminPort
+            let sockets = try (0..<atOnce).map { _ in try BlockingSocket(port: port, timeoutMilliseconds: 12_000) }
             let cost = try meter.cost(to: server) {
-                for number in numbers {
-                    try Self.revoke(UUID().uuidString, over: socket)
-                    progress.show("revoking", Double(number) / Double(users))
+                for first in stride(from: numbers.lowerBound, to: numbers.upperBound, by: atOnce) {
+                    let used = sockets.prefix(numbers.upperBound - first)
+                    for socket in used { try Self.revoke(UUID().uuidString, over: socket) }
+                    for socket in used { try Self.awaitAnswer(on: socket) }
+                    progress.show("revoking", Double(first) / Double(users))
                 }
             }
             return cost / Double(max(1, numbers.count))
         }
         let before = (login: try logins(), revocation: try revoke(0..<sample), bytes: server.ownBytes())
-        _ = try revoke(sample..<users - sample)
+        _ = try revoke(sample..<users - sample, atOnce: 48)
         let after = (revocation: try revoke(users - sample..<users), login: try logins(), bytes: server.ownBytes())
         progress.finish()
         var report = BenchmarkReport("revocations", ["users": users, "sample": sample], measurements: [])
@@ -76,6 +79,9 @@ struct Revocations: ParsableCommand {
         let request = "POST /revoke?user=\(user) HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"
         socket.input = []
         guard socket.send(Array(request.utf8)) else { throw BenchError("the node has closed the connection") }
+    }
+
+    private static func awaitAnswer(on socket: BlockingSocket) throws {
         while socket.receive() > 0 {
             guard let (status, body) = AdminPort.parse(socket.input), !body.isEmpty else { continue }
             if status == 200 { return }

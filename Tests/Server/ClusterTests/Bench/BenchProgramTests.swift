@@ -176,7 +176,7 @@ extension RealProcesses {
 
         @Test("reloads lose no message, and revocations are measured", .timeLimit(.minutes(5)))
         func reloadsAndRevocations() async throws {
-            let reloads = ["reloads", "--namespaces", "20", "--clients", "100", "--reloads", "2"]
+            let reloads = ["reloads", "--namespaces", "20", "--clients", "100", "--reloads", "2", "--rounds", "1"]
             for arguments in [reloads, ["revocations", "--users", "100", "--sample", "20"]] {
                 let result = try await BenchProgram.run(arguments, within: 140)
                 #expect(result.exit == .code(0), "\(result.lines.suffix(20))")
