@@ -68,7 +68,8 @@ final class VencejoCluster {
                 )
             )
         }
-        for index in nodes.indices { try waitUntilReady(index, seconds: 60) }
+        // Under valgrind, a large configuration takes minutes.
+        for index in nodes.indices { try waitUntilReady(index, seconds: 300) }
     }
 
     func waitUntilReady(_ index: Int, seconds: Double) throws {
