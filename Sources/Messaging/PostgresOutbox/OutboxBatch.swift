@@ -18,6 +18,11 @@ final class OutboxBatch {
         fileprivate var isReportRefused = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
+        /// The row's digest when its first step was sent. Its receipts keep it through a migration.
+        fileprivate var digest: [UInt8]?
+
+        /// Has all steps sent again.
+        func startOver() { (isDecided, failure, isDone) = ([], nil, false) }
     }
 
     typealias Row = (row: OutboxRow, progress: Progress)
@@ -98,7 +103,7 @@ final class OutboxBatch {
             // It may depend on any earlier row, as when a client is disconnected after a last message.
             if step.room == nil, problem != nil { return false }
             steps.removeFirst()
-            perform(step, number: index + 1, of: row.row) { [self] refusal in
+            perform(step, number: index + 1, of: row) { [self] refusal in
                 if let refusal, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
                 }
@@ -140,15 +145,17 @@ final class OutboxBatch {
     private func perform(
         _ step: OutboxStep,
         number: Int?,
-        of row: OutboxRow,
+        of row: Row,
         decided: @escaping (OutboxRefusal?) -> Void
     ) {
-        let (room, bytes) = (step.room, row.payload.count)
+        let (room, bytes) = (step.room, row.row.payload.count)
         if let room, heldRooms.contains(room) { return }
         inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
         isExclusive = step.runsAlone
-        let receipt = number.map { OutboxReceipt(id: row.key.id, digest: row.key.digest, step: $0) }
-        var creation = row.creation
+        let digest = row.progress.digest ?? row.row.key.digest
+        row.progress.digest = digest
+        let receipt = number.map { OutboxReceipt(id: row.row.key.id, digest: digest, step: $0) }
+        var creation = row.row.creation
         creation?.step = UInt64(number ?? 0)
         partitions.perform(step, as: receipt, creation) { [self] refusal in
             inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
@@ -183,7 +190,7 @@ final class OutboxBatch {
             hub.publish(token, room: room, body: body[...])
             return nil
         }
-        perform(step, number: row.progress.isReportRefused ? nil : 0, of: row.row) { [self] refusal in
+        perform(step, number: row.progress.isReportRefused ? nil : 0, of: row) { [self] refusal in
             row.progress.isDone = refusal == nil
             guard let refusal else { return }
             row.progress.isReportRefused = true

@@ -69,6 +69,8 @@ package final class OutboxReader {
         /// A claim has come since the table's first rows were read, so their IDs may belong to other rows by now.
         var hasNewClaim = false
         var rows = RowsInProgress()
+        /// False while the steps are sent without their `OutboxCreation`s, below feature level 6.
+        var sendsCreations = false
         /// Done, but the standby may lack them. It is being asked about the first `awaited`.
         var kept: [OutboxRowKey] = []
         var awaited = 0
@@ -184,6 +186,7 @@ package final class OutboxReader {
     private func readIfDue(_ tenure: Tenure) {
         guard !tenure.isBusy, api.now >= (tenure.isNotified ? tenure.earliestRead : tenure.nextRead) else { return }
         tenure.isNotified = false
+        if hub.supportsOutboxCreations, !tenure.sendsCreations { beginCreations(tenure) }
         guard tenure.kept.count < OutboxReader.keptLimit else {
             return pause(tenure, because: "\(tenure.kept.count) rows wait for the standby (wait_for_standby)")
         }
@@ -211,6 +214,14 @@ package final class OutboxReader {
                 pause(tenure, because: failure.reason)
             }
         }
+    }
+
+    /// Presents the rows that are still in the table once more, so that the partitions learn their creations.
+    private func beginCreations(_ tenure: Tenure) {
+        tenure.sendsCreations = true
+        tenure.rows.startOver()
+        (tenure.kept, tenure.deleting, tenure.undeleted) = ([], [], [])
+        (tenure.awaited, tenure.lookAhead) = (0, nil)
     }
 
     private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {

@@ -2,8 +2,8 @@ import Rooms
 
 /// How far a reader has got with the rows that may still be in the table.
 ///
-/// A migration changes the digests of rows. From feature level 6, the partitions recognize such rows by themselves, but
-/// not those whose receipts are older, so the reader does too.
+/// A migration changes the digests of rows. The partitions recognize such rows only from feature level 6, so the reader
+/// does too.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -23,6 +23,8 @@ struct RowsInProgress {
         entries[row.key.id] = Entry(key: row.key, creation: row.creation, progress: progress)
         return progress
     }
+
+    func startOver() { for entry in entries.values { entry.progress.startOver() } }
 
     /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {

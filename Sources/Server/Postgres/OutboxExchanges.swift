@@ -1,4 +1,5 @@
 import EventLoops
+import JSON
 import PostgresOutbox
 import Primitives
 import Rooms
@@ -77,9 +78,6 @@ package struct OutboxExchanges {
         columns.ofTime = UInt32(
             truncatingIfNeeded: OutboxSQL.hash(lists.flatMap { $0.prefix(1) }.joined(separator: ","))
         )
-        columns.ofContent = UInt32(
-            truncatingIfNeeded: OutboxSQL.hash(lists.flatMap { $0.dropFirst() }.joined(separator: ","))
-        )
         page.columns = columns
         for index in page.rows.indices {
             page.rows[index].creation?.columns = columns
@@ -99,8 +97,9 @@ package struct OutboxExchanges {
         )
         row.key.isReadable = String(cString: values[7]) == "t"
         row.creation = OutboxCreation(microseconds: number(6), columns: OutboxColumns(table: 0, types: 0, revision: 0))
-        let checksum = CRC32C.checksum(Array(row.method.utf8) + row.payload)
-        row.creation?.checksum = checksum
+        let method = UInt64(CRC32C.checksum(Array(row.method.utf8)))
+        let fingerprint = JSONFingerprint.of(row.payload) &+ method
+        row.creation?.fingerprint = fingerprint
         return row
     }
 }

@@ -20,6 +20,9 @@ struct PostgresChecks {
             ? [check(.ok, "may read and delete the rows of \(OutboxSQL(table: outbox.table).table)")] : found
     }
 
+    /// Without a running node, the log may still have the receipts of an earlier level.
+    private var survivesMigrations: Bool { status?.featureLevel ?? 0 >= Int(FeatureLevel.outboxCreations) }
+
     /// A table in good order is of no use if no node reads it.
     private var readerFindings: [Finding] {
         guard min(highestFeatureLevel, status?.featureLevel ?? .max) >= Int(FeatureLevel.edits) else {
@@ -108,7 +111,9 @@ struct PostgresChecks {
                 check(
                     .warning,
                     "created_at has no time zone, so the lag may be wrong",
-                    fix: "Make it a timestamptz. Below feature level 6, do not restart nodes meanwhile"
+                    fix: survivesMigrations
+                        ? "Make it a timestamptz"
+                        : "Leave it until a running node reports feature level 6: an earlier migration can repeat rows"
                 )
             ),
             (

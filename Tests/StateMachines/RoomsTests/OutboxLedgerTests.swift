@@ -98,20 +98,20 @@ extension Partition {
         #expect(try partition.read("a", from: 1).count == (isSame ? 1 : 2))
     }
 
-    @Test func `a migration explains only changes of the columns that it has altered`() {
+    @Test func `a migration explains no other payload, and another time only if it has altered that column`() {
         let before = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        func isSameRow(altering column: WritableKeyPath<OutboxColumns, UInt32>, shift: Int64, checksum: UInt32) -> Bool
-        {
+        func isSameRow(altersTime: Bool, shift: Int64, fingerprint: UInt64) -> Bool {
             var after = before
             after.columns.types = 2
-            after.columns[keyPath: column] = 1
+            after.columns.ofTime = altersTime ? 1 : 0
             after.microseconds += shift
-            after.checksum = checksum
+            after.fingerprint = fingerprint
             return after.isMigration(of: before)
         }
-        #expect(isSameRow(altering: \.ofContent, shift: 0, checksum: 7))
-        #expect(!isSameRow(altering: \.ofContent, shift: 3_600_000_000, checksum: 7))
-        #expect(isSameRow(altering: \.ofTime, shift: 3_600_000_000, checksum: 0))
-        #expect(!isSameRow(altering: \.ofTime, shift: 3_600_000_000, checksum: 7))
+        #expect(isSameRow(altersTime: false, shift: 0, fingerprint: 0))
+        #expect(!isSameRow(altersTime: false, shift: 0, fingerprint: 7))
+        #expect(!isSameRow(altersTime: false, shift: 3_600_000_000, fingerprint: 0))
+        #expect(isSameRow(altersTime: true, shift: 3_600_000_000, fingerprint: 0))
+        #expect(!isSameRow(altersTime: true, shift: 3_600_000_000, fingerprint: 7))
     }
 }

@@ -7,9 +7,8 @@ package struct OutboxColumns: Equatable, Sendable {
     package var types: UInt64
     /// Changes with each `ALTER COLUMN`, even if a later one restores the type.
     package var revision: UInt64
-    /// The type and the revision of `created_at` alone, and those of `method` and `payload`.
+    /// The type and the revision of `created_at` alone.
     package var ofTime: UInt32 = 0
-    package var ofContent: UInt32 = 0
 
     package init(table: UInt64, types: UInt64, revision: UInt64) {
         self.table = table
@@ -31,8 +30,8 @@ package struct OutboxCreation: Equatable, Sendable {
     /// The row's `created_at`, since 1970.
     package var microseconds: Int64
     package var columns: OutboxColumns
-    /// Of the row's method and payload.
-    package var checksum: UInt32 = 0
+    /// Of the row's method and the value of its payload, however the column's type spells it.
+    package var fingerprint: UInt64 = 0
     /// The number of the step within its row.
     package var step: UInt64 = 0
 
@@ -46,7 +45,7 @@ package struct OutboxCreation: Equatable, Sendable {
     package func isMigration(of earlier: OutboxCreation) -> Bool {
         let (old, new) = (earlier.columns, columns)
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
-        guard old.ofContent != new.ofContent || checksum == earlier.checksum else { return false }
+        guard fingerprint == earlier.fingerprint else { return false }
         guard old.ofTime != new.ofTime else { return microseconds == earlier.microseconds }
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
@@ -57,7 +56,8 @@ package struct OutboxCreation: Equatable, Sendable {
 
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
-        for number in [columns.ofTime, columns.ofContent, checksum] { writer.write(number) }
+        writer.write(columns.ofTime)
+        writer.write(fingerprint)
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -69,7 +69,6 @@ package struct OutboxCreation: Equatable, Sendable {
             revision: reader.readVarint()
         )
         columns.ofTime = try reader.read()
-        columns.ofContent = try reader.read()
-        checksum = try reader.read()
+        fingerprint = try reader.read()
     }
 }

@@ -36,6 +36,10 @@ struct OutboxLedger: Sendable {
             lowest = min(lowest, receipt.id)
         }
 
+        mutating func add(_ creation: OutboxCreation, of receipt: OutboxReceipt, _ outcome: PublishOutcome) {
+            creations[Step(row: receipt.id, number: creation.step)] = (creation, outcome)
+        }
+
         func outcome(of receipt: OutboxReceipt, _ creation: OutboxCreation?) -> PublishOutcome? {
             guard let creation else { return receipts[receipt] }
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
@@ -72,6 +76,8 @@ struct OutboxLedger: Sendable {
         guard first != nil || outboxes[row].receipts.count < OutboxLedger.receiptLimit || receipt.id == stamp.floor
         else { return .deferred(.full) }
         outboxes[row].steps = number
+        // The receipt may be from before feature level 6.
+        if let first, let creation = stamp.creation { outboxes[row].add(creation, of: receipt, first) }
         if case .appended(let position)? = first { return .duplicate(position) }
         return first
     }
@@ -96,8 +102,7 @@ struct OutboxLedger: Sendable {
             let row = outboxes.firstIndex(where: { $0.name == stamp.outbox })
         else { return }
         outboxes[row].add(receipt, outcome)
-        guard let creation = stamp.creation else { return }
-        outboxes[row].creations[Step(row: receipt.id, number: creation.step)] = (creation, outcome)
+        if let creation = stamp.creation { outboxes[row].add(creation, of: receipt, outcome) }
     }
 
     func encode(into writer: inout ByteWriter, format: UInt8) {

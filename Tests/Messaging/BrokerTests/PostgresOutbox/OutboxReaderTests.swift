@@ -320,6 +320,30 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         #expect(isTemporary == (level == FeatureLevel.outboxCreations))
     }
 
+    @Test(arguments: [false, true])
+    func `a row that waits through an upgrade and a migration is not repeated by the next reader`(
+        migratesFirst: Bool
+    ) throws {
+        let scene = try OutboxScene(["a"])
+        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        scene.isStandbyAway = true
+        func migrate() {
+            scene.table[0].key.digest[0] = 9
+            scene.table[0].creation?.columns.types = 2
+        }
+        let first = scene.makeReader(seed: 1, waitsForStandby: true)
+        scene.run(first, milliseconds: 1000)
+        #expect(try scene.messages(in: "a") == ["1"])
+        if migratesFirst { migrate() }
+        scene.cluster.announceLevels([1: 6])
+        scene.run(first, milliseconds: 4000)
+        first.stop()
+        if !migratesFirst { migrate() }
+        scene.run(scene.makeReader(seed: 2), milliseconds: 1000)
+        #expect(try scene.messages(in: "a") == ["1"])
+        #expect(scene.table.isEmpty)
+    }
+
     @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")
     func firstPages() throws {
         let scene = try OutboxScene(Array(repeating: "a", count: 400))

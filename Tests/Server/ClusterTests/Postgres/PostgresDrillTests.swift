@@ -23,7 +23,7 @@ extension RealProcesses {
         @Test("a migration repeats no row, a locked or unreadable one holds up no other, and polling works")
         func tables() async throws {
             try await run("migrated_rows", "renamed_columns", "locked_row", "unreadable_row", "without_trigger")
-            try await run("migrated_rows_at_level_5")
+            try await run("migrated_rows_at_level_5", "migrated_rows_after_an_upgrade", "reused_id_after_a_migration")
         }
 
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)

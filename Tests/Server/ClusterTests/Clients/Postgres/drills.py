@@ -211,6 +211,49 @@ def migrated_rows_at_level_5(shop: Shop) -> None:
     migrated_rows(shop)
 
 
+def migrated_rows_after_an_upgrade(shop: Shop) -> None:
+    """A row waits from level 5 to level 6, and is migrated while no node runs. Only then does doctor advise that."""
+
+    def advice() -> str:
+        return shop.run("vencejo", "doctor", "--node", "n1", check=False)
+
+    shop.settings["cluster.highest_feature_level"] = 5
+    shop.open()
+    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp, ALTER payload TYPE json")
+    allow_deletes = shop.refuse_deletes()
+    payload = '{"data": {"z": 1e3, "a": "\\u00e9"},  "channel": "orders"}'
+    shop.sql(f"INSERT INTO vencejo_outbox (method, payload) VALUES ('publish', '{payload}')")
+    shop.await_messages("orders", [{"z": 1000, "a": "é"}])
+    assert "Leave it until" in advice()
+    shop.kill()
+    del shop.settings["cluster.highest_feature_level"]
+    shop.start()
+    until(lambda: "Make it a timestamptz" in advice(), "feature level 6")
+    errors = metric(shop, "errors_total")
+    until(lambda: metric(shop, "errors_total") > errors + 1, "further deletions")
+    shop.kill()
+    shop.sql(MIGRATIONS[1] + ", ALTER payload TYPE jsonb")
+    allow_deletes()
+    shop.start()
+    shop.await_empty()
+    same(messages(shop, "orders"), [{"z": 1000, "a": "é"}])
+
+
+def reused_id_after_a_migration(shop: Shop) -> None:
+    """The new row's time could be that of the old one in another zone. Only its payload tells them apart."""
+    row = """(1, 'publish', '{"channel":"orders","data":%d}', 0, '2026-01-01 %s')"""
+    insert = "INSERT INTO vencejo_outbox VALUES " + row
+    shop.open()
+    allow_deletes = shop.refuse_deletes()
+    shop.sql(insert % (1, "10:00"))
+    shop.await_messages("orders", [1])
+    migration = "ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp, ALTER payload TYPE json"
+    shop.sql(f"TRUNCATE vencejo_outbox; {migration}; {insert % (2, '10:15')}")
+    allow_deletes()
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, 2])
+
+
 def renamed_columns(shop: Shop) -> None:
     """A row waits while a column is missing, and does not count as a bad one."""
     shop.open()
@@ -488,7 +531,7 @@ if __name__ == "__main__":
     drills = [killed_reader, transactions, centrifugo, bad_rows, pgbouncer, quoted_table, wrong_password, doctor]
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
-    drills += [renamed_columns, migrated_rows_at_level_5]
+    drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}
