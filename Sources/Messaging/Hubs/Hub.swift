@@ -31,6 +31,7 @@ package final class Hub {
     package var supportsEpochConditions = false
     package var supportsStreams = false
     package var supportsStreamParameters = false
+    private var supportsStreamKeys = false
     package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
@@ -161,6 +162,7 @@ package final class Hub {
         supportsEpochConditions = level >= FeatureLevel.epochConditions
         supportsStreams = level >= FeatureLevel.durableStreams
         supportsStreamParameters = level >= FeatureLevel.streamParameters
+        supportsStreamKeys = level >= FeatureLevel.streamKeys
         supportsEdits = level >= FeatureLevel.edits
         supportsOutboxCreations = level >= FeatureLevel.outboxCreations
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
@@ -530,6 +532,7 @@ package final class Hub {
             message.author = context.supported(message.author)
             operation = .schedule(room, message, delay: delay)
         case .stream(let room, var command):
+            guard supportsStreamKeys || command.keys.isEmpty else { return refuse(.operationsUnsupported) }
             for body in command.messages { observer?.willPublish(body, to: room, token, isAnswered: true) }
             guard supportsStreams else { return refuse(.operationsUnsupported) }
             guard stores(room) else { return refuse(.notStored) }

@@ -57,6 +57,34 @@ extension Partition {
         }
     }
 
+    @Test func `a batch leaves out the messages with known keys, also when it is read from the log`() throws {
+        var partition = try Partition(tail: 0)
+        func write(_ action: StreamCommand.Action, _ texts: [String], by user: UserKey = ann, closes: Bool = false)
+            throws -> StreamReceipt.Verdict?
+        {
+            try partition.write(action, texts, by: user) {
+                $0.keys = texts.map { $0 == "-" ? [] : ArraySlice($0.utf8) }
+                $0.closes = closes
+            }
+        }
+        #expect(try write(.append, ["lost", "too"]) == .notFound)
+        #expect(try write(.create, ["a", "b", "a"]) == .applied)
+        #expect(try write(.append, ["b", "a"]) == .applied)
+        #expect(try write(.append, ["a"], by: bob) == .applied)
+        #expect(try write(.create, ["x", "y"]) == .unchanged)
+        #expect(try write(.append, ["a", "-", "b", "c", "-", "c"], by: .backend) == .applied)
+        #expect(try write(.append, ["c", "d"], by: .backend, closes: true) == .applied)
+        let expected = ["a", "b", "a", "a", "-", "b", "c", "-", "d"]
+        #expect(partition.stream?.end == UInt64(expected.count))
+        try partition.restart()
+        for _ in 0..<2 {
+            for from in 1...expected.count {
+                #expect(try partition.read("s", from: UInt64(from)).map(\.1) == Array(expected[(from - 1)...]))
+            }
+            try partition.sweep()
+        }
+    }
+
     @Test("a stream's creator can neither block nor remove the messages of others")
     func sharedRoom() throws {
         var partition = try Partition()

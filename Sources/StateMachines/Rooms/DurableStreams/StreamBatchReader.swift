@@ -4,6 +4,8 @@ import Primitives
 /// of a large batch.
 struct StreamBatchReader {
     let room: RoomName
+    /// The messages have idempotency keys, so each may have been rejected by itself.
+    let hasKeys: Bool
     private(set) var remaining: Int
     private var reader: ByteReader
 
@@ -12,7 +14,7 @@ struct StreamBatchReader {
         reader = operation
         _ = try reader.readByte()
         room = RoomName(try reader.readBytes(limit: 1024, "room"))
-        _ = try StreamCommand(withoutMessagesFrom: &reader)
+        hasKeys = !(try StreamCommand(withoutMessagesFrom: &reader).keys.isEmpty)
         remaining = try reader.readCount(limit: StreamCommand.messagesMax, "messages")
     }
 

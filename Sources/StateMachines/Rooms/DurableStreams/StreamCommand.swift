@@ -1,7 +1,7 @@
 import Primitives
 
 /// A write of the Durable Streams protocol. It is decided as a whole, so its messages get consecutive offsets or none.
-/// Since feature level 4.
+/// A message whose idempotency key is known is left out. Since feature level 4.
 package struct StreamCommand: Equatable, Sendable {
     package enum Action: UInt8, Sendable {
         case create
@@ -14,7 +14,7 @@ package struct StreamCommand: Equatable, Sendable {
     }
 
     package static let messagesMax = 50_000
-    /// The maximum length of a content type, a producer's id and a writer's sequence.
+    /// The maximum length of a content type, a producer's id, a writer's sequence and an idempotency key.
     package static let fieldBytesMax = 255
 
     package var action: Action
@@ -26,6 +26,8 @@ package struct StreamCommand: Equatable, Sendable {
     package var writerSequence: [UInt8] = []
     /// Encoded `MessageBody`s.
     package var messages: [ArraySlice<UInt8>] = []
+    /// None, or an idempotency key for each message, which may be empty. Since feature level 6.
+    package var keys: [ArraySlice<UInt8>] = []
 
     package init(_ action: Action, by author: Author = .unknown) {
         self.action = action
@@ -36,13 +38,17 @@ package struct StreamCommand: Equatable, Sendable {
         writer.write(action.rawValue)
         author.encode(into: &writer)
         options.encode(into: &writer)
-        writer.write(UInt8(closes ? 1 : 0) | (producer == nil ? 0 : 2))
+        writer.write(UInt8(closes ? 1 : 0) | (producer == nil ? 0 : 2) | (keys.isEmpty ? 0 : 4))
         if let producer {
             writer.writeBytes(producer.id)
             writer.writeVarint(producer.epoch)
             writer.writeVarint(producer.sequence)
         }
         writer.writeBytes(writerSequence)
+        if !keys.isEmpty {
+            writer.writeVarint(UInt64(keys.count))
+            for key in keys { writer.writeBytes(key) }
+        }
         writer.writeVarint(UInt64(messages.count))
         for message in messages { writer.writeBytes(message) }
     }
@@ -50,6 +56,7 @@ package struct StreamCommand: Equatable, Sendable {
     init(from reader: inout ByteReader) throws(DecodeError) {
         try self.init(withoutMessagesFrom: &reader)
         let count = try reader.readCount(limit: StreamCommand.messagesMax, "messages")
+        guard keys.isEmpty || keys.count == count else { throw .malformed("idempotency keys") }
         // The messages share one buffer.
         let raw = try reader.readRaw(count: reader.remaining)
         let bytes = [UInt8](raw)
@@ -71,13 +78,17 @@ package struct StreamCommand: Equatable, Sendable {
         author = try Author(from: &reader)
         options = try StreamOptions(from: &reader)
         let flags = try reader.readByte()
-        guard flags & ~3 == 0 else { throw .unknown(field: "stream flags", value: UInt64(flags)) }
+        guard flags & ~7 == 0 else { throw .unknown(field: "stream flags", value: UInt64(flags)) }
         closes = flags & 1 != 0
         if flags & 2 != 0 {
             let id = try reader.readBytes(limit: StreamCommand.fieldBytesMax, "producer id")
             producer = ProducerStamp(id: id[...], epoch: try reader.readVarint(), sequence: try reader.readVarint())
         }
         writerSequence = try reader.readBytes(limit: StreamCommand.fieldBytesMax, "writer sequence")
+        guard flags & 4 != 0 else { return }
+        for _ in 0..<(try reader.readCount(limit: StreamCommand.messagesMax, "idempotency keys")) {
+            keys.append(try reader.readBytes(limit: StreamCommand.fieldBytesMax, "idempotency key")[...])
+        }
     }
 }
 

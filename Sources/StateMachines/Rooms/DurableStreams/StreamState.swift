@@ -78,13 +78,12 @@ struct StreamState: Sendable {
         }
     }
 
-    /// Notes an accepted command, whose messages start at offset `next`.
-    mutating func record(_ command: StreamCommand, next: UInt64, at now: Timestamp) {
+    /// Notes an accepted command, whose messages have got these offsets.
+    mutating func record(_ command: StreamCommand, offsets: Range<UInt64>, at now: Timestamp) {
         assert(!status.isDeleted, "a deleted stream is replaced, not written to")
-        let after = next + UInt64(command.messages.count)
-        if command.author.user == creator, ownedBelow == next { ownedBelow = after }
+        if command.author.user == creator, ownedBelow == offsets.lowerBound { ownedBelow = offsets.upperBound }
         if !command.writerSequence.isEmpty { writerSequence = command.writerSequence }
-        if command.closes { status.end = after - 1 }
+        if command.closes { status.end = offsets.upperBound - 1 }
         status.lastUse = now
     }
 

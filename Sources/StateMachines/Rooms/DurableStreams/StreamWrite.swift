@@ -15,12 +15,21 @@ struct StreamWrite {
     ) {
         state.adopt(PartitionState.streamFormat)
         var changes: [PartitionState.Effect] = []
-        state.applyOnce(in: room, from: origin, into: &effects) { decide(&$0, &changes) }
-        if changes.isEmpty, !command.messages.isEmpty { state.rejected.append(.init(index: index, ordinal: ordinal)) }
+        var appended: Set<Int> = []
+        state.applyOnce(in: room, from: origin, into: &effects) { decide(&$0, &changes, &appended) }
+        // See `CommandReader.commandOrdinal`.
+        let listed = command.keys.isEmpty ? min(1, command.messages.count) : command.keys.count
+        for number in 0..<listed where !appended.contains(number) {
+            state.rejected.append(.init(index: index, ordinal: ordinal + UInt32(number)))
+        }
         effects += changes
     }
 
-    private func decide(_ state: inout PartitionState, _ changes: inout [PartitionState.Effect]) -> PublishOutcome {
+    private func decide(
+        _ state: inout PartitionState,
+        _ changes: inout [PartitionState.Effect],
+        _ appended: inout Set<Int>
+    ) -> PublishOutcome {
         for body in command.messages where state.mayHaveChanges {
             if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
         }
@@ -48,8 +57,11 @@ struct StreamWrite {
             state.rooms[slot].deleteStream()
             state.clearMessages(of: slot)
         } else {
-            stream.record(command, next: next, at: state.now)
-            append(to: slot, becoming: stream, &state, &changes)
+            // Otherwise the stream could expire between two of the messages.
+            state.rooms[slot].stream = nil
+            appended = appendMessages(to: slot, &state, &changes)
+            stream.record(command, offsets: next..<state.rooms[slot].next, at: state.now)
+            record(stream, in: slot, &state)
         }
         if !exists || command.closes || command.action == .delete {
             changes.append(.streamed(room, epoch: state.rooms[slot].epoch, nil))
@@ -73,19 +85,26 @@ struct StreamWrite {
         }
     }
 
-    private func append(
-        to slot: Int,
-        becoming stream: StreamState,
-        _ state: inout PartitionState,
-        _ changes: inout [PartitionState.Effect]
-    ) {
-        // Otherwise the stream could expire between two of the messages.
-        state.rooms[slot].stream = nil
+    /// Returns the numbers of the appended messages. Without keys, the first stands for all.
+    private func appendMessages(to slot: Int, _ state: inout PartitionState, _ changes: inout [PartitionState.Effect])
+        -> Set<Int>
+    {
+        var appended: Set<Int> = []
         for (number, body) in command.messages.enumerated() {
-            let publish = PublishCommand(room: room, body: body)
+            var publish = PublishCommand(room: room, body: body)
+            if !command.keys.isEmpty {
+                let key = command.keys[number]
+                guard state.rooms[slot].producers.offset(ofKey: key, of: command.author.user) == nil else { continue }
+                publish = PublishCommand(room: room, idempotencyKey: key, body: body, author: command.author)
+            }
+            if number == 0 || !command.keys.isEmpty { appended.insert(number) }
             let publication = state.append(publish, to: slot, index: index, ordinal: ordinal + UInt32(number))
             changes.append(.streamed(room, epoch: state.rooms[slot].epoch, publication))
         }
+        return appended
+    }
+
+    private func record(_ stream: StreamState, in slot: Int, _ state: inout PartitionState) {
         state.rooms[slot].stream = stream
         let (last, now, limits) = (state.rooms[slot].next - 1, state.now, state.limits)
         state.rooms[slot].producers.record(

@@ -19,7 +19,8 @@ struct CommandReader {
     private var moved: [(RoomName, MovedRoom.Run)] = []
     /// The remaining messages of the current `StreamCommand`.
     private var batch: StreamBatchReader?
-    /// The position of the first publish of the current command. A rejected command is listed under it.
+    /// The position of the first publish of the current command. A rejected command is listed under it. In a batch
+    /// with idempotency keys, each message counts as a command.
     private(set) var commandOrdinal: UInt32 = 0
 
     /// `raw` must be the bytes of `data`. With a room, most publishes to others are skipped without being decoded.
@@ -37,6 +38,7 @@ struct CommandReader {
 
     /// Skips the publishes before an ordinal, as far as they belong to the same command as the last one.
     mutating func skipInCommand(to ordinal: UInt32) throws(DecodeError) {
+        guard batch?.hasKeys == false else { return }
         let count = min(batch?.remaining ?? 0, Int(ordinal - publishes))
         try batch?.skip(count)
         publishes += UInt32(count)
@@ -61,6 +63,7 @@ struct CommandReader {
                 return .run(ordinal: runs, room, run)
             }
             if let room = batch?.room, let range = try batch?.next() {
+                if batch?.hasKeys == true { commandOrdinal = publishes }
                 defer { publishes += 1 }
                 return .publish(ordinal: publishes, PublishCommand(room: room, body: data[range]))
             }

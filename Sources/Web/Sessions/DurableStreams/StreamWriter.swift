@@ -129,7 +129,7 @@ final class StreamWriter {
         )
         let body = publish.encodedBody(from: sender)
         // Each message has a copy of the sender, so a small request can expand to many megabytes.
-        bytes += body.count - traceBytes
+        bytes += body.count - traceBytes + publish.idempotencyKey.count
         guard bytes <= 2 * edge.configuration.httpBody else {
             fail(.contentTooLarge, "too large with the sender of each message: send fewer per request")
             return false
@@ -153,31 +153,33 @@ final class StreamWriter {
         do { pass = try edge.gate.admit(access) } catch { return StreamFailure(error).send(to: request) }
         // A refusal would no longer be the truth.
         request.client = nil
+        if !keys.isEmpty { command.keys = command.messages.indices.map { keys[$0] ?? [] } }
+        send(command, pass)
+    }
+
+    private func send(_ command: StreamCommand, _ pass: RoomPass) {
         guard let token = token(then: { [self] in stored($0, pass) }) else { return }
-        var command = command
-        if hasKeys {
-            command.messages = []
-        } else {
+        if command.messages.count == self.command.messages.count {
             edge.diagnostics.publishes?.expect(token, from: caller.identity, via: StreamEndpoint.transport)
         }
         edge.rooms.perform(token, pass) { .stream($0, command) }
     }
 
-    /// Only ordinary publishes have idempotency keys. They follow an empty append, which checks the stream. All other
-    /// writes have means of their own to tell a repeat.
-    private var hasKeys: Bool {
-        !keys.isEmpty && command.action != .create && !command.closes && command.producer == nil
-            && command.writerSequence.isEmpty
+    /// Below feature level 6, only ordinary publishes have idempotency keys. They follow an empty append, which checks
+    /// the stream. No other write can be split like that.
+    private var publishesSingly: Bool {
+        !keys.isEmpty && command.keys.isEmpty && command.action != .create && !command.closes
+            && command.producer == nil && command.writerSequence.isEmpty
     }
 
     private func stored(_ result: StreamFeed.WriteResult, _ pass: RoomPass) {
         switch result {
         case .success(.stream(var receipt)):
-            if hasKeys, receipt.isClosed { receipt.verdict = .closed }
+            if publishesSingly, receipt.isClosed { receipt.verdict = .closed }
             switch receipt.verdict {
             case .applied, .unchanged:
                 edge.gate.audit(access)
-                if hasKeys { return publish(command.messages[...], pass) }
+                if publishesSingly { return publish(command.messages[...], pass) }
             case .forbidden: edge.gate.record(.backendOnly, of: access)
             default: edge.gate.audit(access, conflict: "\(receipt.verdict)")
             }
@@ -185,6 +187,11 @@ final class StreamWriter {
         case .success(let other):
             edge.gate.audit(access, conflict: "conflict")
             StreamFailure(.refused(other)).send(to: request)
+        case .failure(.operationsUnsupported) where !command.keys.isEmpty:
+            command.keys = []
+            var older = command
+            if publishesSingly { older.messages = [] }
+            send(older, pass)
         case .failure(.operationsUnsupported): storeWithoutState(pass)
         case .failure(let error):
             // The write may have been stored.
