@@ -35,7 +35,8 @@ final class ControlLeader {
     private var nodeLoads: [(node: NodeID, at: Instant, loads: [PartitionLoad])] = []
     private var loadBalance = LoadBalance()
     private var nextBalance = Instant.zero
-    private var nextRemoval = Instant.zero
+    private var nextRemoval: Instant
+    private static let removalInterval = Interval.seconds(10)
     private static let removalBatch = 1000
 
     init(
@@ -54,6 +55,8 @@ final class ControlLeader {
         self.seen = seen
         self.regionPeer = regionPeer
         begunAt = context.now
+        // A node that has just started knows only its own clock, which may be ahead.
+        nextRemoval = context.now + ControlLeader.removalInterval
     }
 
     var control: ControlState { context.control }
@@ -103,7 +106,8 @@ final class ControlLeader {
         guard now >= nextRemoval, context.acceptsWrites else { return false }
         let ended = control.records.revocations.ended(by: context.wall, limit: ControlLeader.removalBatch)
         // The pause leaves room for other changes, which are refused while one is in progress.
-        nextRemoval = now + (ended.count < ControlLeader.removalBatch ? .seconds(10) : .milliseconds(200))
+        nextRemoval =
+            now + (ended.count < ControlLeader.removalBatch ? ControlLeader.removalInterval : .milliseconds(200))
         let rows = ended.map { ClusterRecords.Change.Row.revocation(of: $0.user, nil) }
         return !rows.isEmpty && propose(.write(ClusterRecords.Change(revision: control.records.revision, rows: rows)))
     }

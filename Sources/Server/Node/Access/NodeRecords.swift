@@ -53,6 +53,7 @@ final class NodeRecords: @unchecked Sendable {
     }
 
     private static let revocationsPerChange = 64
+    private static let waitingRevocationsMax = 10_000
 
     private var known: ClusterRecords
     /// They wait for this node's change in progress, which they would otherwise all compete with.
@@ -235,6 +236,9 @@ final class NodeRecords: @unchecked Sendable {
     func revoke(_ user: [UInt8], for period: Interval?, done: @escaping @Sendable (Outcome) -> Void) {
         inboxes.post(
             .call { [self] runtime in
+                guard waitingRevocations.count < NodeRecords.waitingRevocationsMax else {
+                    return done(.failed("\(NodeRecords.waitingRevocationsMax) revocations are waiting: try again"))
+                }
                 let record = period.map { known.revocations.newRevocation(of: user, for: $0, at: WallClock.now()) }
                 let deadline = MonotonicClock.now() + NodeRecords.timeout
                 waitingRevocations.append(Revocation(user: user, record: record, deadline: deadline, done: done))
@@ -264,7 +268,13 @@ final class NodeRecords: @unchecked Sendable {
                 next.done(.failed("no majority has confirmed the change in time: try again"))
             } else {
                 let record = next.record.map { RevocationRecord(since: max($0.since, current.since), until: $0.until) }
-                rows.append(.revocation(of: next.user, record))
+                let row = ClusterRecords.Change.Row.revocation(of: next.user, record)
+                // A row beyond a limit must not fail the others.
+                if let reason = known.refusal(of: .init(revision: known.revision, rows: rows + [row]), at: level) {
+                    next.done(.failed(reason))
+                    continue
+                }
+                rows.append(row)
                 batch.append(next)
             }
         }

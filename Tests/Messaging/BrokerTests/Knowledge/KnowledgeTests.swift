@@ -38,6 +38,20 @@ import Testing
         #expect(broker.hub.tracksAuthorsAndAttempts && broker.hub.supportsEdits)
     }
 
+    @Test(arguments: 1...3)
+    func `a revocation leaves at its end, whichever node's clock jumps ahead`(number: Int) throws {
+        let cluster = try MiniCluster.three(level: FeatureLevel.newest)
+        let record = RevocationRecord(since: 1, until: 1_700_000_040_000)
+        let revision = cluster.broker(1).control.records.revision
+        let change = ClusterRecords.Change(revision: revision, rows: [.revocation(of: KnowledgeTests.ann, record)])
+        _ = cluster.request(1, .write(change))
+        cluster.ahead[cluster.broker(number).settings.node] = 86_400_000
+        cluster.run(milliseconds: 25_000)
+        #expect(knowsRevocation(cluster.broker(1)))
+        cluster.run(milliseconds: 30_000)
+        #expect(!knowsRevocation(cluster.broker(1)))
+    }
+
     @Test(arguments: [FeatureLevel.newest, FeatureLevel.initial])
     func `a member admits clients when it restarts without a quorum`(level: UInt16) throws {
         let cluster = try MiniCluster.three(level: level)
