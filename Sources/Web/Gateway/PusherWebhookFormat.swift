@@ -5,9 +5,23 @@ import Sessions
 
 /// Writes and signs the requests of a webhook as Pusher does.
 package struct PusherWebhookFormat: Sendable {
+    /// A reload that has given the app another `room_prefix`.
+    private struct PrefixChange {
+        /// The last offset of the lifecycle room to which the former prefix applies.
+        let offset: UInt64
+        let formerPrefix: [UInt8]
+        /// They lead from the rooms that were then occupied under the former prefix to those under the new one.
+        let events: [[UInt8]]
+    }
+
+    /// A webhook that is further behind than this many changes skips the events of the oldest prefixes.
+    private static let changesMax = 8
+
     private let app: PusherApp.Settings
     private let secrets: PusherSecrets
     private let readsLifecycle: Bool
+    /// Oldest first.
+    private var changes: [PrefixChange] = []
 
     /// - Parameter readsLifecycle: false for the app's own webhook room, whose messages need no translation.
     package init(_ app: PusherApp.Settings, _ secrets: PusherSecrets, readsLifecycle: Bool) {
@@ -16,21 +30,42 @@ package struct PusherWebhookFormat: Sendable {
         self.readsLifecycle = readsLifecycle
     }
 
-    /// Returns what the app gets for a message of the room, if anything.
-    package func event(for message: [UInt8]) -> [UInt8]? {
-        guard readsLifecycle else { return message }
-        guard let event = PusherWebhookEvent(lifecycle: message, roomPrefix: app.roomPrefix) else { return nil }
-        return app.webhookEvents.contains(event.name) ? event.json : nil
+    /// Takes over from the format before a reload. If the prefix differs, the app hears that the channels of its former
+    /// rooms are vacated, and then which of its new ones are occupied. Other nodes may have reloaded earlier.
+    ///
+    /// - Parameter occupied: returns the occupied rooms in ascending order, and the lifecycle room's last offset.
+    package mutating func follow(_ former: PusherWebhookFormat, occupied: () -> (rooms: [[UInt8]], offset: UInt64)?) {
+        changes = former.changes
+        let (old, new) = (former.app.roomPrefix, app.roomPrefix)
+        guard readsLifecycle, old != new, let (rooms, offset) = occupied() else { return }
+        let ends = rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: old) }
+        let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: new) }
+        let events = (ends + beginnings).filter { app.webhookEvents.contains($0.name) }.map(\.json)
+        changes =
+            changes.suffix(Self.changesMax - 1) + [PrefixChange(offset: offset, formerPrefix: old, events: events)]
+    }
+
+    /// Returns what the app gets for a message of the room.
+    package func events(for message: [UInt8], at offset: UInt64) -> [[UInt8]] {
+        guard readsLifecycle else { return [message] }
+        let earlier = changes.filter { $0.offset + 1 == offset }.flatMap(\.events)
+        let prefix = changes.first { offset <= $0.offset }?.formerPrefix ?? app.roomPrefix
+        guard let event = PusherWebhookEvent(lifecycle: message, roomPrefix: prefix),
+            app.webhookEvents.contains(event.name)
+        else { return earlier }
+        return earlier + [event.json]
     }
 
     /// Erased events are left out.
-    func translate(_ events: [ForwardedEvent]) -> [[UInt8]] {
-        events.compactMap { (try? JSONMembers($0.json))?.valueText("data").flatMap(event) }
+    func translate(_ batch: [ForwardedEvent]) -> [[UInt8]] {
+        batch.flatMap { event in
+            (try? JSONMembers(event.json))?.valueText("data").map { events(for: $0, at: event.offset) } ?? []
+        }
     }
 
     /// Libraries refuse a webhook whose `time_ms` is old, so each attempt has its own.
-    func request(for events: [ForwardedEvent], at now: Timestamp) throws -> (headers: HTTPHeaders, body: [UInt8]) {
-        let body = PusherWebhookEvent.body(of: translate(events), sentAt: now)
+    func request(for events: [[UInt8]], at now: Timestamp) throws -> (headers: HTTPHeaders, body: [UInt8]) {
+        let body = PusherWebhookEvent.body(of: events, sentAt: now)
         return ([("X-Pusher-Key", app.key), ("X-Pusher-Signature", try secrets.signature(of: body))], body)
     }
 }

@@ -31,6 +31,8 @@ package final class Webhook: EventReceiver {
         }
     }
 
+    private static let pusherEventsMax = 100
+
     private let settings: Settings
     private let client: HTTPClient
     /// Whether the request that the receiver has last accepted had a single signature. Nil before the first.
@@ -47,33 +49,57 @@ package final class Webhook: EventReceiver {
     }
 
     package func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void) {
-        if settings.pusher?.translate(events).isEmpty == true {
-            // Later, so that many erased batches do not recurse. The task stays on this thread.
-            nonisolated(unsafe) let finish = done
-            return client.shard.loop.execute { finish(nil) }
+        let trace = events.count == 1 ? events[0].trace.headers : []
+        guard let pusher = settings.pusher else {
+            return post(signingOnce: signsOnce ?? false, mayRetry: settings.mayNeedSingleSignature, done) { [self] in
+                let (headers, body) = try request(for: events, signingOnce: $0)
+                return (trace + headers, body)
+            }
         }
-        send(events, signingOnce: signsOnce ?? false, mayRetry: settings.mayNeedSingleSignature, done)
+        let translated = pusher.translate(events)
+        guard translated.isEmpty else {
+            return send(translated[...], as: pusher, trace: trace, done)
+        }
+        // Later, so that many erased batches do not recurse. The task stays on this thread.
+        nonisolated(unsafe) let finish = done
+        client.shard.loop.execute { finish(nil) }
+    }
+
+    /// A new `room_prefix` can turn one message into more events than a receiver takes in one request.
+    private func send(
+        _ events: ArraySlice<[UInt8]>,
+        as pusher: PusherWebhookFormat,
+        trace: HTTPHeaders,
+        _ done: @escaping (ForwardFailure?) -> Void
+    ) {
+        let (part, rest) = (Array(events.prefix(Self.pusherEventsMax)), events.dropFirst(Self.pusherEventsMax))
+        let next: (ForwardFailure?) -> Void = { [self] failure in
+            if failure == nil, !rest.isEmpty { send(rest, as: pusher, trace: trace, done) } else { done(failure) }
+        }
+        post(signingOnce: false, mayRetry: false, next) { _ in
+            let (headers, body) = try pusher.request(for: part, at: WallClock.now())
+            return (trace + headers, body)
+        }
     }
 
     /// - Parameter mayRetry: if the receiver refuses the signatures, their other form is tried at once.
-    private func send(
-        _ events: [ForwardedEvent],
+    private func post(
         signingOnce: Bool,
         mayRetry: Bool,
-        _ done: @escaping (ForwardFailure?) -> Void
+        _ done: @escaping (ForwardFailure?) -> Void,
+        request: @escaping (_ signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8])
     ) {
-        guard let (signed, body) = try? request(for: events, signingOnce: signingOnce) else {
+        guard let (signed, body) = try? request(signingOnce) else {
             return done(ForwardFailure("the request cannot be signed"))
         }
         // The client's timer has its own clock, and may fire slightly earlier.
         let late = MonotonicClock.now() + Interval(nanoseconds: settings.timeout.nanoseconds / 10 * 9)
         let permanent = settings.permanentStatuses
-        let trace = events.count == 1 ? events[0].trace.headers : []
-        let headers: HTTPHeaders = trace + settings.headers + [("Content-Type", "application/json")] + signed
+        let headers: HTTPHeaders = settings.headers + [("Content-Type", "application/json")] + signed
         client.send("POST", headers: headers, body: body, timeout: settings.timeout) { [self] result in
             switch result {
             case .success(let response) where mayRetry && mayBlameSignature(response.status):
-                send(events, signingOnce: !signingOnce, mayRetry: false, done)
+                post(signingOnce: !signingOnce, mayRetry: false, done, request: request)
             case .success(let response):
                 let (status, now) = (Int(response.status), WallClock.now())
                 if (200..<300).contains(status) { signsOnce = signingOnce }
@@ -90,7 +116,6 @@ package final class Webhook: EventReceiver {
     }
 
     private func request(for events: [ForwardedEvent], signingOnce: Bool) throws -> (HTTPHeaders, body: [UInt8]) {
-        if let pusher = settings.pusher { return try pusher.request(for: events, at: WallClock.now()) }
         var body = Array(#"{"webhook":\#(json: settings.name),"events":["#.utf8)
         body += events.map(\.json).joined(separator: [UInt8(ascii: ",")])
         body += "]}".utf8

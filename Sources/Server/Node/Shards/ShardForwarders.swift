@@ -85,7 +85,13 @@ final class ShardForwarders {
             running[old.hook.name] = entry
             return false
         }
-        for definition in wanted where running[definition.hook.name]?.definition != definition {
+        for var definition in wanted where running[definition.hook.name]?.definition != definition {
+            if let former = running[definition.hook.name]?.definition, let room = former.room {
+                definition.follow(former) {
+                    var state = broker.partitionState(broker.partition(of: room))
+                    return state?.occupiedRooms(reportedIn: room)
+                }
+            }
             let subject = "webhook \(definition.hook.name)"
             do {
                 guard let url = HTTPURL(definition.hook.url) else { continue }

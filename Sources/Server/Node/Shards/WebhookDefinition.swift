@@ -10,7 +10,7 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     private let keys: [[UInt8]]
     private let signsTwice: Bool
-    private let pusher: (app: ClusterConfiguration.PusherApp, format: PusherWebhookFormat)?
+    private var pusher: (app: ClusterConfiguration.PusherApp, format: PusherWebhookFormat)?
 
     static func all(in configuration: ClusterConfiguration) -> [WebhookDefinition] {
         let apps = Dictionary(configuration.pusherApps.map { ($0.id, $0) }) { first, _ in first }
@@ -33,6 +33,11 @@ struct WebhookDefinition: Equatable, Sendable {
         room == other.room && hook.roomPrefix == other.hook.roomPrefix
     }
 
+    /// See `PusherWebhookFormat.follow`.
+    mutating func follow(_ former: WebhookDefinition, occupied: () -> (rooms: [[UInt8]], offset: UInt64)?) {
+        if let format = former.pusher?.format { pusher?.format.follow(format, occupied: occupied) }
+    }
+
     var requests: Webhook.Settings {
         var requests = Webhook.Settings(name: hook.name, keys: keys, timeout: hook.timeout)
         requests.headers = hook.headers.map { ($0.name, $0.value.text) }
@@ -50,7 +55,7 @@ struct WebhookDefinition: Equatable, Sendable {
             attempts: hook.maxAttempts
         )
         settings.batchSize = hook.batchSize
-        if let format = pusher?.format { settings.filter = { format.event(for: Array($0)) != nil } }
+        if let format = pusher?.format { settings.filter = { !format.events(for: Array($0), at: $1).isEmpty } }
         return settings
     }
 }

@@ -55,15 +55,21 @@ package struct PusherWebhookEvent: Equatable, Sendable {
     /// Translates an event of the lifecycle room. Nil if it means nothing to the app with this prefix.
     package init?(lifecycle json: [UInt8], roomPrefix: [UInt8]) {
         guard let fields = try? JSONMembers(json), let event = fields.string("event"),
-            event == "occupied" || event == "vacated", let room = fields.text("channel"), room.starts(with: roomPrefix)
+            event == "occupied" || event == "vacated", let room = fields.text("channel")
         else { return nil }
+        self.init(room: Array(room), isOccupied: event == "occupied", roomPrefix: roomPrefix)
+    }
+
+    /// The event for a room that has gained its first member or lost its last. Nil if it is not one of the app's.
+    package init?(room: [UInt8], isOccupied: Bool, roomPrefix: [UInt8]) {
+        guard room.starts(with: roomPrefix) else { return nil }
         let parts = room.dropFirst(roomPrefix.count)
             .split(separator: PusherWebhookEvent.userSeparator, maxSplits: 1, omittingEmptySubsequences: false)
         guard let channel = try? PusherChannel(Array(parts[0])) else { return nil }
         if parts.count == 1 {
-            self.init(event == "occupied" ? .channelOccupied : .channelVacated, in: channel)
+            self.init(isOccupied ? .channelOccupied : .channelVacated, in: channel)
         } else if channel.kind == .presence {
-            self.init(event == "occupied" ? .memberAdded : .memberRemoved, in: channel, user: parts[1])
+            self.init(isOccupied ? .memberAdded : .memberRemoved, in: channel, user: parts[1])
         } else {
             return nil
         }

@@ -50,8 +50,8 @@ package final class RoomForwarder {
         /// Bytes of unsent messages that the room keeps even beyond its retention.
         package var backlogLimit: UInt64 = 0
         package var batchSize = 100
-        /// Only messages whose payload passes this are sent.
-        package var filter: @Sendable (ArraySlice<UInt8>) -> Bool = { _ in true }
+        /// Only messages whose payload and offset pass this are sent.
+        package var filter: @Sendable (ArraySlice<UInt8>, UInt64) -> Bool = { _, _ in true }
 
         package init(name: String, room: RoomName?, events: [String] = [], attempts: Int? = nil) {
             self.name = name
@@ -358,7 +358,7 @@ package final class RoomForwarder {
         source.erased = nil
         for publication in publications {
             let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
-            let isWanted = isWanted(outgoing) && settings.filter(outgoing.data)
+            let isWanted = isWanted(outgoing) && settings.filter(outgoing.data, publication.offset)
             guard isWanted, !publication.isStale(at: edge.wall) else {
                 if isWanted { miss(1, of: source, "they had expired") }
                 open.append((source, publication, nil))

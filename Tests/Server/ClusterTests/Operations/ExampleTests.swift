@@ -24,7 +24,10 @@ extension RealProcesses {
         func reloads() async throws {
             try await run(
                 "reloads.py",
-                Effort.of(["cluster", "command", "hooks", "new_rules", "consumer"], thorough: [])
+                Effort.of(
+                    ["cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster"],
+                    thorough: []
+                )
             )
         }
 

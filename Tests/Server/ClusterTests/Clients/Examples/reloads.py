@@ -2,10 +2,12 @@
 
 import json
 import re
+import signal
 import socket
 import subprocess
 import threading
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -64,17 +66,18 @@ def close_code(link):
         return closed.rcvd.code
 
 
-def backend(starter):
+def backend(starter, result=lambda request: {}):
     """Agrees to everything. Returns the list of its requests."""
     requests = []
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
-            requests.append((self.path, self.headers, self.rfile.read(int(self.headers["Content-Length"])).decode()))
+            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            requests.append((self.path, self.headers, body))
             with suppress(OSError):
                 self.send_response_only(200)
                 self.end_headers()
-                self.wfile.write(b'{"result": {}}')
+                self.wfile.write(json.dumps({"result": result(json.loads(body))}).encode())
 
     server = starter.enter_context(ThreadingHTTPServer((starter.host, 7000), Handler))
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -186,6 +189,84 @@ def hooks(starter):
     assert len(requests) == 2
 
 
+def hook_key(starter):
+    """A fixed X-API-Key replaces the node's own. An obstacle after SIGHUP is reported."""
+    requests = backend(starter)
+    login = f'[auth]\nconnect_url = "{BACKEND}/connect"\nconnect_headers = []\norigins = ["https://a.example"]\n'
+    serve(starter, login + 'hook_headers = { x-api-key = "gate" }')
+    join(starter, "lobby")
+    assert requests[0][1].get_all("X-API-Key") == ["gate"]
+    starter.configure()
+    starter.nodes[0].send_signal(signal.SIGHUP)
+    until(lambda: "ReloadFailed" in starter.run("vencejo", "status", "--json", check=False), "the condition")
+
+
+def stream_keys(starter):
+    """The idempotency keys of a publish hook count for every kind of write to /streams."""
+    backend(starter, lambda request: {"idempotency_key": request["data"]})
+    hooked = namespace("s", "anonymous_publish = true", f'publish_url = "{BACKEND}/publish"')
+    serve(starter, hooked, "[auth]\nconnect_headers = []")
+    writes = [
+        ("PUT", "aba", {}),
+        ("POST", "bc", {"Stream-Seq": "1"}),
+        ("POST", "cad", {"Producer-Id": "p", "Producer-Epoch": "0", "Producer-Seq": "0"}),
+        ("POST", "dd", {}),
+        ("POST", "ed", {"Stream-Closed": "true"}),
+    ]
+    for method, messages, headers in writes:
+        url, body = starter.localize("http://localhost:8000/streams/s"), json.dumps(list(messages)).encode()
+        request = urllib.request.Request(url, body, headers | {"Content-Type": "application/json"}, method=method)
+        urllib.request.urlopen(request, timeout=30).close()
+    stored = api(starter, "history", channel="s", limit=-1)["result"]["publications"]
+    assert [one["data"] for one in stored] == list("abcde"), stored
+
+
+def room_prefix(starter, mode):
+    """The webhook of a Pusher app knows which channels are occupied after they have moved to other rooms."""
+    requests = backend(starter)
+    hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
+    serve(starter, hooked, mode=mode)
+
+    def subscribe(channels, node):
+        link = starter.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * node}/app/shop", max_queue=None))
+        for channel in channels:
+            link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
+
+    def occupied():
+        latest = {event["channel"]: event["name"] for *_, body in requests for event in json.loads(body)["events"]}
+        return {channel for channel, name in latest.items() if name == "channel_occupied"}
+
+    channels = [f"c{number}" for number in range(150)]
+    for start in range(0, 150, 50):
+        subscribe(channels[start : start + 50], start // 50 % len(starter.nodes))
+    until(lambda: occupied() == set(channels), "the channels")
+    starter.configure(hooked.replace('"shop:"', '"store:"'))
+    # One node after the other, so that the webhook's node is early or late.
+    for node in starter.nodes:
+        url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+        urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).close()
+        subscribe([channels[node], f"new{node}"], node)
+    wanted = {name for node in starter.nodes for name in (channels[node], f"new{node}")}
+    until(lambda: occupied() == wanted, "the channels of the clients that have returned")
+
+
+def many_revocations(starter):
+    """Concurrent revocations at all nodes share changes, and none is lost."""
+    serve(starter, mode="cluster", auth_token_secret=SECRET)
+
+    def revoke(number):
+        url = starter.localize(f"http://localhost:{9000 + 10 * (number % 3)}/revoke?user=u{number // 2}")
+        return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status
+
+    with ThreadPoolExecutor(24) as pool:
+        assert set(pool.map(revoke, range(600))) == {200}
+    for node in starter.nodes:
+        url = starter.localize(f"http://localhost:{9000 + 10 * node}/metrics")
+        metrics = urllib.request.urlopen(url, timeout=30).read().decode()
+        share = re.search(r'records_usage_ratio\S*revocations\S* (\S+)', metrics)[1]
+        assert round(float(share) * 1_000_000) == 300, share
+
+
 def new_rules(starter):
     """A new role limits at once, and a client of /ws is told to come back for a room that has got a hook."""
     serve(starter, namespace("a:", "anonymous_subscribe = true"))
@@ -272,4 +353,6 @@ def level_memory(starter):
 
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
+TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations)}
+TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})
