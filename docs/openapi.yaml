@@ -166,6 +166,7 @@ paths:
                 reverse: {type: boolean}
                 tf: {type: object, description: A filter on the messages' tags.}
                 folded: {type: boolean, description: 'Return each message once, with its changes applied.'}
+                offset: {type: integer, description: Return only the message with this offset., minimum: 0}
       responses:
         '200':
           description: The result.
@@ -203,6 +204,10 @@ paths:
                 offset: {type: integer, description: Where the message was published., minimum: 1}
                 data: {description: 'The new data: any JSON.'}
                 b64data: {type: string, description: 'Bytes in base64, instead of data.'}
+                new_tags:
+                  type: object
+                  description: Replaces all tags of the message.
+                  additionalProperties: {type: string}
                 expected_version: {type: integer, description: Fail unless the message has this version., minimum: 0}
                 epoch: {type: string, description: Fail unless the room has this epoch.}
                 idempotency_key: {type: string, maxLength: 255}
@@ -235,6 +240,10 @@ paths:
                 offset: {type: integer, description: Where the message was published., minimum: 1}
                 data: {description: 'A string, for a message that is a JSON string.'}
                 b64data: {type: string, description: 'Bytes in base64, instead of data.'}
+                new_tags:
+                  type: object
+                  description: Replaces all tags of the message.
+                  additionalProperties: {type: string}
                 expected_version: {type: integer, description: Fail unless the message has this version., minimum: 0}
                 epoch: {type: string, description: Fail unless the room has this epoch.}
                 idempotency_key: {type: string, maxLength: 255}
@@ -988,6 +997,7 @@ components:
         code: {type: integer, minimum: 0}
         message: {type: string}
         temporary: {type: boolean}
+        reason: {type: string, description: Why a change to a message was refused.}
     Published:
       type: object
       properties:
@@ -1047,6 +1057,9 @@ components:
             kind: {type: string, enum: [edit, append, remove, folded]}
             message: {type: integer, description: Where the message was published., minimum: 1}
             version: {type: integer, minimum: 1}
+            new_tags: {type: boolean, description: The publication's tags replace those of the message.}
+            changed_at: {type: integer, description: 'When a folded message was last changed, in milliseconds.'}
+            changed_by: {type: string, enum: [sender, backend]}
         info: {$ref: '#/components/schemas/Client'}
     Connection:
       type: object

@@ -92,7 +92,16 @@ package final class HTTPRequestHead: Sendable {
         return values.first
     }
 
-    /// The same for a parameter that may be repeated.
+    /// Reads a boolean as the usual languages write it into a URL. Nil if it is something else, false if it is missing.
+    package func queryFlag(_ name: String) throws(HTTPError) -> Bool? {
+        switch String(decoding: try queryValue(name) ?? [], as: UTF8.self).lowercased() {
+        case "true", "1", "yes", "on": true
+        case "false", "0", "no", "off", "", "null", "none", "undefined": false
+        default: nil
+        }
+    }
+
+    /// Like `queryValue`, for a parameter that may be repeated.
     package func queryValues(_ name: String) throws(HTTPError) -> [[UInt8]] {
         var values: [[UInt8]] = []
         for pair in rawQuery?.split(separator: UInt8(ascii: "&")) ?? [] {

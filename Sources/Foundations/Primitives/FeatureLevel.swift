@@ -145,6 +145,8 @@ package enum FeatureLevel {
     @inlinable package static var outboxCreations: UInt16 { 6 }
     /// The messages of a write to a durable stream have idempotency keys.
     @inlinable package static var streamKeys: UInt16 { 6 }
+    /// Changes to messages name their editor and can replace tags, and messages can be locked.
+    @inlinable package static var moderation: UInt16 { 6 }
     /// The commands, options and RDB types of Redis 8.10.
     @inlinable package static var redis810Commands: UInt16 { 6 }
     /// Owners of keys tell other replicas how far they must have applied the log to answer reads.

@@ -32,6 +32,7 @@ package final class Hub {
     package var supportsStreams = false
     package var supportsStreamParameters = false
     private var supportsStreamKeys = false
+    private var supportsModeration = false
     package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
@@ -163,6 +164,7 @@ package final class Hub {
         supportsStreams = level >= FeatureLevel.durableStreams
         supportsStreamParameters = level >= FeatureLevel.streamParameters
         supportsStreamKeys = level >= FeatureLevel.streamKeys
+        supportsModeration = level >= FeatureLevel.moderation
         supportsEdits = level >= FeatureLevel.edits
         supportsOutboxCreations = level >= FeatureLevel.outboxCreations
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
@@ -521,8 +523,9 @@ package final class Hub {
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
             for offset in offsets {
-                let (body, terms) = (MessageBody(removingMessage: offset), ChangeTerms(epoch: epoch))
-                change(.nobody, PublishCommand(room, changing: body, terms, by: Author(.backend)))
+                var body = MessageBody(removingMessage: offset)
+                body.change?.editor = .backend
+                change(.nobody, PublishCommand(room, changing: body, ChangeTerms(epoch: epoch), by: Author(.backend)))
             }
         case .clear(let room), .clearTable(let room): guard stores(room) else { return refuse(.notStored) }
         case .schedule(let room, var message, let delay):
@@ -580,7 +583,9 @@ package final class Hub {
         guard supportsEpochConditions || command.terms?.dependsOnEpoch != true else {
             return context.emit(.published(token, .failure(.operationsUnsupported)))
         }
-        var command = command
+        guard var command = supportsModeration ? command : command.withoutEditor else {
+            return context.emit(.published(token, .failure(.refused(.changeRefused(.tagsUnsupported)))))
+        }
         command.author = context.supported(command.author)
         send(command.encoded(), to: command.room, token)
     }

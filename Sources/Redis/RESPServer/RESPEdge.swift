@@ -167,7 +167,7 @@ package final class RESPEdge: @unchecked Sendable {
         )
         while sessions.count <= Int(session.slot) { sessions.append(nil) }
         sessions[Int(session.slot)] = connection
-        delivery.open(session.slot, form: UInt16(connection.version))
+        delivery.open(session.slot, form: connection.pushStyle.rawValue)
         clients[id] = connection
         metrics.connections += 1
         return connection

@@ -57,6 +57,7 @@ package struct ErasureCalls: Sendable {
     let node: any BackupHost
     /// The folder with the checkpoints of backups.
     let checkpoints: String
+    let passes: LogPasses
 
     private var map: PartitionMap { PartitionMap(partitions: node.configuration.cluster.partitions) }
 
@@ -89,7 +90,7 @@ package struct ErasureCalls: Sendable {
             if operation == "search", let subject {
                 goal = .messages(ErasureFilter([ErasureRecord(room: subject.room, scope: subject.scope, epochs: [])]))
             }
-            let search = ErasureSearch(goal: goal) { (wanted: [LogIndex]) async -> [Entry] in
+            let search = ErasureSearch(goal: goal, passes: passes) { (wanted: [LogIndex]) async -> [Entry] in
                 await withCheckedContinuation { (continuation: CheckedContinuation<[Entry], Never>) in
                     writer.read(group: GroupID(partition: partition), each: wanted, maxBytes: 1 << 20) { result in
                         continuation.resume(returning: (try? result.get()) ?? [])

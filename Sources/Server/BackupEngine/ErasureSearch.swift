@@ -70,7 +70,7 @@ struct ErasureSearch: Sendable {
         case letters(DeadLetterRooms)
     }
 
-    /// Where a search goes on. Folded messages and rows can outlive their publications in the log.
+    /// Where the search of each room goes on. Folded messages and rows can outlive their publications in the log.
     private struct Place {
         enum Part: Int { case log, folded, rows, end }
 
@@ -79,9 +79,12 @@ struct ErasureSearch: Sendable {
         var offset: UInt64 = 0
         var key: [UInt8] = []
 
-        init(_ room: RoomName) { self.room = room }
+        init(_ room: RoomName, part: Part) {
+            self.room = room
+            self.part = part
+        }
 
-        init(cursor: String) {
+        init(cursor: Substring) {
             let words: [Substring] = cursor.split(separator: "-", omittingEmptySubsequences: false)
             room = RoomName(Hex.decode(Array(words[0].utf8)) ?? [UInt8]())
             guard words.count == 4 else { return }
@@ -102,7 +105,15 @@ struct ErasureSearch: Sendable {
     /// How many of a room's oldest messages tell whether it has been a `dead_letter_room`.
     private static let sample = 16
 
+    /// About how much of the log is read for the sample of one room.
+    private static let sampleBytes = 64 << 10
+    /// The most entries that a pass asks for at once.
+    private static let passEntries: LogIndex = 4096
+    /// Begins the cursors that follow a pass over the log.
+    private static let afterPass = "after"
+
     let goal: Goal
+    let passes: LogPasses
     /// Returns the first of these entries of the log, or none if it cannot be read.
     let entries: @Sendable ([LogIndex]) async -> [Entry]
 
@@ -110,23 +121,65 @@ struct ErasureSearch: Sendable {
     ///
     /// - Parameter cursor: `next` of the page before, or empty.
     func page(of state: inout PartitionState, after cursor: String) async -> ErasureAnswer? {
-        let first = Place(cursor: cursor)
+        if let pass = passes.resume(cursor) { return await page(of: pass) }
+        if cursor.hasPrefix(ErasureSearch.afterPass) || cursor.contains("-") {
+            return await page(ofRoomsIn: &state, after: cursor)
+        }
+        // Reading room by room would read each entry again for every room that it has a message of.
+        if case .letters = goal, state.roomCount * ErasureSearch.sampleBytes < state.logBytes {
+            return await page(ofRoomsIn: &state, after: "")
+        }
+        guard let sweep = LogSweep(state, at: 0) else {
+            return await page(ofRoomsIn: &state, after: ErasureSearch.afterPass)
+        }
+        return await page(of: LogPasses.Pass(state: state, sweep: sweep))
+    }
+
+    /// Continues to read the log once, for all rooms.
+    private func page(of pass: LogPasses.Pass) async -> ErasureAnswer? {
+        var (state, sweep) = (pass.state, pass.sweep)
+        let deadline = MonotonicClock.now() + ErasureSearch.pageTime
+        var answer = ErasureAnswer()
+        var bytes = 0
+        while sweep.index <= state.applied {
+            let last = min(state.applied, sweep.index + ErasureSearch.passEntries)
+            let found = await entries(Array(sweep.index...last))
+            guard !found.isEmpty else { return nil }
+            for entry in found { do { try sweep.consume(entry, state) } catch { return nil } }
+            for (room, batch) in sweep.takeMessages() {
+                bytes += answer.add(finding(among: batch, of: room, in: state))
+            }
+            guard bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline else { continue }
+            answer.next = passes.suspend(LogPasses.Pass(state: state, sweep: sweep))
+            return answer
+        }
+        guard let rest = await page(ofRoomsIn: &state, after: ErasureSearch.afterPass) else { return nil }
+        answer.findings += rest.findings
+        answer.next = rest.next
+        return answer
+    }
+
+    private func page(ofRoomsIn state: inout PartitionState, after cursor: String) async -> ErasureAnswer? {
+        let prefix = cursor.hasPrefix(ErasureSearch.afterPass) ? ErasureSearch.afterPass : ""
+        let first = Place(cursor: cursor.dropFirst(prefix.count))
         let rooms = state.roomNames.filter { !RoomName.precedes($0, first.room) }.sorted(by: RoomName.precedes)
         let deadline = MonotonicClock.now() + ErasureSearch.pageTime
         var (answer, bytes) = (ErasureAnswer(), 0)
         for room in rooms {
-            var place = room == first.room ? first : Place(room)
+            var place =
+                room == first.room && first.room.count > 0 ? first : Place(room, part: prefix.isEmpty ? .log : .folded)
             while place.part != .end {
-                if bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline, place.cursor != cursor {
-                    answer.next = place.cursor
+                let isFull = bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline
+                if isFull, prefix + place.cursor != cursor {
+                    answer.next = prefix + place.cursor
                     return answer
                 }
+                if case .messages(let filter) = goal, place.part == .folded, place.offset == 0 {
+                    let removed = filter.removedMessages(of: room, in: state)
+                    bytes += answer.add(ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)), offsets: removed))
+                }
                 guard let batch = await read(&place, in: &state) else { return nil }
-                let found = finding(among: batch, of: room, in: state)
-                guard !found.offsets.isEmpty || !found.letters.isEmpty else { continue }
-                answer.findings.append(found)
-                bytes += found.room.utf8.count + 16 * found.offsets.count
-                for letter in found.letters { bytes += letter.outline.utf8.count }
+                bytes += answer.add(finding(among: batch, of: room, in: state))
             }
         }
         return answer
@@ -202,6 +255,15 @@ struct ErasureSearch: Sendable {
             }
         }
         return scan.publications
+    }
+}
+
+extension ErasureAnswer {
+    /// Leaves out an empty finding. Returns about how many bytes the answer has grown.
+    fileprivate mutating func add(_ found: Finding) -> Int {
+        guard !found.offsets.isEmpty || !found.letters.isEmpty else { return 0 }
+        findings.append(found)
+        return found.letters.reduce(found.room.utf8.count + 16 * found.offsets.count) { $0 + $1.outline.utf8.count }
     }
 }
 

@@ -162,6 +162,7 @@ package struct RestoredLogs<D: Disk>: Sendable {
         for room in rooms.roomNames.sorted(by: RoomName.precedes) {
             let erased = users.messages(of: room, in: rooms)
             var found = Set(rooms.keptMessages(of: room).filter { erased.covers($0) }.map(\.messageOffset))
+            found.formUnion(users.removedMessages(of: room, in: rooms))
             var page = try messages(of: room, in: rooms, from: 1)
             while let last = page.last {
                 found.formUnion(page.filter { erased.covers($0) }.map(\.messageOffset))

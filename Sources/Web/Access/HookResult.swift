@@ -27,6 +27,8 @@ package struct HookResult: Equatable, Sendable {
     package var data: [UInt8]?
     /// A JSON object of strings.
     package var tags: [UInt8]?
+    /// The same for the message that an edit or an append changes.
+    package var newTags: [UInt8]?
     package var idempotencyKey: [UInt8] = []
     /// Replaces the row key of a publish to a keyed room.
     package var key: [UInt8] = []

@@ -5,8 +5,11 @@ package struct ClientError: Error, Equatable, Sendable {
     package let message: String
     /// The client may try again later.
     package let isTemporary: Bool
+    /// Our extension: a name that programs can test, where several refusals share a code. Otherwise empty.
+    package let reason: String
 
-    package init(code: UInt32, message: String, isTemporary: Bool = false) {
+    package init(code: UInt32, message: String, isTemporary: Bool = false, reason: String = "") {
+        self.reason = reason
         self.code = code
         self.message = message
         self.isTemporary = isTemporary

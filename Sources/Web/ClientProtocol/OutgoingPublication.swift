@@ -54,12 +54,11 @@ package struct OutgoingPublication: Equatable, Sendable {
             "vencejo.attempt": attempt > 0 ? Array(String(attempt).utf8) : nil,
         ]
         var members = tags.isEmpty ? [] : MessageWriter.members(of: tags)
-        for (name, value) in own {
-            // A publisher must not be able to fake a change to somebody else's row.
-            members.removeAll { $0.key.elementsEqual(name.utf8) }
-            if let value { members.append((Array(name.utf8), value)) }
+        for (name, value) in own.map({ (key: Array($0.key.utf8), value: $0.value) }) + (change?.tags ?? []) {
+            // A publisher must not be able to fake a change to somebody else's row, or a backend's approval.
+            members.removeAll { $0.key == name }
+            if let value { members.append((name, value)) }
         }
-        if let change { members += change.tags }
         var out: [UInt8] = []
         var object = JSONObjectWriter(&out)
         for (name, value) in members {

@@ -38,12 +38,18 @@ extension HookResult {
         if members.isTrue("skip_history") { unsupported.append("skip_history") }
         if members.seconds("version") ?? 0 > 0 { unsupported.append("version") }
         if members.text("key_mode")?.isEmpty == false { unsupported.append("key_mode") }
-        guard let text = members.valueText("tags"), !members.isEmptyArray("tags") else { return }
-        guard let strings = PublishRequest.tags(in: text[...]),
-            text.count <= HookResult.tagsMax
-        else {
-            throw TokenRefusal(.malformed, "tags must be an object of strings, up to \(HookResult.tagsMax >> 10) KiB")
+        tags = try HookResult.tags("tags", in: members)
+        newTags = try HookResult.tags("new_tags", in: members)
+    }
+
+    private static func tags(_ name: String, in members: JSONMembers) throws(TokenRefusal) -> [UInt8]? {
+        guard let text = members.valueText(name), !members.isEmptyArray(name) else { return nil }
+        guard let strings = PublishRequest.tags(in: text[...]), text.count <= HookResult.tagsMax else {
+            throw TokenRefusal(
+                .malformed,
+                "\(name) must be an object of strings, up to \(HookResult.tagsMax >> 10) KiB"
+            )
         }
-        tags = Array(strings)
+        return Array(strings)
     }
 }

@@ -14,7 +14,7 @@ extension RESPConnection {
         case "setname": acknowledge(client.setName(arguments[2], limit: settings.clientNameBytes))
         case "getname": if client.name.isEmpty { reply.null() } else { reply.bulk(client.name) }
         case "setinfo": acknowledge(client.setLibrary(String(decoding: arguments[2], as: UTF8.self), to: arguments[3]))
-        case "capa": reply.ok()
+        case "capa": declareCapabilities(arguments.dropFirst(2))
         case "reply": setReplyMode(arguments[2])
         case "no-evict", "no-touch": setSwitch(arguments)
         case "unblock": unblock(arguments)
@@ -203,6 +203,15 @@ extension RESPConnection {
         default: return fail("ERR syntax error")
         }
         client.turn(client.lastSubcommand == "no-evict" ? .noEvict : .noTouch, on: isOn)
+        reply.ok()
+    }
+
+    /// Unknown ones are ignored, as in Valkey.
+    private func declareCapabilities(_ names: ArraySlice<[UInt8]>) {
+        if names.contains(where: { word($0) == "offsets" }) {
+            client.turn(.showsOffsets, on: true)
+            shard.delivery.setForm(session.slot, pushStyle.rawValue)
+        }
         reply.ok()
     }
 

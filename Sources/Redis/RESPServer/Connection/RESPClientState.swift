@@ -15,6 +15,8 @@ struct RESPClientState {
         static let rdbOnly = Switches(rawValue: 1 << 4)
         /// `REPLCONF rdb-format valkey`: that file is for Valkey.
         static let valkeyFormat = Switches(rawValue: 1 << 5)
+        /// `CLIENT CAPA offsets`: see `PushStyle.offsets`.
+        static let showsOffsets = Switches(rawValue: 1 << 6)
     }
 
     /// Unique in the node (CLIENT ID).

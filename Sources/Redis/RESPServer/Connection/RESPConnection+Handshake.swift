@@ -62,7 +62,7 @@ extension RESPConnection {
 
     private func setVersion(_ version: UInt8) {
         reply.version = version
-        shard.delivery.setForm(session.slot, UInt16(version))
+        shard.delivery.setForm(session.slot, pushStyle.rawValue)
     }
 
     // MARK: Authentication

@@ -244,11 +244,11 @@ extension RESPConnection {
     func deliverLocally(channel: [UInt8], payload: [UInt8]) {
         if subscriptions.contains(.channel, channel) {
             let entry = RESPEdge.Channel(room: RoomName(channel), name: channel, kind: .channel)
-            emit(PushMessage(channel: entry, payload: payload[...]).bytes(isRESP3: version >= 3))
+            emit(PushMessage(channel: entry, payload: payload[...]).bytes(as: pushStyle))
         }
         for pattern in subscriptions.names(of: .pattern) where Glob(pattern).matches(channel) {
             let message = PushMessage(pattern: pattern, name: channel[...], payload: payload[...])
-            emit(message.bytes(isRESP3: version >= 3))
+            emit(message.bytes(as: pushStyle))
         }
     }
 }

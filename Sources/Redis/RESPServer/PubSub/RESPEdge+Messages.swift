@@ -43,7 +43,22 @@ package enum ChannelName {
     package static func isReserved(_ name: some Collection<UInt8>) -> Bool { name.starts(with: shardPrefix) }
 }
 
-/// A message for subscribers, in one version of the protocol.
+/// How a connection gets its messages. Connections with the same style share the bytes.
+struct PushStyle: OptionSet, Hashable {
+    let rawValue: UInt16
+
+    static let resp3 = PushStyle(rawValue: 1)
+    /// Each payload follows its offset and a space.
+    static let offsets = PushStyle(rawValue: 2)
+}
+
+extension RESPConnection {
+    var pushStyle: PushStyle {
+        (version >= 3 ? PushStyle.resp3 : []).union(client.has(.showsOffsets) ? .offsets : [])
+    }
+}
+
+/// A message for subscribers, in one style.
 struct PushFrame: SharedFrame {
     let bytes: [UInt8]
 }
@@ -57,15 +72,19 @@ struct PushMessage {
 
     private let form: Form
     private let payload: ArraySlice<UInt8>
+    /// 0 unless the room is stored.
+    private let offset: UInt64
 
-    init(channel: RESPEdge.Channel, payload: ArraySlice<UInt8>) {
+    init(channel: RESPEdge.Channel, payload: ArraySlice<UInt8>, offset: UInt64 = 0) {
         form = .message(kind: channel.kind == .channel ? "message" : "smessage", name: channel.name[...])
         self.payload = payload
+        self.offset = offset
     }
 
-    init(pattern: [UInt8], name: ArraySlice<UInt8>, payload: ArraySlice<UInt8>) {
+    init(pattern: [UInt8], name: ArraySlice<UInt8>, payload: ArraySlice<UInt8>, offset: UInt64 = 0) {
         form = .pattern(pattern, name: name)
         self.payload = payload
+        self.offset = offset
     }
 
     /// Nil unless it is the event of a key.
@@ -75,8 +94,8 @@ struct PushMessage {
         }
     }
 
-    func bytes(isRESP3: Bool) -> [UInt8] {
-        var writer = RESPWriter(version: isRESP3 ? 3 : 2)
+    func bytes(as style: PushStyle) -> [UInt8] {
+        var writer = RESPWriter(version: style.contains(.resp3) ? 3 : 2)
         writer.bytes.reserveCapacity(payload.count + 96)
         switch form {
         case .message(let kind, let name):
@@ -89,7 +108,7 @@ struct PushMessage {
             writer.bulk(pattern)
             writer.bulk(name)
         }
-        writer.bulk(payload)
+        writer.bulk(style.contains(.offsets) ? ArraySlice("\(offset) ".utf8) + payload : payload)
         return writer.bytes
     }
 }
@@ -136,7 +155,7 @@ extension RESPEdge {
         guard subscribers.contains(where: { delivery.isOpen($0) }), let payload = payload(of: publication) else {
             return
         }
-        let message = PushMessage(channel: channel(of: room), payload: payload)
+        let message = PushMessage(channel: channel(of: room), payload: payload, offset: publication.offset)
         spread(message, to: subscribers)
     }
 
@@ -146,18 +165,18 @@ extension RESPEdge {
         if settings.splitsKeyEvents, let slot = message.eventKey.map({ HashSlot.slot(of: Array($0)) }) {
             subscribers.removeAll { session(at: $0)?.listenerRole.shows(slot: slot) == false }
         }
-        let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(isRESP3: $0 >= 3)) }
+        let served = delivery.spread(to: subscribers) { PushFrame(bytes: message.bytes(as: PushStyle(rawValue: $0))) }
         metrics.deliveries &+= UInt64(served + delivery.congested.count)
         if !delivery.congested.isEmpty { hold(message) }
     }
 
     /// Passes a message to the connections that are holding messages back until a reply is complete.
     private func hold(_ message: PushMessage) {
-        var encoded: [UInt8: [UInt8]] = [:]
+        var encoded: [PushStyle: [UInt8]] = [:]
         for slot in delivery.congested {
             guard let connection = session(at: slot) else { continue }
-            let bytes = encoded[connection.version] ?? message.bytes(isRESP3: connection.version >= 3)
-            encoded[connection.version] = bytes
+            let bytes = encoded[connection.pushStyle] ?? message.bytes(as: connection.pushStyle)
+            encoded[connection.pushStyle] = bytes
             connection.hold(bytes)
         }
     }
@@ -166,7 +185,7 @@ extension RESPEdge {
     func deliver(_ publication: Publication, _ room: HubRoomID, to connection: RESPConnection) {
         tracer?.deliver(publication, in: broker.roomName(of: room), to: [connection])
         guard let payload = payload(of: publication) else { return }
-        let message = PushMessage(channel: channel(of: room), payload: payload)
+        let message = PushMessage(channel: channel(of: room), payload: payload, offset: publication.offset)
         spread(message, to: [connection.session.slot])
     }
 
@@ -176,7 +195,12 @@ extension RESPEdge {
         else { return }
         let channel = settings.channelNames.channel(of: room)
         for row in patterns.rows where row.glob.matches(channel) {
-            let message = PushMessage(pattern: row.glob.pattern, name: channel, payload: payload)
+            let message = PushMessage(
+                pattern: row.glob.pattern,
+                name: channel,
+                payload: payload,
+                offset: publication.offset
+            )
             tracer?.deliver(publication, in: room, to: row.subscribers.compactMap(session(at:)))
             spread(message, to: row.subscribers)
         }

@@ -69,7 +69,9 @@ extension StateTally {
                 for number in [room.first, room.bytes, room.lastTime] + room.anchors.map(\.index) {
                     writer.writeVarint(number)
                 }
-                if let slot = state.roomIndex[room.name] { state.folds[slot]?.encode(into: &writer) }
+                if let slot = state.roomIndex[room.name] {
+                    state.folds[slot]?.encode(into: &writer, format: state.format)
+                }
             }
         case .deduplication: eachRoom(\.producers.count) { $0.producers.encode(into: &$1, withUsers: true) }
         case .cursors:

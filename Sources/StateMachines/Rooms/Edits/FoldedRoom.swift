@@ -21,6 +21,10 @@ struct FoldedRoom: Sendable {
         /// An encoded `MessageBody`, whose payload is at its end and so can grow in place. Empty after a removal,
         /// and a tombstone after an erasure.
         var body: [UInt8]
+        /// Who made the latest change. Nil if there is none, or if it was made below feature level 6.
+        var editor: MessageChange.Editor?
+        /// After a removal, the user who sent the message. The log may still have a backend's edits of its text.
+        var formerSender = UserKey.unknown
     }
 
     /// The latest publication of a message.
@@ -85,11 +89,15 @@ struct FoldedRoom: Sendable {
         guard let index = row(of: offset) else { return .changeRefused(offset > gone ? .notAMessage : .expired) }
         let found = rows[index]
         let published = Publication(offset: offset, timestamp: found.timestamp, body: found.body[...])
-        guard found.version > gone, !published.isStale(at: now) else { return .changeRefused(.expired) }
+        let followsLevel6 = piece.change?.editor != nil
+        // Histories serve a message beyond its time to live, so it must stay removable.
+        let isStale = published.isStale(at: now) && !(followsLevel6 && piece.change?.kind == .remove)
+        guard found.version > gone, !isStale else { return .changeRefused(.expired) }
         if MessageBody.isTombstone(published.body) { return .changeRefused(.erased) }
         guard let message = try? MessageBody(decoding: published.body) else { return .changeRefused(.removed) }
         let user: ArraySlice<UInt8> = piece.sender?.user ?? []
         guard isFromBackend || !user.isEmpty && user == message.sender?.user else { return .changeRefused(.notOwn) }
+        if followsLevel6, !isFromBackend, message.isLocked { return .changeRefused(.locked) }
         guard version == 0 || version == found.version else {
             return .changeRefused(.wrongVersion, number: found.version)
         }
@@ -133,8 +141,14 @@ struct FoldedRoom: Sendable {
             let index = row(of: change.message)
         else { return }
         let (former, formerBytes) = (rows[index].version, rows[index].body.count)
+        if change.kind == .remove, change.editor != nil,
+            let user = (try? MessageBody(decoding: rows[index].body[...]))?.senderName
+        {
+            rows[index].formerSender = UserKey(user: user)
+        }
         FoldedRoom.apply(piece, to: &rows[index].body)
         rows[index].version = version
+        rows[index].editor = change.editor
         bodyBytes += rows[index].body.count - formerBytes
         let mark = marks.firstSorted { $0.version >= former }
         marks.remove(at: mark)
@@ -142,6 +156,10 @@ struct FoldedRoom: Sendable {
     }
 
     private static func apply(_ piece: MessageBody, to body: inout [UInt8]) {
+        if piece.change?.replacesTags == true, var message = try? MessageBody(decoding: body[...]) {
+            message.tags = piece.tags
+            body = message.encoded()
+        }
         switch piece.change?.kind {
         case .remove?: body = []
         case .append? where piece.isJSON:
@@ -162,6 +180,7 @@ struct FoldedRoom: Sendable {
             guard let index = row(of: offset) else { continue }
             bodyBytes += 1 - rows[index].body.count
             rows[index].body = [MessageBody.tombstoneFlags]
+            rows[index].formerSender = .unknown
         }
     }
 
@@ -214,18 +233,25 @@ struct FoldedRoom: Sendable {
             guard bytes <= maxBytes || page.publications.isEmpty else { break }
             let offset = order == .versions ? found.version : found.offset
             page.publications.append(
-                Publication(offset: offset, timestamp: found.timestamp, body: FoldedRoom.body(of: found)[...])
+                Publication(offset: offset, timestamp: found.timestamp, body: body(of: found)[...])
             )
         }
         return page
     }
 
-    private static func body(of row: Row) -> [UInt8] {
+    /// The offsets of the removed messages that one of these users has sent.
+    func removedMessages(of isWanted: (UserKey) -> Bool) -> [UInt64] {
+        rows.filter { $0.formerSender != .unknown && isWanted($0.formerSender) }.map(\.offset)
+    }
+
+    private func body(of row: Row) -> [UInt8] {
         let content: ArraySlice<UInt8> = MessageBody.isTombstone(row.body[...]) ? [] : row.body[...]
         guard row.version != row.offset || content.isEmpty else { return row.body }
         let kept = try? MessageBody(decoding: content)
         var change = MessageChange(kept == nil ? .remove : .folded, of: row.offset)
         change.foldedVersion = row.version
+        change.editor = row.editor
+        if row.editor != nil { change.time = marks[marks.firstSorted { $0.version >= row.version }].time }
         var message = kept ?? MessageBody(payload: ArraySlice("null".utf8))
         message.change = change
         return message.encoded()
@@ -233,7 +259,7 @@ struct FoldedRoom: Sendable {
 
     // MARK: Snapshots
 
-    func encode(into writer: inout ByteWriter) {
+    func encode(into writer: inout ByteWriter, format: UInt8) {
         writer.writeVarint(floor)
         writer.writeVarint(UInt64(marks.count))
         for mark in marks {
@@ -243,6 +269,9 @@ struct FoldedRoom: Sendable {
             writer.writeVarint(mark.time)
             writer.writeVarint(rows[index].timestamp)
             writer.writeBytes(rows[index].body)
+            guard format >= PartitionState.editorFormat else { continue }
+            writer.write(rows[index].editor?.rawValue ?? 0)
+            writer.writeVarint(rows[index].formerSender.rawValue)
         }
         writer.writeVarint(knownAbove)
         writer.writeVarint(UInt64(departed.count))
@@ -250,7 +279,7 @@ struct FoldedRoom: Sendable {
     }
 
     /// - Parameter next: the offset of the room's next publication.
-    init(from reader: inout ByteReader, next: UInt64) throws(DecodeError) {
+    init(from reader: inout ByteReader, next: UInt64, format: UInt8) throws(DecodeError) {
         self.init(after: try reader.readVarint())
         var unsorted: [Row] = []
         var offsets: Set<UInt64> = []
@@ -263,7 +292,12 @@ struct FoldedRoom: Sendable {
                 throw .malformed("folded message")
             }
             marks.append(Mark(version: version, offset: offset, time: time))
-            unsorted.append(Row(offset: offset, timestamp: timestamp, version: version, body: body))
+            var row = Row(offset: offset, timestamp: timestamp, version: version, body: body)
+            if format >= PartitionState.editorFormat {
+                row.editor = MessageChange.Editor(rawValue: try reader.readByte())
+                row.formerSender = UserKey(rawValue: try reader.readVarint())
+            }
+            unsorted.append(row)
             bodyBytes += body.count
         }
         knownAbove = try reader.readVarint()

@@ -18,6 +18,7 @@ extension MessageBody {
         fields.number("message", change.message, &out)
         fields.number("version", change.version(at: offset), &out)
         fields.end(&out)
+        if change.replacesTags { notice.value("new_tags", tags.isEmpty ? ArraySlice("{}".utf8) : tags, &out) }
         if isJSON {
             notice.value("data", payload, &out)
         } else {
@@ -25,6 +26,13 @@ extension MessageBody {
         }
         notice.end(&out)
         return out[...]
+    }
+
+    /// Whether its tags keep the sender from changing it.
+    var isLocked: Bool {
+        MessageBody.hasMember(in: tags) { json, name, value in
+            json.isText(name, "vencejo.locked") && json.isText(value, "true")
+        }
     }
 
     var imitatesChange: Bool { MessageBody.imitatesChange(tags: tags, payload: payload) }

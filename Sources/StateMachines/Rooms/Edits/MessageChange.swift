@@ -20,11 +20,31 @@ package struct MessageChange: Equatable, Sendable {
         }
     }
 
+    /// Nobody else may change a message.
+    package enum Editor: UInt8, Sendable {
+        case sender = 1
+        case backend
+
+        package var name: String { self == .sender ? "sender" : "backend" }
+    }
+
+    /// The byte of the kind also has the editor and these flags.
+    private static let kindMask: UInt8 = 3
+    private static let editorShift: UInt8 = 2
+    private static let tagsFlag: UInt8 = 16
+    private static let timeFlag: UInt8 = 32
+
     package var kind: Kind
     /// The offset at which the message was published.
     package var message: UInt64
     /// Only set by folded reads. Otherwise the publication's own offset is the version.
     var foldedVersion: UInt64 = 0
+    /// Nil for a change from below feature level 6, to which the rules of that level do not apply either.
+    package var editor: Editor?
+    /// The change's tags replace those of the message. Since feature level 6.
+    package var replacesTags = false
+    /// When the message was last changed. Only set by folded reads, and only with an `editor`.
+    package internal(set) var time: Timestamp = 0
 
     package init(_ kind: Kind, of message: UInt64) {
         self.kind = kind
@@ -35,17 +55,27 @@ package struct MessageChange: Equatable, Sendable {
     package func version(at offset: UInt64) -> UInt64 { foldedVersion > 0 ? foldedVersion : offset }
 
     func encode(into writer: inout ByteWriter) {
-        writer.write(kind.rawValue)
+        var flags = kind.rawValue | (editor?.rawValue ?? 0) << MessageChange.editorShift
+        if replacesTags { flags |= MessageChange.tagsFlag }
+        if time > 0 { flags |= MessageChange.timeFlag }
+        writer.write(flags)
         writer.writeVarint(message)
         writer.writeVarint(foldedVersion)
+        if time > 0 { writer.writeVarint(time) }
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
-        let tag = try reader.readByte()
-        guard let kind = Kind(rawValue: tag) else { throw .unknown(field: "kind of change", value: UInt64(tag)) }
+        let flags = try reader.readByte()
+        let editorTag = flags >> MessageChange.editorShift & 3
+        editor = Editor(rawValue: editorTag)
+        guard let kind = Kind(rawValue: flags & MessageChange.kindMask), editor != nil || flags == kind.rawValue,
+            flags < MessageChange.timeFlag << 1
+        else { throw .unknown(field: "kind of change", value: UInt64(flags)) }
         self.kind = kind
+        replacesTags = flags & MessageChange.tagsFlag != 0
         message = try reader.readVarint()
         foldedVersion = try reader.readVarint()
+        if flags & MessageChange.timeFlag != 0 { time = try reader.readVarint() }
     }
 }
 
@@ -86,6 +116,10 @@ package enum ChangeRefusal: UInt8, Sendable {
     case erased
     /// The partition's pending erasures fill its `ErasureLedger`.
     case tooManyErasures
+    /// The message has the tag that keeps its sender from changing it. Since feature level 6.
+    case locked
+    /// A client has tried to replace tags, or the cluster is below feature level 6. The log never decides these.
+    case tagsFromClient, tagsUnsupported
 }
 
 extension PublishCommand {
@@ -94,5 +128,15 @@ extension PublishCommand {
     package init(_ room: RoomName, changing message: MessageBody, _ terms: ChangeTerms, by author: Author) {
         self.init(room: room, body: message.encoded()[...], author: author)
         changeTerms = terms
+    }
+
+    /// The command for a cluster below feature level 6. Nil if it replaces tags.
+    package var withoutEditor: PublishCommand? {
+        guard changeTerms != nil, var message = try? MessageBody(decoding: body) else { return self }
+        guard message.change?.replacesTags != true else { return nil }
+        message.change?.editor = nil
+        var command = self
+        command.body = message.encoded()[...]
+        return command
     }
 }

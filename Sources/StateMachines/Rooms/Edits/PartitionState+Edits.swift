@@ -16,7 +16,7 @@ extension PartitionState {
         guard let terms = command.changeTerms else { return refusal(ofImitation: command.body, in: command.room) }
         guard let rules = namespaces?.policy(for: command.room).edits else { return .changeRefused(.notEditable) }
         guard let piece = try? MessageBody(decoding: command.body), let change = piece.change, change.kind != .folded,
-            change.foldedVersion == 0, !piece.imitatesChange
+            change.foldedVersion == 0, change.time == 0, !piece.imitatesChange
         else { return .changeRefused(.imitation) }
         let isFromBackend = command.author.user == .backend
         guard isFromBackend || rules.allowsSenders else { return .changeRefused(.backendsOnly) }
@@ -50,6 +50,11 @@ extension PartitionState {
     /// Takes a publication that has just been appended to an editable room.
     @inline(never)
     mutating func fold(_ publication: Publication, in slot: Int) {
+        if format < PartitionState.editorFormat, MessageBody.isChange(publication.body),
+            (try? MessageBody(decoding: publication.body))?.change?.editor != nil
+        {
+            adopt(PartitionState.editorFormat)
+        }
         let (policy, horizon) = (rooms[slot].policy, rooms[slot].horizon(at: now))
         folds.add(publication, to: slot, policy, horizon: horizon)
     }
@@ -99,7 +104,7 @@ extension PartitionState {
         writer.writeVarint(UInt64(slots.count))
         for slot in slots {
             writer.writeVarint(UInt64(slot))
-            folds[slot]?.encode(into: &writer)
+            folds[slot]?.encode(into: &writer, format: format)
         }
     }
 
@@ -107,7 +112,7 @@ extension PartitionState {
         for _ in 0..<(try reader.readCount(limit: rooms.count, "folded rooms")) {
             let slot = try reader.readCount(limit: rooms.count, "folded room")
             guard slot < rooms.count, rooms[slot].epoch != 0 else { throw .malformed("folded room") }
-            let room = try FoldedRoom(from: &reader, next: rooms[slot].next)
+            let room = try FoldedRoom(from: &reader, next: rooms[slot].next, format: format)
             folds.change(slot) { $0 = room }
         }
     }

@@ -25,12 +25,7 @@ package struct ErasedMessages: Equatable, Sendable {
         else { return false }
         if let change = message.change, offsets.contains(change.message) { return true }
         guard !senders.isEmpty else { return false }
-        var name: [UInt8]?
-        if let sender = message.sender {
-            name = Array(sender.user)
-        } else if readsPayload, message.isJSON, message.key == nil, message.change == nil {
-            name = (try? JSONMembers(Array(message.payload)))?.userOfPlainMessage
-        }
+        let name = readsPayload ? message.senderName : message.sender.map { Array($0.user) }
         guard let user = name, let end = senders[UserKey(user: user)] else { return false }
         return publication.timestamp < end
     }
@@ -39,6 +34,15 @@ package struct ErasedMessages: Equatable, Sendable {
     package func covers(_ scheduled: ScheduledMessage, at time: Timestamp) -> Bool {
         // Clients of `/ws` cannot schedule messages.
         covers(Publication(offset: .max, timestamp: time, body: scheduled.body[...]), readsPayload: false)
+    }
+}
+
+extension MessageBody {
+    /// The user who sent it, according to its sender or else to its payload.
+    var senderName: [UInt8]? {
+        if let sender { return Array(sender.user) }
+        guard isJSON, key == nil, change == nil else { return nil }
+        return (try? JSONMembers(Array(payload)))?.userOfPlainMessage
     }
 }
 

@@ -162,6 +162,12 @@ package struct ErasureFilter: Sendable {
         }
     }
 
+    /// The users' messages that have been removed from an editable room. Their edits by backends name no sender.
+    package func removedMessages(of room: RoomName, in state: PartitionState) -> [UInt64] {
+        guard hasUsers, let slot = state.roomIndex[room] else { return [] }
+        return state.folds[slot]?.removedMessages { senders[$0] != nil } ?? []
+    }
+
     package func messages(of room: RoomName, in state: PartitionState) -> ErasedMessages {
         var erased = ErasedMessages()
         erased.senders = senders

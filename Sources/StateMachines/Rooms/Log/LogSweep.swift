@@ -157,6 +157,11 @@ package struct LogSweep: Sendable {
         found[room.name] = list
     }
 
+    /// Returns the messages that were collected since the last call, as readers get them. Use it instead of `write`.
+    package mutating func takeMessages() -> [RoomName: [Publication]] {
+        exchange(&found, with: [:]).mapValues { $0.runs.flatMap(\.publications).map { $0.shown(hiding: nil) } }
+    }
+
     /// Writes the collected messages. The log below `index` is no longer needed once this is applied.
     package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {
         var moved: [MovedRoom] = []

@@ -39,7 +39,9 @@ package struct PartitionState: Sendable {
     static let outboxFormat: UInt8 = 10
     /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
     static let outboxCreationFormat: UInt8 = 11
-    package static let newestFormat = outboxCreationFormat
+    /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
+    static let editorFormat: UInt8 = 12
+    package static let newestFormat = editorFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {

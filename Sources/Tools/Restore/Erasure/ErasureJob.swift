@@ -212,22 +212,24 @@ package struct ErasureJob {
         for partition in 0..<partitions {
             var cursor: String? = ""
             // A message and its changes may be on different pages.
-            var seen: (room: String, offsets: Set<UInt64>) = ("", [])
+            var found: [String: Set<UInt64>] = [:]
             while let after = cursor {
                 let page = try await client.ask(operation, "\(query)&after=\(after)", of: partition)
                 cursor = page.next
                 if page.hasLetterRoom { withLetters.insert(partition) }
                 for finding in page.findings {
                     if !finding.letters.isEmpty { withLetters.insert(partition) }
-                    if seen.room != finding.room { seen = (finding.room, []) }
-                    var offsets: [UInt64] = []
-                    for offset in select(finding) where seen.offsets.insert(offset).inserted { offsets.append(offset) }
-                    if !isDryRun { try await erase(offsets, in: finding.room, of: partition, &client) }
-                    count += offsets.count
+                    for offset in select(finding) where found[finding.room, default: []].insert(offset).inserted {
+                        count += 1
+                    }
                 }
                 guard MonotonicClock.now() >= nextProgress else { continue }
                 nextProgress = MonotonicClock.now() + .seconds(2)
                 Output.error("searching partition \(partition + 1) of \(partitions): found \(count)")
+            }
+            // An earlier erasure would have the log rewritten under the search.
+            for (room, offsets) in found where !isDryRun {
+                try await erase(offsets.sorted(), in: room, of: partition, &client)
             }
         }
         return (count, withLetters)

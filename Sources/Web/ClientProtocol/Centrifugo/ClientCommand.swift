@@ -193,6 +193,8 @@ package struct HistoryRequest: Equatable, Sendable {
     package var filter: TagFilter.Requested?
     /// Our extension: each message once, with its changes applied.
     package var isFolded = false
+    /// Our extension: only the message with this offset, unless it is 0.
+    package var offset: UInt64 = 0
     /// It has come as an `rpc` command, and is answered like one.
     package var isCall = false
 }

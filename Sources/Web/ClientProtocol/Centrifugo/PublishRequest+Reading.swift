@@ -61,7 +61,7 @@ extension PublishRequest {
         }
     }
 
-    private static func tags(_ reader: inout FieldReader) throws(JSONError) -> ArraySlice<UInt8> {
+    static func tags(_ reader: inout FieldReader) throws(JSONError) -> ArraySlice<UInt8> {
         reader.scanner.skipWhitespace()
         let start = reader.scanner.position
         var hasNull = false

@@ -315,5 +315,6 @@ extension ClientError {
         fields.number("code", 1, UInt64(code), &out)
         fields.text("message", 2, message, &out)
         if isTemporary { fields.boolean("temporary", 3, true, &out) }
+        if !reason.isEmpty { fields.text("reason", 1001, reason, &out) }
     }
 }

@@ -11,6 +11,8 @@ package struct ChangeTarget: Equatable, Sendable {
     /// 0 accepts any version.
     package var version: UInt64 = 0
     package var epoch = EpochField.none
+    /// The request's tags replace those of the message. Otherwise they are ignored.
+    package var replacesTags = false
 }
 
 extension PublishRequest {
@@ -27,13 +29,19 @@ extension PublishRequest {
             ("offset", "a whole number"), ("expected_version", "a whole number"), ("epoch", "a string"),
             ("idempotency_key", "a string of at most \(limits.name) bytes"),
         ]
-        if kind != .remove { fields += [("data", "JSON with at most 64 levels"), ("b64data", "a base64 string")] }
+        if kind != .remove {
+            fields += [("data", "JSON with at most 64 levels"), ("b64data", "a base64 string")]
+            fields.append(("new_tags", "an object of strings"))
+        }
         let channel = try ServerAPI.readRoom(body, limits, fields) { (name, reader) throws(JSONError) in
             switch name {
             case "offset": target.offset = try reader.number()
             case "expected_version": target.version = try reader.number()
             case "epoch": target.epoch = try reader.epoch()
             case "data", "b64data": try payload.take(name, &reader)
+            case "new_tags":
+                request.tags = try PublishRequest.tags(&reader)
+                target.replacesTags = !request.tags.isEmpty
             default: try request.member(name, &reader, limits)
             }
         }

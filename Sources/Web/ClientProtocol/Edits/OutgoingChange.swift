@@ -5,6 +5,20 @@ package struct OutgoingChange: Equatable, Sendable {
     /// The offset at which the message was published.
     package let message: UInt64
     package let version: UInt64
+    /// The publication's tags replace those of the message.
+    package var replacesTags = false
+    /// For a folded message: when it was last changed, and whether by its `sender` or by a `backend`.
+    package var last: Last?
+
+    package struct Last: Equatable, Sendable {
+        let time: UInt64
+        let editor: String
+
+        package init(time: UInt64, editor: String) {
+            self.time = time
+            self.editor = editor
+        }
+    }
 
     package init(kind: String, message: UInt64, version: UInt64) {
         self.kind = kind
@@ -15,18 +29,26 @@ package struct OutgoingChange: Equatable, Sendable {
     /// The publication is a whole message, which a reader may take for a new one.
     var isFolded: Bool { kind == "folded" }
 
-    /// The same for SDKs, which hide unknown fields.
-    var tags: [(key: [UInt8], value: [UInt8])] {
-        [
-            (key: Array("vencejo.change".utf8), value: Array(kind.utf8)),
-            (key: Array("vencejo.message".utf8), value: Array(String(message).utf8)),
-            (key: Array("vencejo.version".utf8), value: Array(String(version).utf8)),
+    /// The same for SDKs, which hide unknown fields. Those without a value do not apply.
+    var tags: [(key: [UInt8], value: [UInt8]?)] {
+        let all: KeyValuePairs<String, String?> = [
+            "vencejo.change": kind,
+            "vencejo.message": String(message),
+            "vencejo.version": String(version),
+            "vencejo.new_tags": replacesTags ? "true" : nil,
+            "vencejo.changed_at": last.map { String($0.time) },
+            "vencejo.changed_by": last?.editor,
         ]
+        return all.map { (Array($0.key.utf8), $0.value.map { Array($0.utf8) }) }
     }
 
     func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         fields.text("kind", 1, kind, &out)
         fields.number("message", 2, message, &out)
         fields.number("version", 3, version, &out)
+        if replacesTags { fields.boolean("new_tags", 4, true, &out) }
+        guard let last else { return }
+        fields.number("changed_at", 5, last.time, &out)
+        fields.text("changed_by", 6, last.editor, &out)
     }
 }

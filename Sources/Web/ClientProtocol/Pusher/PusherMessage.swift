@@ -89,6 +89,22 @@ package enum PusherMessage {
         fields.end(&out)
     }
 
+    /// Our extension: puts the data into an envelope, because SDKs pass no other field to the application. An
+    /// encrypted channel has none, since they could not decrypt it.
+    ///
+    /// - Parameter offset: 0 in a room that stores nothing.
+    package static func addOffset(_ offset: UInt64, to event: inout OutgoingPublication, in room: ArraySlice<UInt8>) {
+        guard !PusherChannel.name(ofRoom: room).starts(with: "private-encrypted-".utf8) else { return }
+        let data: [UInt8] =
+            switch event.form {
+            case .json: Array(event.data)
+            case .text: JSON.string(event.data)
+            case .binary: JSON.string(Base64.standard.encode(Array(event.data)))
+            }
+        event.data = JSON.object(["offset": offset > 0 ? JSON.literal(offset) : nil, "data": data])[...]
+        event.form = .json
+    }
+
     /// Our extension: the client has missed events. `room` is empty if they were in several.
     package static func missed(_ count: UInt64, room: ArraySlice<UInt8>) -> [UInt8] {
         let channel = room.isEmpty ? nil : Array(PusherChannel.name(ofRoom: room))

@@ -177,7 +177,9 @@ extension ServerAPI {
     static func decodeHistory(
         _ body: ArraySlice<UInt8>,
         _ limits: ClientProtocolLimits,
-        moreFields: [(String, String)] = [("tf", "a filter"), ("folded", "true or false")]
+        moreFields: [(String, String)] = [
+            ("tf", "a filter"), ("folded", "true or false"), ("offset", "a whole number"),
+        ]
     ) throws(BodyRefusal) -> HistoryRequest {
         var request = HistoryRequest()
         var since = StreamPosition()
@@ -188,6 +190,7 @@ extension ServerAPI {
         ]
         let channel = try readRoom(body, limits, fields + moreFields) { (name, reader) throws(JSONError) in
             switch name {
+            case "offset": request.offset = try reader.number()
             case "since_offset": since.offset = try reader.number()
             case "since_epoch": since.epoch = try reader.epoch()
             default: try request.member(name, &reader)
@@ -195,6 +198,13 @@ extension ServerAPI {
         }
         if since != StreamPosition() { request.since = since }
         request.channel = channel
+        guard request.offset > 0 else { return request }
+        guard request.since == nil, request.filter == nil else {
+            throw BodyRefusal(isJSON: true, message: "offset names one message: leave out since and tf")
+        }
+        request.since = StreamPosition(offset: request.offset - 1, epoch: .none)
+        request.limit = 1
+        request.reverse = false
         return request
     }
 

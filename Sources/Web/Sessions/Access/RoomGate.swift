@@ -342,7 +342,9 @@ final class RoomGate {
             try checkSize(data.count, of: request, context.namespaces.row(of: request.room))
             (message.data, message.isBinary) = (data[...], !data.withUnsafeBytes(PayloadForm.isJSON))
         }
-        if let tags = result.tags {
+        let isChange = message.target != nil
+        if let tags = isChange ? result.newTags : result.tags, message.target?.kind != .remove {
+            message.target?.replacesTags = true
             let trace = traceTags(of: message)
             message.tags = tags[...]
             message.tags = trace.added(to: message, context.configuration)

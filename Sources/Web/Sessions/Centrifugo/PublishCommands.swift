@@ -75,6 +75,10 @@ struct PublishCommands: CommandHandler {
         guard request.unsupported.isEmpty else {
             throw PublishRequest.refusal(of: request.unsupported.map(\.description))
         }
+        // Otherwise a user could undo what a moderator or the publish hook has tagged.
+        guard request.target?.replacesTags != true || identity.isBackend else {
+            throw ChangeRefusal.tagsFromClient.clientError()
+        }
         session.gate.attribution.correct(&request, client: session.connectionID)
         if request.key != nil, let rules = tableRules(of: request) { request.key = try rowKey(of: request, rules) }
     }

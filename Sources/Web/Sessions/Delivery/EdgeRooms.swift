@@ -131,9 +131,7 @@ struct EncodedPublication {
             key: body.key,
             isRemoval: body.isRemoval
         )
-        result.change = body.change.map {
-            OutgoingChange(kind: $0.kind.name, message: $0.message, version: $0.version(at: publication.offset))
-        }
+        result.change = body.change.map { OutgoingChange($0, at: publication.offset) }
         return result
     }
 

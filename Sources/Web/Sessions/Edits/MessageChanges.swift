@@ -4,8 +4,7 @@ import Primitives
 import Rooms
 
 extension PublishRequest {
-    /// Converts a change to a message for the broker. It has no tags, and no time to live that could tear a hole into
-    /// the message.
+    /// Converts a change to a message for the broker. It has no time to live that could tear a hole into the message.
     func command(changing target: ChangeTarget, from sender: MessageBody.Sender?, by author: Author) -> PublishCommand {
         var body = MessageBody(payload: data, isJSON: !isBinary, sender: sender)
         switch target.kind {
@@ -15,6 +14,11 @@ extension PublishRequest {
             body.change = MessageChange(.remove, of: target.offset)
             (body.payload, body.isJSON) = (ArraySlice("null".utf8), true)
         }
+        body.change?.editor = author.user == .backend ? .backend : .sender
+        if target.replacesTags {
+            body.change?.replacesTags = true
+            body.tags = tags
+        }
         let terms = ChangeTerms(epoch: target.epoch.expected, version: target.version)
         var command = PublishCommand(RoomName(channel), changing: body, terms, by: author)
         guard !idempotencyKey.isEmpty else { return command }
@@ -22,6 +26,15 @@ extension PublishRequest {
         let scope: [UInt8] = Array("\(target.kind.rawValue) \(target.offset) ".utf8)
         command.idempotencyKey = ArraySlice(scope + SHA1(Array(idempotencyKey)).hexadecimal)
         return command
+    }
+}
+
+extension OutgoingChange {
+    /// - Parameter offset: that of the publication that carries the change.
+    init(_ change: MessageChange, at offset: UInt64) {
+        self.init(kind: change.kind.name, message: change.message, version: change.version(at: offset))
+        replacesTags = change.replacesTags
+        if change.time > 0, let editor = change.editor { last = Last(time: change.time, editor: editor.name) }
     }
 }
 
@@ -38,7 +51,7 @@ extension EpochField {
 }
 
 extension TagFilter {
-    /// Changes have no tags. They all pass, so that nobody misses one to a message that has passed.
+    /// Changes all pass, so that nobody misses one to a message that has passed.
     func passes(_ publication: Publication) -> Bool {
         publication.changesEarlierMessage || matches(publication.filterTags)
     }
@@ -54,29 +67,48 @@ extension Publication {
 extension ChangeRefusal {
     /// - Parameter number: that of the outcome.
     package func clientError(_ number: UInt64 = 0) -> ClientError {
-        func error(_ code: UInt32, _ message: String) -> ClientError { ClientError(code: code, message: message) }
+        func error(_ code: UInt32, _ reason: String, _ message: String) -> ClientError {
+            ClientError(code: code, message: message, isTemporary: self == .tooManyErasures, reason: reason)
+        }
+        func denied(_ reason: String, _ cause: String) -> ClientError {
+            error(103, reason, "permission denied: " + cause)
+        }
         switch self {
         case .notEditable:
-            return error(108, "not editable: the room's namespace needs editable = true, which Redis mode lacks")
-        case .backendsOnly: return error(103, "permission denied: the room's namespace needs client_edits = true")
-        case .notOwn: return error(103, "permission denied: only the signed-in user who sent a message may change it")
-        case .wrongEpoch: return error(112, "wrong epoch: the room has started a new history")
-        case .unknown: return error(107, "unknown message: the room has not reached this offset")
+            return error(
+                108,
+                "not_editable",
+                "not editable: the room's namespace needs editable = true, which Redis mode lacks"
+            )
+        case .backendsOnly: return denied("backends_only", "the room's namespace needs client_edits = true")
+        case .notOwn: return denied("not_own", "only the signed-in user who sent a message may change it")
+        case .locked: return denied("locked", "the message is locked, so only backends may change it")
+        case .tagsFromClient: return denied("backends_only", "only backends and the publish hook may set new_tags")
+        case .tagsUnsupported: return error(108, "unsupported", "not available: new_tags needs feature level 6")
+        case .wrongEpoch: return error(112, "wrong_epoch", "wrong epoch: the room has started a new history")
+        case .unknown: return error(107, "unknown_message", "unknown message: the room has not reached this offset")
         case .expired:
-            return error(107, "message expired: it is no longer retained, or is older than the setting editable")
-        case .notAMessage: return error(107, "not a message: this is the offset of a change; use that of its message")
-        case .removed: return error(107, "message removed: it cannot be changed any more")
-        case .erased: return error(107, "message erased: it cannot be changed any more")
+            return error(
+                107,
+                "expired",
+                "message expired: it is no longer retained, or is older than the setting editable"
+            )
+        case .notAMessage:
+            return error(107, "not_a_message", "not a message: this is the offset of a change; use that of its message")
+        case .removed: return error(107, "removed", "message removed: it cannot be changed any more")
+        case .erased: return error(107, "erased", "message erased: it cannot be changed any more")
         case .tooManyErasures:
             let message = "too many erasures: the room's partition has yet to remove the earlier ones from its log"
-            return ClientError(code: 111, message: message, isTemporary: true)
-        case .wrongVersion: return error(107, "version conflict: the message has version \(number)")
+            return error(111, "too_many_erasures", message)
+        case .wrongVersion: return error(107, "version_conflict", "version conflict: the message has version \(number)")
         case .notAppendable:
-            return error(107, "cannot append: add a string in data to a JSON string, or b64data to a binary message")
-        case .tooLarge: return error(107, "folded message too large: max_folded_size is \(number) bytes")
+            let message = "cannot append: add a string in data to a JSON string, or b64data to a binary message"
+            return error(107, "cannot_append", message)
+        case .tooLarge: return error(107, "too_large", "folded message too large: max_folded_size is \(number) bytes")
         case .imitation:
             return error(
                 107,
+                "reserved",
                 "reserved for changes: the type vencejo.change, and the tags vencejo.change, vencejo.message and "
                     + "vencejo.version"
             )

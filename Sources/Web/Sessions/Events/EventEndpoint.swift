@@ -53,13 +53,11 @@ struct EventEndpoint {
             lastEventID = try request.lastEventID() ?? original
             let text = try head.queryValue("tf") ?? []
             filter = text.isEmpty ? nil : TagFilter.read(text[...], as: .json)
-            switch String(decoding: try head.queryValue("folded") ?? [], as: UTF8.self).lowercased() {
-            case "true", "1", "yes", "on": isFolded = true
-            case "false", "0", "no", "off", "", "null", "none", "undefined": isFolded = false
-            default:
+            guard let isFolded = try head.queryFlag("folded") else {
                 request.refuse(.badRequest, "folded must be true or false")
                 return nil
             }
+            self.isFolded = isFolded
         } catch {
             request.refuse(error.status, error.reason)
             return nil

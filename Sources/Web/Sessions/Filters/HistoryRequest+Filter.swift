@@ -7,6 +7,7 @@ import Rooms
 extension HistoryRequest {
     /// Returns the messages of the page that the request asks for.
     func select(from page: HistoryResult) -> [Publication] {
+        if offset > 0 { return page.publications.filter { $0.offset == offset } }
         guard let filter = try? self.filter?.get() else { return page.publications }
         var selected: [Publication] = []
         for publication in page.publications where selected.count < limit ?? .max {

@@ -4,6 +4,9 @@ import Rooms
 
 /// The pushes of `/ws`: payloads without an envelope, and notices about lost messages.
 struct PlainEncoding: PushEncoding {
+    /// Each message is in an envelope with its room and its offset.
+    var showsOffsets = false
+
     var format: ClientFormat { .json }
     var name: String { "plain" }
 
@@ -17,7 +20,14 @@ struct PlainEncoding: PushEncoding {
         }
         let isValue = body.isJSON && !Base64JSON.isScalar(tags: body.tags)
         let form = isValue ? PayloadForm.json : PayloadForm.classifyOpaque(body.payload, tags: body.tags)
+        guard showsOffsets else { return PlainEncoder.appendDelivery(body.payload, form, tags: body.tags, to: &out) }
+        var envelope = JSONObjectWriter(&out)
+        envelope.text("type", "publication", &out)
+        envelope.text("room", publication.room, &out)
+        if publication.isStored { envelope.number("offset", publication.publication.offset, &out) }
+        envelope.name("data", &out)
         PlainEncoder.appendDelivery(body.payload, form, tags: body.tags, to: &out)
+        envelope.end(&out)
     }
 
     func append(_ loss: MessageLoss, to out: inout [UInt8]) {

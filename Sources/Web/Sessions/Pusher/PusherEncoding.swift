@@ -4,6 +4,9 @@ import Rooms
 
 /// The events that all Pusher subscribers of a room get.
 struct PusherEncoding: PushEncoding {
+    /// The data of each event is in an envelope with its message's offset.
+    var showsOffsets = false
+
     var format: ClientFormat { .json }
     var name: String { "pusher" }
 
@@ -13,6 +16,8 @@ struct PusherEncoding: PushEncoding {
         var outgoing = publication.outgoing
         if body.change?.kind != .folded, let notice = body.notice(at: publication.publication.offset) {
             outgoing = OutgoingPublication(data: notice, tags: ArraySlice(#"{"event":"vencejo.change"}"#.utf8))
+        } else if showsOffsets {
+            PusherMessage.addOffset(body.change?.message ?? outgoing.offset, to: &outgoing, in: publication.room)
         }
         PusherMessage.append(outgoing, from: sender, room: publication.room, to: &out)
     }

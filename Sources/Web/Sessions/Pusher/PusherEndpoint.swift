@@ -23,12 +23,14 @@ enum PusherEndpoint {
         }
         let sockets = HTTPRoute(prefix: root, methods: "GET, HEAD", checksMethod: false, kind) { request in
             let key = request.head.rawPath.dropFirst(root.utf8.count).prefix { $0 != UInt8(ascii: "/") }
-            open(request, to: byKey[key])
+            // SDKs let an application choose the key, but add no parameters to the URL.
+            let showsOffsets = request.head.rawPath[key.endIndex...].elementsEqual("/offsets".utf8)
+            open(request, to: byKey[key], PusherEncoding(showsOffsets: showsOffsets))
         }
         return [sockets] + PusherAPI.routes(to: apps, under: prefix)
     }
 
-    private static func open(_ request: HTTPRequest, to app: PusherApp?) {
+    private static func open(_ request: HTTPRequest, to app: PusherApp?, _ encoding: PusherEncoding) {
         guard let upgrade = WebSocketUpgrade(request) else { return }
         // A browser cannot read the status of a refused upgrade, and would try again forever.
         func refuse(_ code: PusherError.Code, _ reason: String, as refusal: ClientRefusal) {
@@ -48,7 +50,7 @@ enum PusherEndpoint {
             guard let link = upgrade.accept(subprotocol: nil) else { return }
             let login = app.settings.sharesRooms && request.edge.knowsUsers ? PusherLogin(admission) : nil
             let socketID = PusherSockets.newID(request.edge.context.loop)
-            let session = PusherSession(link, client, of: app, socketID: socketID, login: login)
+            let session = PusherSession(link, client, encoding, of: app, socketID: socketID, login: login)
             session.needsPlainErrors =
                 (try? request.head.queryValue("client"))?.elementsEqual("java-client".utf8) == true
             link.start(session)

@@ -44,12 +44,19 @@ final class PusherSession: ClientSession, SessionProtocol {
     /// The client's SDK has no listener for `pusher:subscription_error`.
     var needsPlainErrors = false
 
-    init(_ link: SessionLink, _ client: AdmittedClient, of app: PusherApp, socketID: [UInt8], login: PusherLogin?) {
+    init(
+        _ link: SessionLink,
+        _ client: AdmittedClient,
+        _ encoding: PusherEncoding,
+        of app: PusherApp,
+        socketID: [UInt8],
+        login: PusherLogin?
+    ) {
         self.app = app
         self.login = login
         openedAt = link.connection.edge.wall
         self.socketID = socketID
-        super.init(link, client, PusherEncoding())
+        super.init(link, client, encoding)
     }
 
     func begin() {

@@ -31,6 +31,10 @@ extension RealProcesses {
             )
         }
 
+        @Test func `messages are moderated and erased, and every reader can follow that`() async throws {
+            try await run("moderation.py")
+        }
+
         @Test("the manual's examples do what their pages say")
         func manual() async throws {
             let quick = [

@@ -11,6 +11,8 @@ struct EditHistory {
         let piece: String
         /// The message afterwards. Nil after a removal.
         let text: String?
+        /// The message's tags afterwards.
+        var tags: ArraySlice<UInt8> = []
         /// The message's next version.
         var replacedAt = UInt64.max
     }
@@ -39,7 +41,7 @@ struct EditHistory {
         let kind = body.change?.kind
         if kind != .remove, steps.contains(where: { $0.piece == piece }) { return "\(piece) was stored twice" }
         guard let message = body.change?.message else {
-            steps.append(Step(message: end + 1, previous: 0, piece: piece, text: piece))
+            steps.append(Step(message: end + 1, previous: 0, piece: piece, text: piece, tags: body.tags))
             return nil
         }
         guard let previous = versions(at: end).first(where: { self[$0]?.message == message }),
@@ -49,7 +51,8 @@ struct EditHistory {
         if kind == .remove { text = nil }
         let version = end + 1
         steps[Int(previous) - 1].replacedAt = version
-        steps.append(Step(message: message, previous: previous, piece: piece, text: text))
+        let tags = body.change?.replacesTags == true ? body.tags : steps[Int(previous) - 1].tags
+        steps.append(Step(message: message, previous: previous, piece: piece, text: text, tags: tags))
         return nil
     }
 

@@ -59,6 +59,11 @@ final class Editor: Client {
         var kind: MessageChange.Kind = draw() % 6 == 0 ? .edit : .append
         if draw() % 20 == 0 { (kind, write.piece, write.body.payload) = (.remove, "null", ArraySlice("null".utf8)) }
         write.body.change = MessageChange(kind, of: target.message)
+        write.body.change?.editor = .backend
+        if kind != .remove, pieces % 7 == 0 {
+            write.body.change?.replacesTags = true
+            write.body.tags = ArraySlice(#"{"piece":"\#(name)"}"#.utf8)
+        }
         if draw() % 3 == 0 { write.terms = target.terms }
         return write
     }
@@ -124,7 +129,9 @@ final class Editor: Client {
             let body = try? MessageBody(decoding: publication.body)
             let version = body?.change?.version(at: publication.offset) ?? publication.offset
             let text: String? = body?.change?.kind == .remove ? nil : EditModel.text(body?.payload ?? [])
-            guard versions[publication.offset] == version, model[version]?.text == text else {
+            guard versions[publication.offset] == version, model[version]?.text == text,
+                text == nil || model[version]?.tags == body?.tags
+            else {
                 return simulation.fail("a folded history at \(page.offset) has a wrong message \(publication.offset)")
             }
             remember(publication.offset, version: version, epoch: page.epoch)

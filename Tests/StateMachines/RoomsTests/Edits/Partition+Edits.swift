@@ -41,10 +41,17 @@ extension Partition {
         from user: String? = nil,
         isJSON: Bool = true,
         terms: ChangeTerms = ChangeTerms(),
-        key: String = ""
+        key: String = "",
+        isOfLevel6: Bool = false,
+        newTags: String? = nil
     ) throws -> PublishOutcome? {
         var message = Partition.message(text, from: user, isJSON: isJSON)
         message.change = MessageChange(kind, of: offset)
+        if isOfLevel6 { message.change?.editor = user == nil ? .backend : .sender }
+        if let newTags {
+            message.change?.replacesTags = true
+            message.tags = Partition.quoted(newTags)
+        }
         let author = Author(user == nil ? UserKey.backend : UserKey.anonymous)
         var command = PublishCommand(Partition.editable, changing: message, terms, by: author)
         command.idempotencyKey = ArraySlice(key.utf8)

@@ -143,7 +143,9 @@ import Testing
         var effects: [PartitionState.Effect] = []
         try state.apply(index: 1, data: batch.bytes, into: &effects)
         let record = ErasureRecord(room: room, scope: .user(UserKey(user: Array("ann".utf8))), epochs: [])
-        let search = ErasureSearch(goal: .messages(ErasureFilter([record]))) { (_: [LogIndex]) async -> [Entry] in [] }
+        let search = ErasureSearch(goal: .messages(ErasureFilter([record])), passes: LogPasses()) {
+            (_: [LogIndex]) async -> [Entry] in []
+        }
         // It begins at the rows of `a`.
         var cursor: String? = "61-2-0-"
         var (offsets, pages) = ([UInt64](), 0)

@@ -107,7 +107,8 @@ import Testing
         let commands = node.broker.edits
         try #require(commands.count == 2)
         let removal = try MessageBody(decoding: commands[0].body)
-        #expect(removal.change == MessageChange(.remove, of: 1))
+        #expect(removal.change?.kind == .remove && removal.change?.message == 1)
+        #expect(removal.change?.editor == .sender)
         #expect(removal.sender?.user == ArraySlice("ann".utf8))
         #expect(commands[0].changeTerms == ChangeTerms(epoch: 0xabc0, version: 1))
         #expect(commands[0].author.user != UserKey.backend && commands[1].author.user == UserKey.backend)

@@ -3,7 +3,7 @@
 from typing import Any
 
 from cells import AGREE, Cell
-from rules import AUDITED, DENY, GUESTS, MEMBERS, PUBLISH_HOOK, rule
+from rules import AUDITED, DENY, GUESTS, MEMBERS, PUBLISH_HOOK, result, rule
 from ways import Centrifugo, ServerAPI
 
 EDITABLE = {"editable": True, "client_edits": True}
@@ -53,6 +53,30 @@ def publish_hook_decides_on_changes(cell: Cell) -> None:
     with cell.refused():
         change(ann, "edit", data="b")
     assert hook.calls[1]["change"] == {"kind": "edit", "message": 1} and folded(cell) == ["a"]
+
+
+@rule("own_log", only=Centrifugo, **PUBLISH_HOOK, namespace=EDITABLE)
+def only_hooks_and_backends_replace_tags(cell: Cell) -> None:
+    def tags() -> dict[str, str]:
+        return cell.site.api("history", channel=cell.room, offset=1, folded=True)["publications"][0]["tags"]
+
+    cell.hook("publish", result(tags={"t": "first"}), result(tags={"t": "ignored"}), result(new_tags={"t": "new"}))
+    ann = cell.publish(data="a")
+    with cell.refused(code=103):
+        change(ann, "edit", data="b", new_tags={})
+    change(ann, "edit", data="b")
+    assert tags() == {"t": "first"}
+    change(ann, "append", data="c")
+    assert tags() == {"t": "new"}
+
+
+@rule("own_log", only=Centrifugo, namespace=EDITABLE)
+def locked_messages_refuse_their_senders(cell: Cell) -> None:
+    ann = cell.publish(data="a")
+    cell.site.api("message_edit", channel=cell.room, offset=1, data="[hidden]", new_tags={"vencejo.locked": "true"})
+    with cell.refused(code=103):
+        change(ann, "edit", data="b")
+    assert folded(cell) == ["[hidden]"]
 
 
 @rule("own_log", only=ServerAPI, namespace=EDITABLE | AUDITED)
