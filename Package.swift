@@ -169,11 +169,15 @@ targets["Sources/Server"] = [
     shell("Admin", ["Access", "CZLib", "Channels", "HTTP", "Logging", "Tracing"]),
     shell("BackupLogs", ["Broker", "LogStorage", "SystemOpenSSL"]),
     shell("BackupEngine", ["Admin", "BackupLogs", "ClusterConfiguration", "Sessions"]),
+    shell("Erasure", ["Admin", "Broker", "ClientProtocol", "ClusterConfiguration", "LogStorage", "Sessions"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Postgres", ["EventLoops", "PostgresOutbox"]),
     shell(
         "Node",
-        ["Assets", "BackupEngine", "Cluster", "Gateway", "Postgres", "RESPGateway", "RedisAdapter", "RedisTakeover"]
+        [
+            "Assets", "BackupEngine", "Cluster", "Erasure", "Gateway", "Postgres", "RESPGateway", "RedisAdapter",
+            "RedisTakeover",
+        ]
     ),
 ]
 targets["Sources/Tools"] = [
@@ -185,7 +189,8 @@ targets["Sources/Tools"] = [
     shell("S3", ["ClusterConfiguration", "CommandKit", "HTTPClient"]),
     shell("Backup", ["AdminClient", "BackupEngine", "CommandKit", "S3"]),
     shell("Doctor", ["Import", "Node"]),
-    shell("Restore", ["Backup", "Import"]),
+    shell("ErasureTool", ["AdminClient", "CommandKit", "Erasure"]),
+    shell("Restore", ["Backup", "ErasureTool", "Import"]),
     program("vencejo", ["ArgumentParser", "Doctor", "Provisioning", "Restore"]),
 ]
 
@@ -319,7 +324,8 @@ let wanted = closure(suites ?? Array(uses.keys))
 /// No target may have the name of one in an app that uses `VencejoClient`, even if the library does not need it. These
 /// get a prefix, and an alias lets our sources import them without it. Add each new target that is not a suite.
 let prefixed: Set = [
-    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "HTTP", "Harnesses", "JSON", "Postgres",
+    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure", "ErasureTool", "HTTP",
+    "Harnesses", "JSON", "Postgres",
     "PostgresOutbox", "RESPGateway", "S3", "TestKit",
 ]
 @MainActor func fullName(_ name: String) -> String { prefixed.contains(name) ? "Vencejo" + name : name }

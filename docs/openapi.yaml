@@ -313,7 +313,10 @@ paths:
               schema:
                 type: object
                 properties:
-                  result: {type: object}
+                  result:
+                    type: object
+                    properties:
+                      complete: {type: boolean, description: The message and its copies have left every node's files.}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/history_remove:

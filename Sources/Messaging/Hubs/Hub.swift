@@ -31,8 +31,7 @@ package final class Hub {
     package var supportsEpochConditions = false
     package var supportsStreams = false
     package var supportsStreamParameters = false
-    private var supportsStreamKeys = false
-    private var supportsModeration = false
+    private var featureLevel = FeatureLevel.initial
     package private(set) var supportsOutboxCreations = false
     /// Set while the cluster is not the primary. The hub refuses best-effort publishes and named consumers with it;
     /// the relays refuse all other writes.
@@ -159,12 +158,11 @@ package final class Hub {
 
     /// Uses what the rooms' owners support at this feature level.
     package func follow(featureLevel level: UInt16) {
+        featureLevel = level
         supportsOperations = level >= FeatureLevel.roomOperations
         supportsEpochConditions = level >= FeatureLevel.epochConditions
         supportsStreams = level >= FeatureLevel.durableStreams
         supportsStreamParameters = level >= FeatureLevel.streamParameters
-        supportsStreamKeys = level >= FeatureLevel.streamKeys
-        supportsModeration = level >= FeatureLevel.moderation
         supportsEdits = level >= FeatureLevel.edits
         supportsOutboxCreations = level >= FeatureLevel.outboxCreations
         tracksAuthorsAndAttempts = level >= FeatureLevel.messageIdentity
@@ -519,6 +517,8 @@ package final class Hub {
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
+        case .finishErasures:
+            guard featureLevel >= FeatureLevel.finishedErasures else { return refuse(.operationsUnsupported) }
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.
             guard case .messages(let offsets) = scope, policy(for: room).edits != nil else { break }
@@ -535,7 +535,9 @@ package final class Hub {
             message.author = context.supported(message.author)
             operation = .schedule(room, message, delay: delay)
         case .stream(let room, var command):
-            guard supportsStreamKeys || command.keys.isEmpty else { return refuse(.operationsUnsupported) }
+            guard featureLevel >= FeatureLevel.streamKeys || command.keys.isEmpty else {
+                return refuse(.operationsUnsupported)
+            }
             for body in command.messages { observer?.willPublish(body, to: room, token, isAnswered: true) }
             guard supportsStreams else { return refuse(.operationsUnsupported) }
             guard stores(room) else { return refuse(.notStored) }
@@ -583,7 +585,7 @@ package final class Hub {
         guard supportsEpochConditions || command.terms?.dependsOnEpoch != true else {
             return context.emit(.published(token, .failure(.operationsUnsupported)))
         }
-        guard var command = supportsModeration ? command : command.withoutEditor else {
+        guard var command = featureLevel >= FeatureLevel.moderation ? command : command.withoutEditor else {
             return context.emit(.published(token, .failure(.refused(.changeRefused(.tagsUnsupported)))))
         }
         command.author = context.supported(command.author)

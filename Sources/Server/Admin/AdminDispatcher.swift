@@ -216,7 +216,7 @@ package struct AdminDispatcher: Sendable {
 
     private func erasure(_ operation: String, _ parameters: [String: String], _ isPost: Bool) async -> AdminReply {
         guard let answer = routes.erasure else { return refusal(409, "erasure is not available in Redis mode") }
-        guard isPost == (operation == "erase" || operation == "purge") else {
+        guard isPost == ["erase", "purge", "finish"].contains(operation) else {
             return refusal(405, "use \(isPost ? "GET" : "POST")")
         }
         return outcome(await answer(operation, parameters))

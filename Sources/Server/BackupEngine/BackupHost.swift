@@ -1,5 +1,6 @@
 import Broker
 import ClusterConfiguration
+import Hubs
 import LogStorage
 import PeerProtocol
 import Primitives

@@ -38,13 +38,11 @@ package final class NodeBackup: Sendable {
 
     private let node: any BackupHost
     private let held = Lock<[UInt64: Held]>([:])
-    private let passes = LogPasses()
 
     package var rooms: RestoreCalls { RestoreCalls(node: node) }
-    package var erasure: ErasureCalls { ErasureCalls(node: node, checkpoints: folder, passes: passes) }
 
     /// In the data directory, because files can only be linked within a file system.
-    private var folder: String { node.own.dataDirectory + "/backup" }
+    package var folder: String { node.own.dataDirectory + "/backup" }
 
     package init(_ node: any BackupHost) {
         self.node = node

@@ -80,6 +80,8 @@ extension NodeService {
         let probes = shards.runtimes.map {
             ShardProbe($0.gateway, hub: $0.broker.hub, broker: $0.broker, resp: $0.resp, shards: loops.count)
         }
+        let host = NodeBackupHost(node: node, relay: relay)
+        let backup = NodeBackup(host)
         return NodeBackplane(
             edges: shards.edges,
             events: events,
@@ -102,7 +104,8 @@ extension NodeService {
             leadership: shards.leadership,
             control: control,
             founding: founding,
-            backup: NodeBackup(NodeBackupHost(node: node, relay: relay)),
+            backup: backup,
+            erasure: NodeErasure(host, checkpoints: backup.folder),
             probe: { await report.probe() },
             awaitCluster: { if !cluster.isJoining { await shards.awaitCluster() } },
             agreement: node.agreement,

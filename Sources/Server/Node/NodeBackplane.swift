@@ -29,6 +29,7 @@ struct NodeBackplane: Sendable {
     var control: NodeControl?
     var founding: FoundingRequest?
     var backup: NodeBackup?
+    var erasure: NodeErasure?
     /// Returns why a message did not get from publish to receipt in time, or nil if it did.
     var probe: (@Sendable () async -> DeliveryProbe.Problem?)?
     /// Returns when the node may admit clients, or should open its ports to refuse them for now.

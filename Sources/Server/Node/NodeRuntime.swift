@@ -21,6 +21,8 @@ struct NodeRuntime: Sendable {
     let memory: MemoryWatch
     /// See `Backlog`.
     let backlog = (commands: AtomicCount(), bytes: AtomicCount())
+    /// A shard signals here that its `Broker.erasureVersion` has changed.
+    let newErasures = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
     let respServer: NodeRESPServer
     /// Nil unless another region is configured.
     let regionCarrier: RegionCarrier?

@@ -3,6 +3,8 @@ import Backup
 import BackupEngine
 import ClusterConfiguration
 import CommandKit
+import Erasure
+import ErasureTool
 import EventLoops
 import Glibc
 import Import
@@ -263,7 +265,7 @@ package struct RestoreJob {
         let target = await connect(configuration)
         var job = RoomRestore.Job(configuration: configuration, target: target, backup: backup, replaces: replaces)
         if target is AdminRooms {
-            let client = await ErasureClient(configuration)
+            let client = await ErasureClient(await AdminPorts(configuration))
             job.erasures = { (partition: PartitionID) in try await client.ledger(of: partition) }
         }
         let outcome = try await RoomRestore.run(job, Glob(Array(pattern.utf8)), from: restore)

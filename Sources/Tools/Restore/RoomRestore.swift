@@ -2,6 +2,7 @@ import BackupEngine
 import BackupLogs
 import ClusterConfiguration
 import CommandKit
+import Erasure
 import EventLoops
 import LogStorage
 import Primitives

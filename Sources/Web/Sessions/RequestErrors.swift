@@ -102,7 +102,9 @@ extension PublishOutcome {
             )
         case .changeRefused(let reason, let number): reason.clientError(number)
         case .deferred(let reason): ClientError(code: 100, message: reason.text, isTemporary: true)
-        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied: .badRequest
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied,
+            .erasureFinished:
+            .badRequest
         }
     }
 

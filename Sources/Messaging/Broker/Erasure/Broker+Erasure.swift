@@ -13,6 +13,8 @@ package struct ErasureProgress: Codable, Equatable, Sendable {
     package let purged: UInt64
     /// Nil in the primary. A standby's owner has everything that the primary had committed at this time.
     package let completeUntil: Timestamp?
+    /// See `ErasureLedger.finished`. Nil below feature level 6.
+    package var finished: UInt64?
 }
 
 /// How far one replica of keys has got with dropping the commands that have published to stored rooms.
@@ -56,11 +58,28 @@ extension Broker {
                 isOwner: owner.isServing,
                 applied: applied,
                 purged: purge.purged,
-                completeUntil: copiedUntil(replica)
+                completeUntil: copiedUntil(replica),
+                finished: finishesErasures ? owner.withState { $0.erasures.finished } : nil
             )
             rows.append(row)
         }
         return rows
+    }
+
+    private var finishesErasures: Bool { context.featureLevel >= FeatureLevel.finishedErasures }
+
+    /// Changes whenever the partitions that this shard owns may have new erasures to finish. 0 if they have none.
+    package var erasureVersion: UInt64 {
+        guard finishesErasures else { return 0 }
+        var version: UInt64 = 0
+        for replica in context.replicas.all {
+            guard let owner = replica.roomOwner, owner.isServing else { continue }
+            let count: UInt64 = owner.withState { $0.erasures.count }
+            if count > 0 {
+                version &+= SplitMix64.mix(count &+ UInt64(owner.term) << 32 &+ (context.acceptsWrites ? 1 << 31 : 0))
+            }
+        }
+        return version
     }
 
     /// See `ErasureProgress.completeUntil`.

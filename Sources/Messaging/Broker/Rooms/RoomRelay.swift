@@ -248,10 +248,9 @@ final class RoomRelay: Relay {
                 continue
             }
             let answer: Result<PublishOutcome, RequestError>
-            switch result.outcome {
-            case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed, .unmet, .stream, .copied:
+            if !result.outcome.isRefusal {
                 answer = .success(result.outcome)
-            default:
+            } else {
                 // The command was refused because of a limit, or because of earlier commands of its producer.
                 if [.limitReached, .tableFull, .tooManyRoomsOfUser].contains(result.outcome) {
                     context.counters.publishesRefused += 1

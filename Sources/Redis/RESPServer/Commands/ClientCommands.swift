@@ -1,3 +1,4 @@
+import FanOut
 import Hubs
 import Keys
 import Primitives

@@ -3,6 +3,7 @@ import Admin
 import BackupEngine
 import Broker
 import ClusterConfiguration
+import Erasure
 import EventLoops
 import Gateway
 import Locks
@@ -14,10 +15,8 @@ import Primitives
 struct NodeAdmin: Sendable {
     /// Nil if the node has no admin port.
     private let service: AdminService?
-    /// Evaluates the conditions. Nil while the node waits for others.
-    private let watch: Task<Void, Never>?
-    /// Judges the outcomes of requests. Nil while the node waits for others.
-    private let judge: Task<Void, Never>?
+    /// They evaluate the conditions, judge the outcomes of requests and finish erasures. None while the node waits.
+    private let tasks: [Task<Void, Never>]
 
     static func start(_ setup: NodeSetup, _ backplane: NodeBackplane, _ drain: NodeDrain, _ conditions: ConditionWatch)
         async throws -> NodeAdmin
@@ -28,9 +27,10 @@ struct NodeAdmin: Sendable {
         let service = try await open(setup, routes, revocations: backplane.revocations)
         let watch = Task { await conditions.run(monitor, backplane.events, setup.logger) }
         let judge = Task { await monitor.watch() }
-        let admin = NodeAdmin(service: service, watch: watch, judge: judge)
-        backplane.relay?.open(AdminDispatcher(routes))
-        return admin
+        let dispatcher = AdminDispatcher(routes)
+        backplane.relay?.open(dispatcher)
+        let finisher = Task<Void, Never> { await backplane.erasure?.finish(using: dispatcher) }
+        return NodeAdmin(service: service, tasks: [watch, judge, finisher])
     }
 
     /// Opens the port of a node that waits for others and has no brokers yet.
@@ -41,7 +41,7 @@ struct NodeAdmin: Sendable {
     ) async throws -> NodeAdmin {
         let revocations = Revocations(records.revocations, at: WallClock.now())
         let routes = AdminRoutes(node: setup.own.id, waitingBecause: reason)
-        return NodeAdmin(service: try await open(setup, routes) { revocations }, watch: nil, judge: nil)
+        return NodeAdmin(service: try await open(setup, routes) { revocations }, tasks: [])
     }
 
     private static func routes(
@@ -89,8 +89,8 @@ struct NodeAdmin: Sendable {
         if let backup = backplane.backup {
             routes.backup = { await backup.answer($0, $1) }
             routes.rooms = { await backup.rooms.answer($0) }
-            routes.erasure = { await backup.erasure.answer($0, $1) }
         }
+        if let erasure = backplane.erasure { routes.erasure = { await erasure.calls.answer($0, $1) } }
         routes.takeover = backplane.takeover
         routes.quotas = { user in
             var report = monitor.quotas()
@@ -150,10 +150,8 @@ struct NodeAdmin: Sendable {
 
     /// Closes the port.
     func stop() async {
-        watch?.cancel()
-        judge?.cancel()
-        await watch?.value
-        await judge?.value
+        for task in tasks { task.cancel() }
+        for task in tasks { await task.value }
         await service?.stop()
     }
 }

@@ -1,11 +1,12 @@
 import BackupEngine
 import Broker
 import ClusterConfiguration
+import Hubs
 import LogStorage
 import PeerProtocol
 import Primitives
 
-/// Connects `NodeBackup` to a node's shards, log and peers.
+/// Connects `NodeBackup` and `NodeErasure` to a node's shards, log and peers.
 struct NodeBackupHost: BackupHost {
     let node: NodeRuntime
     /// Nil if the node has no peers.

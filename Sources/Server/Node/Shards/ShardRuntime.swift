@@ -70,6 +70,8 @@ final class ShardRuntime: @unchecked Sendable {
     /// A write that takes longer than an election timeout counts as slow: the owners here cannot work meanwhile.
     private let slowDisk: Interval
     private var nextDiskCheck = Instant.zero
+    private var nextErasureCheck = Instant.zero
+    private var erasureVersion: UInt64 = 0
 
     private struct Append {
         var sync: SyncPolicy
@@ -147,8 +149,15 @@ final class ShardRuntime: @unchecked Sendable {
         forwarders?.tick()
         for outbox in outboxes { outbox.tick(now) }
         retryReads(now)
+        if now >= nextErasureCheck { checkErasures(now) }
         shard.postponeTick(for: idlePause)
         shard.setNeeds(.step)
+    }
+
+    private func checkErasures(_ now: Instant) {
+        nextErasureCheck = now + .seconds(1)
+        let version = broker.erasureVersion
+        if exchange(&erasureVersion, with: version) != version { node.newErasures.continuation.yield() }
     }
 
     private func tickFully(_ now: Instant) {

@@ -4,7 +4,8 @@ import Primitives
 /// A partition's erasures, numbered from 1.
 ///
 /// An erasure is *pending* until the owner has rewritten the log without its messages. Until then, reads hide them.
-/// Afterwards, its record only serves restores, and makes way for newer ones.
+/// Afterwards, its record serves restores and the search for copies, and makes way for newer ones. It is *finished*
+/// once the cluster has erased those copies, and every member has confirmed that its files are clean.
 package struct ErasureLedger: Sendable {
     /// What makes an erasure of messages the same as another. Those of a room or a user are never the same, because
     /// they also reach what was written in between.
@@ -21,6 +22,17 @@ package struct ErasureLedger: Sendable {
         }
     }
 
+    /// Names an erasure. Its number alone does not, because numbers are used again after a loss of writes.
+    package struct Mark: Equatable, Sendable {
+        package let number: UInt64
+        package let time: Timestamp
+
+        package init(number: UInt64, time: Timestamp) {
+            self.number = number
+            self.time = time
+        }
+    }
+
     /// The limit for the weight of all records. It decides outcomes, so it may only change with a feature level.
     static let bytesMax = 2 << 20
 
@@ -28,7 +40,10 @@ package struct ErasureLedger: Sendable {
     package private(set) var count: UInt64 = 0
     /// Erasures up to this one are not pending.
     package private(set) var rewritten: UInt64 = 0
-    /// The entry that has said so, or 0. Their messages are only in entries below `floor`, and in older snapshots.
+    /// Erasures up to this one are finished. It is not part of `encoded`. Since feature level 6.
+    package internal(set) var finished: UInt64 = 0
+    /// The index of the entry that last raised `rewritten`, or 0. The erased messages are only in entries below
+    /// `floor`, and in older snapshots.
     package private(set) var rewrittenAt: LogIndex = 0
     package private(set) var floor: LogIndex = 0
     /// Records of erasures before this time have made way.
@@ -38,7 +53,8 @@ package struct ErasureLedger: Sendable {
 
     // The following is derived from the records.
     private(set) var hidden: [RoomName: ErasedMessages] = [:]
-    private var subjects: Set<Subject> = []
+    /// The numbers of the erasures of messages.
+    private var subjects: [Subject: UInt64] = [:]
     private var bytes = 0
     private var pendingBytes = 0
 
@@ -48,25 +64,36 @@ package struct ErasureLedger: Sendable {
 
     func hasSpace(for record: ErasureRecord) -> Bool { pendingBytes + record.weight <= ErasureLedger.bytesMax }
 
-    /// Whether it repeats one of the records.
-    func has(_ record: ErasureRecord) -> Bool {
-        guard let subject = Subject(record) else { return false }
-        return subjects.contains(subject)
-    }
+    /// The number of the erasure that it repeats, if that is still on record.
+    func number(of record: ErasureRecord) -> UInt64? { Subject(record).flatMap { subjects[$0] } }
 
-    private mutating func keep(_ record: ErasureRecord) {
+    func has(_ record: ErasureRecord) -> Bool { number(of: record) != nil }
+
+    private mutating func keep(_ record: ErasureRecord, as number: UInt64) {
         records.append(record)
         bytes += record.weight
-        if let subject = Subject(record) { subjects.insert(subject) }
+        if let subject = Subject(record) { subjects[subject] = number }
+    }
+
+    /// Names the newest erasure. Nil if there is none.
+    package var newest: Mark? { records.last.map { Mark(number: count, time: $0.before) } }
+
+    /// Returns false if the mark is from another history, or if its record has made way.
+    mutating func finish(upTo mark: Mark) -> Bool {
+        guard mark.number <= count, count - mark.number < records.count,
+            records[records.count - 1 - Int(count - mark.number)].before == mark.time
+        else { return false }
+        finished = max(finished, mark.number)
+        return true
     }
 
     mutating func add(_ record: ErasureRecord) {
-        keep(record)
         count += 1
+        keep(record, as: count)
         notePending(record)
         while bytes > ErasureLedger.bytesMax, firstPending > 0, let oldest = records.popFirst() {
             bytes -= oldest.weight
-            if let subject = Subject(oldest) { subjects.remove(subject) }
+            if let subject = Subject(oldest) { subjects[subject] = nil }
             forgottenBefore = oldest.before
         }
     }
@@ -146,14 +173,11 @@ package struct ErasureLedger: Sendable {
         rewrittenAt = try reader.readVarint()
         floor = try reader.readVarint()
         forgottenBefore = try reader.readVarint()
-        for _ in 0..<(try reader.readCount(limit: reader.remaining, "erasures")) {
-            let record = try ErasureRecord(from: &reader)
-            keep(record)
-        }
-        let kept = UInt64(records.count)
+        let kept = UInt64(try reader.readCount(limit: reader.remaining, "erasures"))
         guard count < 1 << 62, rewritten <= count, count - rewritten <= kept, kept <= count else {
             throw .malformed("erasures")
         }
+        for row in 0..<kept { keep(try ErasureRecord(from: &reader), as: count - kept + row + 1) }
         derivePending()
     }
 }

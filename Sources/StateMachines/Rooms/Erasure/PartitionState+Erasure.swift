@@ -34,7 +34,9 @@ extension PartitionState {
         let result = outcome(ofErasing: scope, in: room, epoch: epoch)
         guard case .removed = result else { return result }
         let record = makeRecord(scope, in: room)
-        guard !erasures.has(record) else { return result }
+        if let number = erasures.number(of: record) {
+            return number <= erasures.finished && record.offsets.count == 1 ? .erasureFinished : result
+        }
         erasures.add(record)
         for (name, id) in scheduledIDs(erasedBy: record) { _ = decide(.cancel(name, id: id)) }
         guard let slot = roomIndex[record.room], let hidden = erased(in: record.room) else { return result }
@@ -47,6 +49,11 @@ extension PartitionState {
             keyExpiries.set(slot, to: 0)
         }
         return result
+    }
+
+    mutating func finishErasures(upTo mark: ErasureLedger.Mark) -> PublishOutcome {
+        adopt(PartitionState.finishFormat)
+        return erasures.finish(upTo: mark) ? .erasureFinished : .changeRefused(.unknown)
     }
 
     private func makeRecord(_ scope: ErasureScope, in room: RoomName) -> ErasureRecord {

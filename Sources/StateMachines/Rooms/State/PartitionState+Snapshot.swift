@@ -130,6 +130,7 @@ extension PartitionState {
         case .messages:
             if mayHaveChanges { encodeFolds(into: &writer) }
             if format >= PartitionState.erasureFormat { erasures.encode(into: &writer) }
+            if format >= PartitionState.finishFormat { writer.writeVarint(erasures.finished) }
         case .rooms, .cursors, .keys, .functions, .users, .revocations: break
         }
     }
@@ -246,6 +247,7 @@ extension PartitionState {
         }
         if mayHaveChanges { try restoreFolds(from: &reader) }
         if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
+        if format >= PartitionState.finishFormat { erasures.finished = try reader.readVarint() }
         relays = try RelayStreams(from: &reader)
         if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
         if format >= PartitionState.outboxFormat { outboxes = try OutboxLedger(from: &reader, format: format) }

@@ -41,7 +41,9 @@ package struct PartitionState: Sendable {
     static let outboxCreationFormat: UInt8 = 11
     /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
     static let editorFormat: UInt8 = 12
-    package static let newestFormat = editorFormat
+    /// From this format on, the `ErasureLedger` knows which erasures are finished. The first of them adopts it.
+    static let finishFormat: UInt8 = 13
+    package static let newestFormat = finishFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {

@@ -39,6 +39,17 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
     /// How far the partition has got, and how far its copy in the standby. Replicas decide zeros, and the owner fills
     /// in its figures. Since feature level 5.
     case copied(applied: LogIndex, byStandby: LogIndex)
+    /// See `ErasureLedger`. Since feature level 6.
+    case erasureFinished
+
+    /// A condition that does not hold is no refusal, and a `StreamReceipt` has its own verdict.
+    @inlinable package var isRefusal: Bool {
+        switch self {
+        case .appended, .duplicate, .duplicateUnknownOffset, .scheduled, .removed: false
+        case .unmet, .stream, .copied, .erasureFinished: false
+        default: true
+        }
+    }
 
     package func encode(into writer: inout ByteWriter) {
         func position(_ tag: UInt8, _ position: Position) {
@@ -83,6 +94,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
         case .copied(let applied, let byStandby):
             writer.write(UInt8(16))
             writer.writeVarints(applied, byStandby)
+        case .erasureFinished: writer.write(UInt8(17))
         }
     }
 
@@ -110,6 +122,7 @@ package enum PublishOutcome: Equatable, Sendable, StreamOutcome {
             guard let reason = OutboxDeferral(rawValue: try reader.readByte()) else { throw .malformed("deferral") }
             self = .deferred(reason)
         case 16: self = .copied(applied: try reader.readVarint(), byStandby: try reader.readVarint())
+        case 17: self = .erasureFinished
         default: throw .unknown(field: "publish outcome", value: UInt64(tag))
         }
     }

@@ -2,8 +2,8 @@ import AdminClient
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
+import ErasureTool
 import Primitives
-import Restore
 
 /// `vencejo erase`.
 struct EraseCommand: AsyncParsableCommand {

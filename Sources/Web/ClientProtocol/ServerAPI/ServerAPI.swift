@@ -87,7 +87,8 @@ package enum ServerResult: Sendable {
     case report(SessionReport, published: UInt64?)
     case table(ServerMethod, TableResult)
     case webhookRetry
-    case erased
+    /// `isComplete`: the message and the cluster's copies of it have left the disks.
+    case erased(isComplete: Bool)
 
     /// The name of the result among the replies of a batch.
     private var name: StaticString {
@@ -173,7 +174,8 @@ package enum ServerResult: Sendable {
             if let published { fields.number("published", 0, published, &out) }
             report.write(as: .report, &fields, &out)
         case .table(_, let result): result.write(&fields, &out)
-        case .webhookRetry, .erased: break
+        case .erased(let isComplete): fields.boolean("complete", 0, isComplete, &out)
+        case .webhookRetry: break
         }
     }
 }

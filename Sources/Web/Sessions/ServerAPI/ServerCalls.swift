@@ -165,9 +165,10 @@ struct ServerCalls {
         case .published(.success(.scheduled(let due))):
             guard case .publish(let request) = step else { return .failure(Failure(.internalError)) }
             return .success(.schedule(id: Array(request.schedule?.id ?? []), due: due))
+        case .published(.success(.erasureFinished)): return .success(.erased(isComplete: true))
         case .published(.success(.removed(let count))):
             if case .unschedule = step { return .success(.unschedule(wasWaiting: count > 0)) }
-            if case .erase = step { return .success(.erased) }
+            if case .erase = step { return .success(.erased(isComplete: false)) }
             return .success(.historyRemove(removed: count))
         case .channels(.success(let reply)):
             guard case .scheduled(let page) = reply else { return .failure(Failure(.internalError)) }

@@ -134,7 +134,7 @@ struct PublishVerdict {
         case .duplicate(let place): (step, detail, position) = (.dropped, duplicate, place)
         case .duplicateUnknownOffset: (step, detail) = (.dropped, duplicate)
         case .scheduled(let due): detail = "scheduled, due in \(due - min(due, time)) ms"
-        case .removed: break
+        case .removed, .erasureFinished: break
         case .unmet: (step, detail) = (.refused, "a condition on the row key does not hold")
         case .stream(let receipt) where receipt.verdict == .applied: break
         case .stream(let receipt) where receipt.verdict == .unchanged: (step, detail) = (.dropped, duplicate)

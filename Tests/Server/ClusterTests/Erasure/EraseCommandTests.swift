@@ -63,6 +63,10 @@ extension RealProcesses {
             return found
         }
 
+        private static func isComplete(_ cluster: ProcessCluster) async throws -> Bool {
+            try await call(cluster, "message_erase", "\"offset\":2").contains("\"complete\":true")
+        }
+
         private static func checkHistory(_ cluster: ProcessCluster) async throws {
             let history = try await call(cluster, "history", "\"limit\":10")
             #expect(history.contains("first") && history.contains("last") && !history.contains(secret))
@@ -92,20 +96,27 @@ extension RealProcesses {
                 }
                 #expect(isErased)
 
-                try cluster.start(2)
+                #expect(try await !Self.isComplete(cluster))
+
+                // The owner and the node that finishes the erasure may change too.
+                await cluster.kill(1)
+                for index in 1...2 { try cluster.start(index) }
+                #expect(try await eventually(within: 180) { try await Self.isComplete(cluster) })
+                for index in 0..<3 { #expect(try Self.traces(cluster, index).isEmpty) }
                 let done = try await Self.run(cluster, "erase", "--status", "--json", "--timeout", "120")
                 #expect(done.exit == .code(0) && done.text.contains("\"complete\":true"), "\(done)")
-                for index in 0..<3 { #expect(try Self.traces(cluster, index).isEmpty) }
                 try await Self.checkHistory(cluster)
             }
         }
 
         @Test(
-            "--status erases the dead letters that message_erase has left, expired or in a former room too",
-            .timeLimit(.minutes(5))
+            "dead letters are erased, expired or in a former room too: by the cluster, or at level 5 by --status",
+            .timeLimit(.minutes(5)),
+            arguments: [5, 6]
         )
-        func expiredLetter() async throws {
+        func expiredLetter(level: Int) async throws {
             var options = Self.options
+            options.environment["VENCEJO_CLUSTER_HIGHEST_FEATURE_LEVEL"] = "\(level)"
             options.nodes = 1
             options.sections = """
                 [[namespace]]
@@ -131,8 +142,12 @@ extension RealProcesses {
                     try await Self.call(cluster, "publish", letter, in: former)
                 }
                 try await Self.call(cluster, "message_erase", "\"offset\":2")
-                let erased = try await Self.run(cluster, "erase", "--status")
-                #expect(erased.exit == .code(0) && erased.text.contains("Erased 1 dead letter."), "\(erased)")
+                if level == 5 {
+                    let erased = try await Self.run(cluster, "erase", "--status")
+                    #expect(erased.exit == .code(0) && erased.text.contains("Erased 1 dead letter."), "\(erased)")
+                } else {
+                    #expect(try await eventually(within: 120) { try await Self.isComplete(cluster) })
+                }
                 #expect(try Self.traces(cluster, 0).isEmpty)
                 let left = try await Self.call(cluster, "history", "\"limit\":10", in: former)
                 #expect(left.contains("first"))

@@ -2,6 +2,7 @@ import Admin
 import BackupEngine
 import Broker
 import ClusterConfiguration
+import Hubs
 import LogStorage
 import Logging
 import PeerProtocol

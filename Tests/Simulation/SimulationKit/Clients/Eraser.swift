@@ -43,6 +43,10 @@ final class Eraser: Client {
             let (secret, position) = stored.remove(at: Int(simulation.clientRandom.below(UInt64(stored.count))))
             erase(.messages([position.offset]), epoch: position.epoch, as: .erase(secret: secret))
             request { broker, _ in
+                // An earlier erasure counts as finished, so that replicas and the standby have to agree on that too.
+                if let mark = broker.partitionState(broker.partition(of: room))?.erasures.newest {
+                    broker.hub.perform(.nobody, .finishErasures(room, upTo: mark))
+                }
                 for row in broker.keyPurgeProgress {
                     broker.purgeKeys(of: PartitionID(UInt32(row.partition)), messages: row.published, erasures: 0)
                 }

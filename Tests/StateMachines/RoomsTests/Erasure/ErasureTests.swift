@@ -44,6 +44,25 @@ extension Partition {
 
     private func refused(_ reason: ChangeRefusal) -> PublishOutcome? { PublishOutcome.changeRefused(reason) }
 
+    @Test func `a repeated erasure says whether it is finished, and only its own history can finish it`() throws {
+        var partition = try Partition()
+        for text in ["'one'", "'two'"] { try partition.post(Partition.message(text)) }
+        try partition.erase(.messages([1]))
+        let mark = try #require(partition.state.erasures.newest)
+        try partition.erase(.messages([2]))
+        func finish(_ mark: ErasureLedger.Mark) throws -> PublishOutcome? {
+            try partition.send(RoomOperation.finishErasures(room, upTo: mark).encoded())
+        }
+        #expect(try finish(.init(number: 1, time: mark.time + 1)) == refused(.unknown))
+        #expect(try finish(.init(number: 3, time: mark.time)) == refused(.unknown))
+        #expect(try partition.erase(.messages([1])) == .removed(1))
+        #expect(try finish(mark) == .erasureFinished)
+        try partition.restart()
+        #expect(try partition.erase(.messages([1])) == .erasureFinished)
+        #expect(try partition.erase(.messages([2])) == .removed(1))
+        #expect(partition.state.erasures.count == 2)
+    }
+
     @Test("an erased message reads as a marker at once, and leaves the log with the next rewrite")
     func message() throws {
         var partition = try Partition()

@@ -3,8 +3,8 @@ import Primitives
 import TestKit
 import Testing
 
-@testable import BackupEngine
-@testable import Restore
+@testable import Erasure
+@testable import ErasureTool
 @testable import Rooms
 
 @Suite(.ownThread, .timeLimit(.minutes(5))) struct ErasureCompletionTests {

@@ -10,6 +10,7 @@ import TestKit
 import Testing
 
 @testable import Backup
+@testable import ErasureTool
 @testable import Restore
 @testable import Rooms
 

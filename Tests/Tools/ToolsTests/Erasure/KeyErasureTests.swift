@@ -1,9 +1,8 @@
 import Primitives
 import Testing
 
-@testable import BackupEngine
 @testable import Broker
-@testable import Restore
+@testable import Erasure
 
 @Suite struct KeyErasureTests {
     private func report(

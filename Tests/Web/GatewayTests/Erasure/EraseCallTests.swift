@@ -21,7 +21,7 @@ import Testing
         erase(node, ",'offset':1,'data':1", key).gets("data")
         erase(node, ",'offset':1", []).gets(" 401 ")
         #expect(node.broker.operations.isEmpty)
-        erase(node, ",'offset':7,'epoch':'abc0'", key).gets(" 200 …{'result':{}}")
+        erase(node, ",'offset':7,'epoch':'abc0'", key).gets(" 200 …{'result':{'complete':false}}")
         #expect(node.broker.operations == [RoomOperation.erase(RoomName("a"), .messages([7]), epoch: 0xabc0)])
     }
 

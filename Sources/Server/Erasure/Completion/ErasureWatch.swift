@@ -1,17 +1,22 @@
-import BackupEngine
 import Broker
 import Primitives
 
-/// Decides from the nodes' reports whether everything that was erased before some moment has left a cluster's disks.
-struct ErasureWatch {
-    struct Obstacle: Codable, Equatable {
-        /// Nil if it concerns no single node.
-        var node: String?
-        var reason: String
+/// Why an erasure is not complete.
+package struct ErasureObstacle: Codable, Equatable, Sendable {
+    /// Nil if it concerns no single node.
+    var node: String?
+    package var reason: String
 
-        var text: String { node.map { "\($0) \(reason)" } ?? reason }
+    package init(node: String? = nil, reason: String) {
+        self.node = node
+        self.reason = reason
     }
 
+    package var text: String { node.map { "\($0) \(reason)" } ?? reason }
+}
+
+/// Decides from the nodes' reports whether everything that was erased before some moment has left a cluster's disks.
+struct ErasureWatch {
     /// A standby must have copied its primary up to this time.
     let since: Timestamp
     /// By partition: the erasure that all replicas have to reach. Its owner says that once.
@@ -20,7 +25,7 @@ struct ErasureWatch {
     init(since: Timestamp) { self.since = since }
 
     /// Returns what stands in the way. Nothing only if every member has confirmed that it has no trace.
-    mutating func obstacles(in reports: [ErasureClient.Report], partitions: Int) -> [Obstacle] {
+    mutating func obstacles(in reports: [ErasureClient.Report], partitions: Int) -> [ErasureObstacle] {
         var behind: Set<Int> = []
         let rows: [ErasureProgress] = reports.compactMap(\.status).flatMap(\.replicas)
         // An owner may have been replaced without knowing it.
@@ -33,13 +38,15 @@ struct ErasureWatch {
                 goals[row.partition] = newest[row.partition] ?? 0
             }
         }
-        var found: [Obstacle] = []
+        var found: [ErasureObstacle] = []
         let ownerless = (0..<partitions).count { goals[$0] == nil && !behind.contains($0) }
-        if ownerless > 0 { found.append(Obstacle(reason: "\(ownerless) partitions have no owner that answers")) }
-        if !behind.isEmpty { found.append(Obstacle(reason: "\(behind.count) partitions have yet to copy the primary")) }
+        if ownerless > 0 { found.append(ErasureObstacle(reason: "\(ownerless) partitions have no owner that answers")) }
+        if !behind.isEmpty {
+            found.append(ErasureObstacle(reason: "\(behind.count) partitions have yet to copy the primary"))
+        }
         for report in reports {
             let reasons = report.status.map { self.reasons(in: $0) } ?? ["does not answer: \(report.reason)"]
-            found += reasons.map { Obstacle(node: report.node, reason: $0) }
+            found += reasons.map { ErasureObstacle(node: report.node, reason: $0) }
         }
         return found
     }

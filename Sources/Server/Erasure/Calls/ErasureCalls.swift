@@ -10,7 +10,7 @@ import Primitives
 import Rooms
 import Sessions
 
-/// What a node does for `vencejo erase`. All requests but `status` and `purge` go to the owner of `partition`.
+/// What a node does for an `ErasureClient`. All requests but `status` and `purge` go to the owner of `partition`.
 ///
 /// | Request | Answer |
 /// |---|---|
@@ -21,6 +21,7 @@ import Sessions
 /// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
 /// | `GET /erasure/search?partition=&user=[&after=]` | A page of the user's messages |
 /// | `GET /erasure/letters?partition=[&after=]` | A page of all dead letters |
+/// | `POST /erasure/finish?partition=&number=&time=` | Nothing. See `RoomOperation.finishErasures`. |
 /// | `GET /erasure/ledger?partition=` | The partition's erasures |
 ///
 /// A subject is `room=&offsets=1,2`, `room=&all` or `user=`. `room_hex` names a room that is not UTF-8.
@@ -33,10 +34,7 @@ package struct ErasureCalls: Sendable {
         init?(_ parameters: [String: String], in partition: PartitionID, of map: PartitionMap) {
             if let user = parameters["user"] {
                 guard !user.isEmpty else { return nil }
-                // An operation reaches its partition through the name of a room.
-                var number = 0
-                while map.partition(of: RoomName("\(number)")) != partition { number += 1 }
-                room = RoomName("\(number)")
+                room = map.someRoom(in: partition)
                 scope = .user(UserKey(user: Array(user.utf8)))
                 return
             }
@@ -54,10 +52,15 @@ package struct ErasureCalls: Sendable {
         }
     }
 
-    let node: any BackupHost
-    /// The folder with the checkpoints of backups.
-    let checkpoints: String
-    let passes: LogPasses
+    private let node: any ErasureHost
+    private let checkpoints: String
+    private let passes = LogPasses()
+
+    /// - Parameter checkpoints: the folder with the checkpoints of backups.
+    package init(_ node: any ErasureHost, checkpoints: String) {
+        self.node = node
+        self.checkpoints = checkpoints
+    }
 
     private var map: PartitionMap { PartitionMap(partitions: node.configuration.cluster.partitions) }
 
@@ -68,6 +71,7 @@ package struct ErasureCalls: Sendable {
             return .invalid("partition must be the number of a partition of rooms")
         }
         let partition = PartitionID(number)
+        if operation == "finish" { return await finish(partition, parameters) }
         let subject = Subject(parameters, in: partition, of: map)
         guard subject != nil || operation == "ledger" || operation == "letters" else {
             return .invalid("name a user, a room with offsets, or a room with all")
@@ -75,7 +79,7 @@ package struct ErasureCalls: Sendable {
         let digits = Array((parameters["epoch"] ?? "").utf8)
         let parsed: EpochField = EpochText.parse(digits[...]).map(EpochField.epoch) ?? EpochField.foreign
         let epoch: UInt64 = (digits.isEmpty ? EpochField.none : parsed).expected
-        if operation == "erase", let subject { return await erase(subject, epoch: epoch) }
+        if operation == "erase", let subject { return await perform(.erase(subject.room, subject.scope, epoch: epoch)) }
         guard var state = await ownedState(of: partition) else {
             return .unavailable("this node does not own partition \(number)")
         }
@@ -108,28 +112,29 @@ package struct ErasureCalls: Sendable {
         return .done(answer.json())
     }
 
-    private func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
-        await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
-            node.run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
-        }
-    }
-
     private func shard(of partition: PartitionID) async -> Int {
-        await on(shard: 0) { (broker: Broker) -> Int in broker.settings.hub.map.shard(of: partition) }
+        await node.on(shard: 0) { (broker: Broker) -> Int in broker.settings.hub.map.shard(of: partition) }
     }
 
     private func ownedState(of partition: PartitionID) async -> PartitionState? {
         let shard: Int = await self.shard(of: partition)
-        return await on(shard: shard) { (broker: Broker) -> PartitionState? in
+        return await node.on(shard: shard) { (broker: Broker) -> PartitionState? in
             broker.isServing(partition) ? broker.partitionState(partition) : nil
         }
     }
 
     // MARK: Erasing
 
-    private func erase(_ subject: Subject, epoch: UInt64) async -> CommandOutcome {
+    private func finish(_ partition: PartitionID, _ parameters: [String: String]) async -> CommandOutcome {
+        guard let number = UInt64(parameters["number"] ?? ""), let time = Timestamp(parameters["time"] ?? "") else {
+            return .invalid("number and time must be those of an erasure")
+        }
+        let mark = ErasureLedger.Mark(number: number, time: time)
+        return await perform(.finishErasures(map.someRoom(in: partition), upTo: mark))
+    }
+
+    private func perform(_ operation: RoomOperation) async -> CommandOutcome {
         typealias Reply = Result<PublishOutcome, RequestError>
-        let operation = RoomOperation.erase(subject.room, subject.scope, epoch: epoch)
         let reply = await withCheckedContinuation { (continuation: CheckedContinuation<Reply, Never>) in
             node.run(onShard: 0) { broker, requests in
                 let hub = broker.hub
@@ -160,6 +165,7 @@ package struct ErasureCalls: Sendable {
             var answer = fields
             answer.messages = count
             return .done(answer.json())
+        case .erasureFinished: return result(.removed(1), fields)
         case .changeRefused(let reason, let number):
             let error: ClientError = reason.clientError(number)
             return error.isTemporary ? .unavailable(error.message) : .refused(error.message)
@@ -172,12 +178,12 @@ package struct ErasureCalls: Sendable {
             let erasures = UInt64(parameters["erasures"] ?? "")
         else { return .invalid("partition, messages and erasures must be numbers") }
         let partition = PartitionID(number)
-        let all: Int = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.allPartitions }
+        let all: Int = await node.on(shard: 0) { (broker: Broker) -> Int in broker.settings.allPartitions }
         guard Int(number) < all, Int(number) >= map.partitions || messages == 0 else {
             return .invalid("partition must be the number of a partition of keys")
         }
         let shard: Int = await self.shard(of: partition)
-        await on(shard: shard) { (broker: Broker) -> Void in
+        await node.on(shard: shard) { (broker: Broker) -> Void in
             guard messages > 0 else { return broker.purgeFormerLog(of: partition) }
             broker.purgeKeys(of: partition, messages: messages, erasures: erasures)
         }
@@ -189,17 +195,17 @@ package struct ErasureCalls: Sendable {
     private func status() async -> ErasureStatus {
         var status = ErasureStatus()
         (status.time, status.partitions) = (WallClock.now(), map.partitions)
+        status.replicas = await node.erasureProgress()
         for shard in node.shards {
-            let rows = await on(shard: shard) { (broker: Broker) -> [ErasureProgress] in broker.erasureProgress }
-            status.replicas += rows
-            let keys = await on(shard: shard) { (broker: Broker) -> [KeyPurgeProgress] in broker.keyPurgeProgress }
+            let keys = await node.on(shard: shard) { (broker: Broker) -> [KeyPurgeProgress] in broker.keyPurgeProgress }
             status.keyReplicas += keys
-            let logs = await on(shard: shard) { (broker: Broker) -> [FormerLogProgress] in broker.formerLogProgress }
+            let logs = await node.on(shard: shard) { (broker: Broker) -> [FormerLogProgress] in broker.formerLogProgress
+            }
             status.formerLogs += logs
         }
-        let ids = await on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
+        let ids = await node.on(shard: 0) { (broker: Broker) -> (own: String?, peer: String?) in broker.regionIDs }
         (status.cluster, status.peer) = (ids.own, ids.peer)
-        status.keyPartitions = await on(shard: 0) { (broker: Broker) -> Int in broker.settings.keyPartitions }
+        status.keyPartitions = await node.on(shard: 0) { (broker: Broker) -> Int in broker.settings.keyPartitions }
         let present = Set(status.replicas.map(\.partition)).union(status.keyReplicas.map(\.partition))
         for number in 0..<(status.partitions + status.keyPartitions) where !present.contains(number) {
             let group = GroupID(partition: PartitionID(UInt32(number)))
@@ -215,6 +221,15 @@ package struct ErasureCalls: Sendable {
         let tails: [String] = status.list(folder)
         status.diverged = tails.sorted()
         return status
+    }
+}
+
+extension PartitionMap {
+    /// An operation reaches its partition through the name of a room, which need not exist.
+    func someRoom(in partition: PartitionID, prefix: String = "") -> RoomName {
+        var number = 0
+        while self.partition(of: RoomName("\(prefix)\(number)")) != partition { number += 1 }
+        return RoomName("\(prefix)\(number)")
     }
 }
 

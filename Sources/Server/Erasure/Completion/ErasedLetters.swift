@@ -1,11 +1,10 @@
-import BackupEngine
 import Hubs
 import Primitives
 import Rooms
 
 /// Tells from the ledgers of all partitions which dead letters have copies of erased messages, and which logs may still
 /// have expired ones.
-struct ErasedLetters {
+struct ErasedLetters: Sendable {
     private let ledgers: [ErasureLedger?]
     private let filter: ErasureFilter
     /// For Pusher client events: by room, the time of the last erasure that was asked for by offset.
@@ -44,7 +43,7 @@ struct ErasedLetters {
                 records.append(ErasureRecord(room: room, scope: .messages(all), epochs: epochs))
             }
         }
-        // What a search has found is erased with at least two offsets: see `ErasureJob`.
+        // What a search has found is erased with at least two offsets: see `ErasureSweep`.
         let asked: [ErasureRecord] = every.filter { ErasedLetters.offsetCount(of: $0) == 1 }
         let (byOffset, state) = (ErasureFilter(asked), PartitionState(partition: PartitionID(0)))
         var times: [RoomName: Timestamp] = [:]
@@ -87,9 +86,7 @@ struct ErasedLetters {
     /// this room leaves a record that it was done for the present erasures.
     func mark(of partition: Int) -> (room: RoomName, isPresent: Bool) {
         let map = PartitionMap(partitions: ledgers.count)
-        var number = 0
-        while Int(map.partition(of: RoomName("letters-\(version)-\(number)")).rawValue) != partition { number += 1 }
-        let room = RoomName("letters-\(version)-\(number)")
+        let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "letters-\(version)-")
         let known: [ErasureRecord] = ledgers[partition]?.remembered ?? []
         return (room, known.contains(where: { $0.room == room }))
     }

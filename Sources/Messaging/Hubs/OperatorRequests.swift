@@ -1,5 +1,3 @@
-import Hubs
-
 /// Requests that a node makes to a shard's hub on behalf of an operator, bypassing the permissions and rate limits of
 /// clients. Confined to the shard's loop.
 package final class OperatorRequests {

@@ -1,4 +1,3 @@
-import BackupEngine
 import Broker
 import EventLoops
 import Primitives
@@ -27,7 +26,7 @@ struct KeyPurgeWatch {
     private var resets: [Int: LogIndex] = [:]
     private var sent: [Request] = []
     private var repeatAt = Instant.zero
-    private var refusals: [ErasureWatch.Obstacle] = []
+    private var refusals: [ErasureObstacle] = []
 
     /// Give it only reports that were asked for after `countedAt`.
     init(since: Timestamp, erasures: UInt64, countedAt: Timestamp) {
@@ -37,7 +36,7 @@ struct KeyPurgeWatch {
     }
 
     /// Sends the requests that are due, and returns what stands in the way. Each is audited, so it is rarely repeated.
-    mutating func proceed(_ client: ErasureClient) async -> [ErasureWatch.Obstacle] {
+    mutating func proceed(_ client: ErasureClient) async -> [ErasureObstacle] {
         let (obstacles, requests) = review(client.reports)
         guard !requests.isEmpty else { return obstacles }
         let known: [Request] = MonotonicClock.now() < repeatAt ? sent : []
@@ -49,8 +48,7 @@ struct KeyPurgeWatch {
         return obstacles + refusals
     }
 
-    mutating func review(_ reports: [ErasureClient.Report]) -> (obstacles: [ErasureWatch.Obstacle], requests: [Request])
-    {
+    mutating func review(_ reports: [ErasureClient.Report]) -> (obstacles: [ErasureObstacle], requests: [Request]) {
         let statuses: [ErasureStatus] = reports.compactMap(\.status)
         let rows: [KeyPurgeProgress] = statuses.flatMap(\.keyReplicas)
         // An owner may have been replaced without knowing it.
@@ -62,12 +60,12 @@ struct KeyPurgeWatch {
             if copied >= since, goals[row.partition] == nil { goals[row.partition] = last }
             if copied >= countedAt, covering[row.partition] == nil { covering[row.partition] = last }
         }
-        var obstacles: [ErasureWatch.Obstacle] = []
+        var obstacles: [ErasureObstacle] = []
         var requests: [Request] = []
         let unknown: Int = (statuses.first?.keyPartitions ?? 0) - goals.count
         if unknown > 0 {
             let reason = "\(unknown) key partitions have no owner that answers, or have yet to copy the primary"
-            obstacles.append(ErasureWatch.Obstacle(reason: reason))
+            obstacles.append(ErasureObstacle(reason: reason))
         }
         for report in reports {
             guard let status = report.status else { continue }
@@ -87,18 +85,18 @@ struct KeyPurgeWatch {
             }
             guard unfinished > 0 else { continue }
             let reason = "has yet to purge the files of \(unfinished) key partitions"
-            obstacles.append(ErasureWatch.Obstacle(node: report.node, reason: reason))
+            obstacles.append(ErasureObstacle(node: report.node, reason: reason))
         }
         let former = reviewFormerLogs(reports)
         return (obstacles + former.obstacles, requests + former.requests)
     }
 
     private mutating func reviewFormerLogs(_ reports: [ErasureClient.Report])
-        -> (obstacles: [ErasureWatch.Obstacle], requests: [Request])
+        -> (obstacles: [ErasureObstacle], requests: [Request])
     {
         let rows: [FormerLogProgress] = reports.compactMap(\.status).flatMap(\.formerLogs)
         for row in rows where row.resetAt > resets[row.partition] ?? 0 { resets[row.partition] = row.resetAt }
-        var obstacles: [ErasureWatch.Obstacle] = []
+        var obstacles: [ErasureObstacle] = []
         var requests: [Request] = []
         for report in reports {
             guard let status = report.status else { continue }
@@ -110,7 +108,7 @@ struct KeyPurgeWatch {
             }
             guard unfinished > 0 else { continue }
             let reason = "has yet to purge the former logs of \(unfinished) partitions"
-            obstacles.append(ErasureWatch.Obstacle(node: report.node, reason: reason))
+            obstacles.append(ErasureObstacle(node: report.node, reason: reason))
         }
         return (obstacles, requests)
     }

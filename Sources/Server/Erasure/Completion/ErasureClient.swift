@@ -1,0 +1,193 @@
+import Admin
+import Broker
+import EventLoops
+import Primitives
+import Rooms
+
+/// Reaches the members of one cluster: through their admin ports for a command, or through the mesh for a node.
+package protocol ErasureTransport: Sendable {
+    typealias Response = (status: Int, body: [UInt8])
+
+    /// The members' names.
+    var names: [String] { get }
+    /// A standalone node has no members, whichever names its file lists.
+    var isStandalone: Bool { get }
+
+    /// Finds out again who the members are.
+    func renewed() async -> Self
+    func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response
+}
+
+/// Sends the requests of `ErasureCalls` to the nodes of one cluster.
+package struct ErasureClient: Sendable {
+    /// A node's status, or why there is none.
+    package struct Report: Sendable {
+        package let node: String
+        package var status: ErasureStatus?
+        package var reason = ""
+        /// Its version has no erasure.
+        package var isTooOld = false
+    }
+
+    /// How long to retry a request that finds no owner.
+    private static let retryTimeout = Interval.seconds(60)
+
+    private var transport: any ErasureTransport
+    /// One for each member, as of the last `survey`.
+    package private(set) var reports: [Report] = []
+    private var owners: [Int: String] = [:]
+
+    package init(_ transport: any ErasureTransport) async {
+        self.transport = transport
+        await askStatuses()
+    }
+
+    /// Nil if no node has answered.
+    package var partitions: Int? { reports.compactMap(\.status).first?.partitions }
+
+    /// The latest clock among the nodes at the last survey.
+    package var time: Timestamp { reports.compactMap { $0.status?.time }.max() ?? WallClock.now() }
+
+    package var isStandby: Bool {
+        reports.compactMap(\.status).flatMap(\.replicas).contains { $0.completeUntil != nil }
+    }
+
+    package var failures: String {
+        reports.filter { $0.status == nil }.map { "\($0.node): \($0.reason)" }.joined(separator: "; ")
+    }
+
+    /// Throws if a node that has answered belongs to another cluster.
+    package func expect(cluster id: String) throws {
+        let ids: [String] = reports.compactMap { $0.status?.cluster }
+        guard ids.allSatisfy({ $0 == id }) else {
+            throw ErasureFailure("--standby leads to another cluster than \(id), which this one is paired with")
+        }
+    }
+
+    /// Asks all nodes again.
+    package mutating func survey() async {
+        transport = await transport.renewed()
+        await askStatuses()
+    }
+
+    /// Runs `body` for all members at once.
+    private func askEach(_ body: @escaping @Sendable (any ErasureTransport, String) async -> Report) async -> [Report] {
+        await withTaskGroup(of: (Int, Report).self) { [transport] group in
+            for (index, name) in transport.names.enumerated() { group.addTask { (index, await body(transport, name)) } }
+            var answers: [(index: Int, report: Report)] = []
+            for await answer in group { answers.append(answer) }
+            return answers.sorted { $0.index < $1.index }.map(\.report)
+        }
+    }
+
+    private mutating func askStatuses() async {
+        reports = await askEach { transport, node in
+            var report = Report(node: node)
+            do {
+                let response = try await transport.send(
+                    "/erasure/status",
+                    isPost: false,
+                    to: node,
+                    timeout: .seconds(10)
+                )
+                report.isTooOld = response.status == 404
+                if response.status == 200 {
+                    report.status = try ErasureStatus(json: response.body)
+                } else {
+                    report.reason = ErasureClient.reason(in: response)
+                }
+            } catch {
+                report.reason = "\(error)"
+            }
+            return report
+        }
+        if transport.isStandalone, partitions != nil { reports.removeAll { $0.status == nil } }
+        owners = [:]
+        for report in reports {
+            for row in report.status?.replicas ?? [] where row.isOwner { owners[row.partition] = report.node }
+        }
+    }
+
+    private static func reason(in response: ErasureTransport.Response) -> String {
+        guard response.status != 404 else { return "its version has no erasure, which needs feature level 5" }
+        return AdminRefusal(json: response.body)?.error ?? "status \(response.status)"
+    }
+
+    /// Sends a request to a partition's owner, and repeats it while there is none.
+    ///
+    /// - Parameter query: empty, or parameters that each begin with `&`.
+    package mutating func ask(_ operation: String, _ query: String = "", of partition: Int) async throws
+        -> ErasureAnswer
+    {
+        let path = "/erasure/\(operation)?partition=\(partition)\(query)"
+        let isPost = operation == "erase" || operation == "finish"
+        let deadline = MonotonicClock.now() + Self.retryTimeout
+        while true {
+            var reason = "partition \(partition) has no owner that answers: see vencejo status"
+            var response: ErasureTransport.Response?
+            if let owner = owners[partition] {
+                do {
+                    response = try await transport.send(path, isPost: isPost, to: owner, timeout: .seconds(12))
+                } catch {
+                    reason = "\(owner): \(error)"
+                }
+            }
+            if let response {
+                if response.status == 200 { return try ErasureAnswer(json: response.body) }
+                reason = ErasureClient.reason(in: response)
+                guard response.status == 503 else { throw ErasureFailure(reason) }
+            }
+            guard MonotonicClock.now() < deadline else { throw ErasureFailure(reason) }
+            try await Task.sleep(for: .milliseconds(250))
+            await survey()
+        }
+    }
+
+    /// Returns the nodes that have not accepted theirs.
+    func send(_ requests: [KeyPurgeWatch.Request]) async -> [ErasureObstacle] {
+        let failures: [Report] = await askEach { transport, node in
+            var report = Report(node: node)
+            for request in requests where request.node == node && report.reason.isEmpty {
+                let query = "partition=\(request.partition)&messages=\(request.messages)&erasures=\(request.erasures)"
+                do {
+                    let response = try await transport.send(
+                        "/erasure/purge?" + query,
+                        isPost: true,
+                        to: node,
+                        timeout: .seconds(3)
+                    )
+                    if response.status != 200 { report.reason = ErasureClient.reason(in: response) }
+                } catch {
+                    report.reason = "\(error)"
+                }
+            }
+            return report
+        }
+        return failures.filter { !$0.reason.isEmpty }.map { (report: Report) -> ErasureObstacle in
+            ErasureObstacle(node: report.node, reason: "cannot be asked to purge: \(report.reason)")
+        }
+    }
+
+    /// The erasures of each partition, as of a new survey.
+    mutating func ledgers(partitions: Int) async throws -> [ErasureLedger?] {
+        await survey()
+        var ledgers: [ErasureLedger?] = []
+        for number in 0..<partitions { ledgers.append(try await ledger(of: PartitionID(UInt32(number)))) }
+        return ledgers
+    }
+
+    /// Returns a partition's erasures, or nil if it is known to have none.
+    package func ledger(of partition: PartitionID) async throws -> ErasureLedger? {
+        guard !reports.contains(where: { $0.isTooOld }) else { return nil }
+        guard partitions != nil else { throw ErasureFailure("no node says what was erased: \(failures)") }
+        let number = Int(partition.rawValue)
+        for status in reports.compactMap(\.status) {
+            for row in status.replicas where row.partition == number && row.isOwner && row.applied == 0 { return nil }
+        }
+        var client = self
+        let answer = try await client.ask("ledger", of: number)
+        let bytes: [UInt8] = Base64.standard.decode(answer.ledger.utf8) ?? []
+        let ledger = try bytes.decoded { (reader) throws(DecodeError) in try ErasureLedger(from: &reader) }
+        return ledger
+    }
+}

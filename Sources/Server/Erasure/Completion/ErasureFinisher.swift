@@ -1,0 +1,118 @@
+import Broker
+import ClusterConfiguration
+import EventLoops
+import Logging
+import Primitives
+import Rooms
+
+/// Finishes erasures without a command: erases the copies of their messages, waits until every member's files are
+/// clean, and notes that in the partitions' ledgers.
+///
+/// Every node has one. That of the node which owns the first partition with unfinished erasures works for all. The
+/// ledgers say what is left to do and each step may be repeated, so another node simply begins again after a failover.
+///
+/// A standby copies the primary's erasures of copies, and only has to clean its files. It cannot write to the ledgers,
+/// so its nodes remember what they have seen to be clean.
+package struct ErasureFinisher {
+    /// The erasures whose copies are erased, while their messages leave the files.
+    private struct Round {
+        /// By partition.
+        let marks: [Int: ErasureLedger.Mark]
+        var files: CleanFiles
+    }
+
+    /// Erasures tend to come in bursts, and a delivery that is under way may still become a dead letter.
+    private static let delay = Interval.seconds(5)
+    /// A member that is down can hold up a round for days. The copies of newer erasures are erased this often
+    /// meanwhile.
+    private static let patience = Interval.seconds(30)
+    /// The search takes at most a fifth of the time.
+    private static let restPerSearch: UInt64 = 4
+
+    private let node: any ErasureHost
+    private let transport: any ErasureTransport
+    private let logger: Logger
+    private var round: Round?
+    /// By partition: the number of erasures whose copies this node has last searched for.
+    private var swept: [Int: UInt64] = [:]
+    private var nextSweep = Instant.zero
+    /// On a standby, by partition: the number of erasures that have left the files.
+    private var cleaned: [Int: UInt64] = [:]
+    private var lastProblem = ""
+
+    package init(_ node: any ErasureHost, _ transport: any ErasureTransport, _ logger: Logger) {
+        self.node = node
+        self.transport = transport
+        self.logger = logger
+    }
+
+    /// Works after each signal that `Broker.erasureVersion` has changed, until the task is cancelled.
+    package mutating func run(_ signals: AsyncStream<Void>) async {
+        for await _ in signals {
+            while await node.erasureProgress().contains(where: isUnfinished), !Task.isCancelled {
+                do {
+                    try await Task.sleep(for: .milliseconds(ErasureFinisher.delay.milliseconds))
+                    try await proceed()
+                } catch {
+                    round = nil
+                    if !Task.isCancelled { report("\(error)") }
+                }
+            }
+            round = nil
+        }
+    }
+
+    private func isUnfinished(_ row: ErasureProgress) -> Bool {
+        guard row.isOwner, let finished = row.finished else { return false }
+        return row.completeUntil == nil ? row.applied > finished : row.applied != cleaned[row.partition] ?? 0
+    }
+
+    private mutating func proceed() async throws {
+        var client = await ErasureClient(await transport.renewed())
+        guard let partitions = client.partitions else { throw ErasureFailure("no node answers: \(client.failures)") }
+        let isStandby = client.isStandby
+        let unfinished = client.reports.flatMap { report in
+            (report.status?.replicas ?? []).filter(isUnfinished).map { (node: report.node, row: $0) }
+        }
+        let first = unfinished.min { $0.row.partition < $1.row.partition }
+        guard isStandby || first?.node == node.own.id else { return round = nil }
+        if round == nil || unfinished.contains(where: { $0.row.applied != swept[$0.row.partition] }) {
+            try await begin(&client, partitions: partitions, isStandby: isStandby)
+        }
+        guard var current = round.take() else { return }
+        let deadline = MonotonicClock.now() + ErasureFinisher.patience
+        let obstacles = try await current.files.wait(for: &client, until: deadline, pause: .seconds(1))
+        guard obstacles.isEmpty else {
+            round = current
+            return report(obstacles.map(\.text).joined(separator: "; "))
+        }
+        lastProblem = ""
+        guard !isStandby else { return cleaned = current.marks.mapValues(\.number) }
+        let wanted = Set(unfinished.map(\.row.partition))
+        for (partition, mark) in current.marks where wanted.contains(partition) {
+            _ = try await client.ask("finish", "&number=\(mark.number)&time=\(mark.time)", of: partition)
+        }
+    }
+
+    /// Erases the copies of all erasures so far. A round that is under way keeps its goal, so that a stream of erasures
+    /// cannot postpone it for ever.
+    private mutating func begin(_ client: inout ErasureClient, partitions: Int, isStandby: Bool) async throws {
+        let start = MonotonicClock.now()
+        guard start >= nextSweep else { return }
+        var marks: [Int: ErasureLedger.Mark] = [:]
+        for (partition, ledger) in try await client.ledgers(partitions: partitions).enumerated() {
+            marks[partition] = ledger?.newest
+        }
+        var sweep = ErasureSweep(partitions: partitions)
+        if !isStandby { try await sweep.eraseLetters(with: nil, &client) }
+        swept = marks.mapValues(\.number)
+        nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
+        await client.survey()
+        round = round ?? Round(marks: marks, files: CleanFiles(since: client.time, partitions: partitions))
+    }
+
+    private mutating func report(_ problem: String) {
+        guard exchange(&lastProblem, with: problem) != problem else { return }
+        logger.notice("erasures are not finished yet", metadata: ["reason": "\(problem)"])
+    }
+}

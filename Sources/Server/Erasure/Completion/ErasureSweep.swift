@@ -1,0 +1,109 @@
+import EventLoops
+import Primitives
+import Rooms
+
+/// Searches all partitions for what an erasure cannot name, and erases it: a user's messages, and the copies that the
+/// cluster has made of erased messages.
+package struct ErasureSweep {
+    /// Keeps a request short enough to be forwarded.
+    private static let offsetsPerRequest = 64
+
+    private let partitions: Int
+    private let isDryRun: Bool
+    /// Is told every two seconds which partition is being searched, and how much has been found.
+    private let progress: (_ partition: Int, _ found: Int) -> Void
+    package private(set) var deadLetters = 0
+    /// Some erasures have made way for newer ones, so their dead letters cannot be recognized.
+    package private(set) var lacksRecords = false
+
+    package init(partitions: Int, isDryRun: Bool = false, progress: @escaping (Int, Int) -> Void = { _, _ in }) {
+        self.partitions = partitions
+        self.isDryRun = isDryRun
+        self.progress = progress
+    }
+
+    /// Returns their number.
+    ///
+    /// - Parameter query: `&user=` and the escaped name.
+    package func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
+        try await search("search", query, &client) { $0.offsets }.count
+    }
+
+    /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
+    package mutating func eraseLetters(with record: ErasureRecord?, _ client: inout ErasureClient) async throws {
+        var rewritten: Set<Int> = []
+        // Erasing dead letters changes the ledgers, which the marks refer to.
+        for isLast in [isDryRun, true] {
+            let erased = ErasedLetters(try await client.ledgers(partitions: partitions), subject: record)
+            guard record != nil || erased.version > 0 else { return }
+            let found = try await search("letters", "", &client) { finding in
+                finding.letters.filter { erased.covers($0) }.map { $0.offset }
+            }
+            deadLetters += found.count
+            rewritten.formUnion(found.withLetters)
+            guard isLast || found.count == 0 else { continue }
+            lacksRecords = erased.hasForgotten
+            for partition in rewritten.sorted() where !isDryRun {
+                let mark = erased.mark(of: partition)
+                guard record != nil || !mark.isPresent else { continue }
+                try await erase([0], in: Hex.text(Array(mark.room.bytes)), of: partition, &client)
+            }
+            return
+        }
+    }
+
+    /// Erases the messages that `select` picks from the findings in all partitions. Returns their number, and the
+    /// partitions that get or have dead letters.
+    private func search(
+        _ operation: String,
+        _ query: String,
+        _ client: inout ErasureClient,
+        select: (ErasureAnswer.Finding) -> [UInt64]
+    ) async throws -> (count: Int, withLetters: Set<Int>) {
+        var count = 0
+        var withLetters: Set<Int> = []
+        var nextProgress = MonotonicClock.now() + .seconds(2)
+        for partition in 0..<partitions {
+            var cursor: String? = ""
+            // A message and its changes may be on different pages.
+            var found: [String: Set<UInt64>] = [:]
+            while let after = cursor {
+                try Task.checkCancellation()
+                let page = try await client.ask(operation, "\(query)&after=\(after)", of: partition)
+                cursor = page.next
+                if page.hasLetterRoom { withLetters.insert(partition) }
+                for finding in page.findings {
+                    if !finding.letters.isEmpty { withLetters.insert(partition) }
+                    for offset in select(finding) where found[finding.room, default: []].insert(offset).inserted {
+                        count += 1
+                    }
+                }
+                guard MonotonicClock.now() >= nextProgress else { continue }
+                nextProgress = MonotonicClock.now() + .seconds(2)
+                progress(partition, count)
+            }
+            // An earlier erasure would have the log rewritten under the search.
+            for (room, offsets) in found where !isDryRun {
+                try await erase(offsets.sorted(), in: room, of: partition, &client)
+            }
+        }
+        return (count, withLetters)
+    }
+
+    /// - Parameter room: in hexadecimal.
+    private func erase(_ offsets: [UInt64], in room: String, of partition: Int, _ client: inout ErasureClient)
+        async throws
+    {
+        // The audit log shows the request, so a name that needs no escapes stays readable.
+        let bytes = Hex.decode(Array(room.utf8)) ?? []
+        let isPlain = bytes.allSatisfy { (0x21...0x7E).contains($0) && !#"%&+#=?"<>\^`{|}[]"#.utf8.contains($0) }
+        let name = isPlain ? "&room=" + String(decoding: bytes, as: UTF8.self) : "&room_hex=" + room
+        for start in stride(from: 0, to: offsets.count, by: ErasureSweep.offsetsPerRequest) {
+            let list: [String] = offsets[start...].prefix(ErasureSweep.offsetsPerRequest).map { String($0) }
+            // With a second offset, a room that has expired meanwhile is not an error. It stays in the record, where it
+            // tells `ErasedLetters` that nobody has asked for this one message.
+            let query = "\(name)&offsets=\(list.joined(separator: ",")),\(list[0])"
+            _ = try await client.ask("erase", query, of: partition)
+        }
+    }
+}

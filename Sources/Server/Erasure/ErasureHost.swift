@@ -1,0 +1,33 @@
+import Broker
+import ClusterConfiguration
+import Hubs
+import LogStorage
+
+/// What erasure needs from the running node. All members can be used from any thread.
+package protocol ErasureHost: Sendable {
+    var configuration: ClusterConfiguration { get }
+    /// This node's entry in the configuration.
+    var own: ClusterConfiguration.Node { get }
+    /// The names of the cluster's current members.
+    var members: [String] { get }
+    var writer: LogWriter { get }
+    var shards: Range<Int> { get }
+
+    /// Schedules `body` on the event loop of a shard.
+    func run(onShard shard: Int, _ body: @escaping @Sendable (Broker, OperatorRequests) -> Void)
+}
+
+extension ErasureHost {
+    func on<Value: Sendable>(shard: Int, _ body: @escaping @Sendable (Broker) -> Value) async -> Value {
+        await withCheckedContinuation { (continuation: CheckedContinuation<Value, Never>) in
+            run(onShard: shard) { broker, _ in continuation.resume(returning: body(broker)) }
+        }
+    }
+
+    /// One row for each of the node's replicas of rooms.
+    func erasureProgress() async -> [ErasureProgress] {
+        var rows: [ErasureProgress] = []
+        for shard in shards { rows += await on(shard: shard) { $0.erasureProgress } }
+        return rows
+    }
+}

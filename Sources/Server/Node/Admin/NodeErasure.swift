@@ -1,0 +1,48 @@
+import Admin
+import ClusterConfiguration
+import Erasure
+import Logging
+import Primitives
+
+/// This node's part in erasure: it answers the requests of others, and finishes the erasures of its partitions.
+struct NodeErasure: Sendable {
+    let calls: ErasureCalls
+    private let host: NodeBackupHost
+
+    /// - Parameter checkpoints: the folder with the checkpoints of backups.
+    init(_ host: NodeBackupHost, checkpoints: String) {
+        self.host = host
+        calls = ErasureCalls(host, checkpoints: checkpoints)
+    }
+
+    /// Runs until the task is cancelled.
+    func finish(using dispatcher: AdminDispatcher) async {
+        guard !host.showsBackup else { return }
+        var finisher = ErasureFinisher(host, MeshTransport(host: host, dispatcher: dispatcher), host.node.setup.logger)
+        await finisher.run(host.node.newErasures.stream)
+    }
+}
+
+extension NodeBackupHost: ErasureHost {}
+
+private struct MeshTransport: ErasureTransport {
+    let host: NodeBackupHost
+    let dispatcher: AdminDispatcher
+
+    var names: [String] { Set(host.members + [host.own.id]).sorted() }
+    var isStandalone: Bool { host.relay == nil }
+
+    func renewed() -> MeshTransport { self }
+
+    func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure) -> Response
+    {
+        let request = AdminRequest(isPost: isPost, target: path)
+        let reply =
+            node == host.own.id
+            ? await dispatcher.answerHere(request) : await host.relay?.pass(request, to: node, within: timeout)
+        guard let reply, reply.node == node else {
+            throw ErasureFailure(reply.flatMap { AdminRefusal(json: $0.body)?.error } ?? "it is not a member")
+        }
+        return (Int(reply.status), reply.body)
+    }
+}

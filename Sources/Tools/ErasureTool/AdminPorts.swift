@@ -1,0 +1,27 @@
+import AdminClient
+import ClusterConfiguration
+import Erasure
+import Primitives
+
+/// Carries a command's requests about erasure to the admin ports of the nodes in a configuration.
+package struct AdminPorts: ErasureTransport {
+    private let cluster: ClusterAdmin
+
+    package init(_ configuration: ClusterConfiguration) async { cluster = await ClusterAdmin.open(configuration) }
+
+    package var names: [String] { cluster.nodes.map(\.id) }
+    package var isStandalone: Bool { cluster.configuration.mode == .standalone }
+
+    package func renewed() async -> AdminPorts { await AdminPorts(cluster.configuration) }
+
+    package func send(_ path: String, isPost: Bool, to node: String, timeout: Interval) async throws(ErasureFailure)
+        -> Response
+    {
+        do {
+            let response = try await cluster.send(path, method: isPost ? "POST" : "GET", to: node, timeout: timeout)
+            return (Int(response.status), response.body)
+        } catch {
+            throw ErasureFailure(AdminClient.explain(error))
+        }
+    }
+}

@@ -1,0 +1,209 @@
+import Admin
+import AdminClient
+import ClusterConfiguration
+import CommandKit
+import Erasure
+import EventLoops
+import Hubs
+import Primitives
+import Rooms
+
+/// The work of `vencejo erase`: erases messages and their dead letters, and waits until they have left the disks.
+package struct ErasureJob {
+    package enum Subject: Sendable {
+        case message(room: String, offset: UInt64, epoch: String?)
+        case room(String)
+        case user(String)
+    }
+
+    private struct Summary: Encodable {
+        var dryRun = false
+        var messages: UInt64 = 0
+        var deadLetters = 0
+        /// Every node of the regions that count has confirmed that its rooms have no trace.
+        var complete = false
+        var waitingFor: [ErasureObstacle] = []
+        var notChecked: [String] = []
+
+        private enum CodingKeys: String, CodingKey {
+            case messages, complete
+            case dryRun = "dry_run"
+            case deadLetters = "dead_letters"
+            case waitingFor = "waiting_for"
+            case notChecked = "not_checked"
+        }
+    }
+
+    /// Nil only completes earlier erasures.
+    package var subject: Subject?
+    package var isDryRun = false
+    package var isJSON = false
+    /// How long to wait for the disks.
+    package var timeout = Interval.zero
+    /// The configuration of the other region.
+    package var standby: ClusterConfiguration?
+    package var ignoresOtherRegion = false
+
+    package init() {}
+
+    /// Returns false if the content may still be on some disk, unless this is a dry run.
+    package func run(_ configuration: ClusterConfiguration) async throws -> Bool {
+        guard configuration.mode != .redis else { throw ErasureFailure("erasure is not available in Redis mode") }
+        var client = await ErasureClient(await AdminPorts(configuration))
+        guard let partitions = client.partitions else { throw ErasureFailure("no node answers: \(client.failures)") }
+        var summary = Summary()
+        summary.dryRun = isDryRun
+        summary.notChecked = ErasureJob.unchecked(for: subject)
+        for outbox in configuration.postgresOutboxes {
+            summary.notChecked.append(
+                "PostgreSQL outbox \(outbox.name): \(outbox.failedRoom), and rows that were published but not yet "
+                    + "deleted, which a new reader writes to the log again"
+            )
+        }
+        var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in
+            Output.error("searching partition \(partition + 1) of \(partitions): found \(found)")
+        }
+        if let subject {
+            try ErasureJob.expectSupport(in: client.reports)
+            let record = try await erase(subject, partitions: partitions, sweep, &client, &summary)
+            try await sweep.eraseLetters(with: record, &client)
+            tell(result(of: subject, messages: summary.messages, deadLetters: sweep.deadLetters))
+        } else if client.isStandby {
+            summary.notChecked.append("dead letters: vencejo erase searches them on the primary")
+        } else {
+            do {
+                try await sweep.eraseLetters(with: nil, &client)
+            } catch {
+                summary.waitingFor = [ErasureObstacle(reason: "dead letters were not searched: \(error)")]
+            }
+            if sweep.deadLetters > 0 { tell("Erased \(ErasureJob.counted(sweep.deadLetters, "dead letter")).") }
+        }
+        summary.deadLetters = sweep.deadLetters
+        if sweep.lacksRecords { summary.notChecked.append("dead letters of erasures that are no longer on record") }
+        if !isDryRun {
+            let obstacles = try await waitForDisks(partitions: partitions, &client)
+            summary.waitingFor += obstacles
+            summary.complete = summary.waitingFor.isEmpty
+            let left = summary.waitingFor.map { "\n  \($0.text)" }.joined()
+            let advice = "The cluster goes on erasing. To wait for it again, run: vencejo erase --status"
+            let nodes = ignoresOtherRegion ? "every node of this region" : "every node"
+            let done = "Complete: the erased messages have left the files of rooms and keys on \(nodes)."
+            tell(summary.complete ? done : "Not complete:\(left)\n\(advice)")
+        }
+        tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
+        if isJSON { Output.line(AdminJSON.encode(summary)) }
+        return isDryRun || summary.complete
+    }
+
+    /// The partitions of a node that is too old would seem to have no owner.
+    static func expectSupport(in reports: [ErasureClient.Report]) throws {
+        if let old = reports.first(where: { $0.isTooOld }) { throw ErasureFailure("\(old.node): \(old.reason)") }
+    }
+
+    private static func counted(_ count: some BinaryInteger, _ noun: String) -> String {
+        count == 1 ? "1 \(noun)" : "\(count) \(noun)s"
+    }
+
+    func result(of subject: Subject, messages: UInt64, deadLetters: Int) -> String {
+        let (first, second) = (ErasureJob.counted(messages, "message"), ErasureJob.counted(deadLetters, "dead letter"))
+        let text = isDryRun ? "Would erase \(first) and \(second)." : "Erased \(first) and \(second)."
+        guard case .room(let room) = subject else { return text }
+        if messages > 0 { return "\(text) Changes, and markers of earlier erasures, count as messages." }
+        return "\(text) The room \(room) is empty or does not exist: --room takes a name, not a pattern."
+    }
+
+    /// Where the nodes may have copies that the command neither finds nor waits for.
+    static func unchecked(for subject: Subject?) -> [String] {
+        var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
+        places.append("dead letters of a former webhook or dead_letter_room that have expired or follow other messages")
+        if case .user? = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
+        return places
+    }
+
+    private func tell(_ text: String) { if !isJSON { Output.line(text) } }
+
+    // MARK: Erasing
+
+    /// Returns the erasure in a form that recognizes its dead letters.
+    private func erase(
+        _ subject: Subject,
+        partitions: Int,
+        _ sweep: ErasureSweep,
+        _ client: inout ErasureClient,
+        _ summary: inout Summary
+    )
+        async throws -> ErasureRecord
+    {
+        let map = PartitionMap(partitions: partitions)
+        var query: String
+        var targets = Array(0..<partitions)
+        switch subject {
+        case .message(let room, let offset, let epoch):
+            query = "&room=" + AdminClient.escaped(room) + "&offsets=\(offset)"
+            if let epoch { query += "&epoch=" + AdminClient.escaped(epoch) }
+            targets = [Int(map.partition(of: RoomName(room)).rawValue)]
+        case .room(let room):
+            query = "&room=" + AdminClient.escaped(room) + "&all"
+            targets = [Int(map.partition(of: RoomName(room)).rawValue)]
+        case .user(let user): query = "&user=" + AdminClient.escaped(user)
+        }
+        var epochs = ""
+        // This comes before the search, so that no scheduled message or dead letter is written behind it.
+        for partition in targets {
+            var answer = try await client.ask("preview", query, of: partition)
+            if case .message = subject { epochs = answer.epochs }
+            if !isDryRun { answer = try await client.ask("erase", query, of: partition) }
+            summary.messages += answer.messages
+        }
+        switch subject {
+        case .message(let room, let offset, _):
+            let all: [UInt64] = epochs.split(separator: ",").compactMap { UInt64($0, radix: 16) }
+            return ErasureRecord(room: RoomName(room), scope: .messages([offset]), epochs: all)
+        case .room(let room): return ErasureRecord(room: RoomName(room), scope: .room, epochs: [])
+        case .user(let user):
+            summary.messages += UInt64(try await sweep.eraseMessages(ofUser: query, &client))
+            return ErasureRecord(room: RoomName([UInt8]()), scope: .user(UserKey(user: Array(user.utf8))), epochs: [])
+        }
+    }
+
+    // MARK: Waiting
+
+    /// Returns what still stands in the way when the time is up.
+    private func waitForDisks(partitions: Int, _ client: inout ErasureClient) async throws -> [ErasureObstacle] {
+        let deadline = MonotonicClock.now() + timeout
+        await client.survey()
+        let statuses = client.reports.compactMap(\.status)
+        let since = client.time
+        var found = try await wait(for: &client, since: since, partitions: partitions, until: deadline)
+        // Nodes that were silent at first may be the only ones that know the other region.
+        let peers: [String] = (statuses + client.reports.compactMap(\.status)).compactMap(\.peer)
+        guard !ignoresOtherRegion, let peer = peers.first else { return found }
+        guard let standby else {
+            let reason = "the other region was not checked: use --standby, or --this-region in each of them"
+            return found + [ErasureObstacle(reason: reason)]
+        }
+        var other = await ErasureClient(await AdminPorts(standby))
+        try other.expect(cluster: peer)
+        for var obstacle in try await wait(for: &other, since: since, partitions: partitions, until: deadline) {
+            obstacle.reason += " (in the other region)"
+            found.append(obstacle)
+        }
+        // Its nodes may not have answered the first time.
+        try other.expect(cluster: peer)
+        return found
+    }
+
+    private func wait(for client: inout ErasureClient, since: Timestamp, partitions: Int, until deadline: Instant)
+        async throws -> [ErasureObstacle]
+    {
+        var told: [ErasureObstacle] = []
+        var nextProgress = MonotonicClock.now()
+        var files = CleanFiles(since: since, partitions: partitions)
+        return try await files.wait(for: &client, until: deadline, pause: .milliseconds(500)) { obstacles in
+            guard obstacles != told, MonotonicClock.now() >= nextProgress, !isJSON else { return }
+            told = obstacles
+            nextProgress = MonotonicClock.now() + .seconds(2)
+            Output.error("waiting: " + obstacles.map(\.text).joined(separator: "; "))
+        }
+    }
+}
