@@ -68,6 +68,8 @@ package final class OutboxReader {
         var nextLookAhead: Instant?
         /// A claim has come since the table's first rows were read, so their IDs may belong to other rows by now.
         var hasNewClaim = false
+        /// The table has been empty since the last claim, so this reader knows every row that is published.
+        var hasSeenEmptyTable = false
         var rows = RowsInProgress()
         /// False while the steps are sent without their `OutboxCreation`s, below feature level 6.
         var sendsCreations = false
@@ -175,6 +177,7 @@ package final class OutboxReader {
         partitions.onClaim = { [weak self] in
             self?.tenure?.isNotified = true
             self?.tenure?.hasNewClaim = true
+            self?.tenure?.hasSeenEmptyTable = false
         }
         tenure = Tenure(connect(), partitions, settings, at: api.now)
         report(.started)
@@ -237,7 +240,12 @@ package final class OutboxReader {
         if !page.rows.isEmpty { tenure.pace.noteRows(at: api.now) }
         if tenure.lookAhead == nil { noteAge(of: page, tenure) }
         tenure.partitions.noteFloor(page.lowestID, at: api.now)
-        let rows: [OutboxBatch.Row] = page.rows.map { ($0, tenure.rows.progress(of: $0)) }
+        if page.lowestID == nil, !tenure.hasNewClaim { tenure.hasSeenEmptyTable = true }
+        let rows: [OutboxBatch.Row] = page.rows.map { row in
+            var row = row
+            row.creation?.isNew = tenure.hasSeenEmptyTable
+            return (row, tenure.rows.progress(of: row))
+        }
         let (earlier, room, start) = (tenure.lookAhead?.last, settings.failedRoom, api.now)
         let batch = OutboxBatch(rows, after: earlier, tenure.partitions, api, failedRoom: room) { [weak self] batch in
             self?.finish(batch, startedAt: start, limit: request.limit)

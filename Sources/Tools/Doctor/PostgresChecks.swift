@@ -20,8 +20,19 @@ struct PostgresChecks {
             ? [check(.ok, "may read and delete the rows of \(OutboxSQL(table: outbox.table).table)")] : found
     }
 
-    /// Without a running node, the log may still have the receipts of an earlier level.
-    private var survivesMigrations: Bool { status?.featureLevel ?? 0 >= Int(FeatureLevel.outboxCreations) }
+    /// Only the receipts of feature level 6 survive a migration. Any row that waits now may have an older one.
+    private func maySafelyMigrate(_ table: String, _ connection: PostgresConnection) throws(OutboxFailure) -> Bool {
+        guard status?.featureLevel ?? 0 >= Int(FeatureLevel.outboxCreations) else { return false }
+        guard let newest = try connection.query("SELECT id FROM \(table) ORDER BY id DESC LIMIT 1").first?.first,
+            let id = Int64(newest)
+        else { return true }
+        for _ in 0..<10 {
+            if try connection.query("SELECT id FROM \(table), pg_sleep(0.2) WHERE id <= \(id) LIMIT 1").isEmpty {
+                return true
+            }
+        }
+        return false
+    }
 
     /// A table in good order is of no use if no node reads it.
     private var readerFindings: [Finding] {
@@ -50,7 +61,7 @@ struct PostgresChecks {
             let request = OutboxRequest(deleting: [nobody], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
             _ = try exchanges.run(request, on: connection)
             let table = OutboxSQL.literal(sql.table)
-            let flaws = flaws(of: table)
+            let flaws = flaws(of: table, mayMigrate: try maySafelyMigrate(sql.table, connection))
             let answers = try connection.query("SELECT " + flaws.map { $0.test }.joined(separator: ", ")).joined()
             var findings = zip(flaws, answers).filter { $1 == "t" }.map { $0.0.finding }
             let identity = "SELECT pg_postmaster_start_time(), current_database(), \(table)::regclass::oid"
@@ -71,7 +82,7 @@ struct PostgresChecks {
     }
 
     /// Each test is true in SQL if its finding applies.
-    private func flaws(of table: String) -> [(test: String, finding: Finding)] {
+    private func flaws(of table: String, mayMigrate: Bool) -> [(test: String, finding: Finding)] {
         let notifying = """
             SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
             WHERE tgrelid = \(table)::regclass AND tgenabled IN ('O', 'A') AND prosrc ILIKE '%notify%'
@@ -111,9 +122,9 @@ struct PostgresChecks {
                 check(
                     .warning,
                     "created_at has no time zone, so the lag may be wrong",
-                    fix: survivesMigrations
+                    fix: mayMigrate
                         ? "Make it a timestamptz"
-                        : "Leave it until a running node reports feature level 6: an earlier migration can repeat rows"
+                        : "Leave it until a running node reports feature level 6 and no row waits, or rows can repeat"
                 )
             ),
             (

@@ -77,7 +77,8 @@ extension Partition {
         arguments: [
             (0, [1, 2, 1], true), (0, [1, 1, 2], true), (-19_800_000_000, [1, 2, 2], true),
             (3_599_750_000, [1, 2, 2], true),
-            (0, [1, 1, 1], false), (0, [2, 1, 2], false), (1, [1, 2, 2], false), (600_000_000, [1, 2, 2], false),
+            (0, [1, 1, 1], true), (900_000_000, [1, 1, 1], false), (900_000_000, [2, 1, 2], false),
+            (-1_250_000, [1, 2, 2], false), (1, [1, 2, 2], false), (600_000_000, [1, 2, 2], false),
         ] as [(Int64, [UInt64], Bool)]
     )
     func `a row is recognized after a migration, but not a new one with its ID`(
@@ -94,7 +95,9 @@ extension Partition {
         var changed = OutboxColumns(table: columns[0], types: columns[1], revision: columns[2])
         changed.ofTime = 1
         let after = OutboxCreation(microseconds: time + shift, columns: changed)
-        _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: after)
+        for batch in 2...3 as ClosedRange<UInt64> {
+            _ = try partition.step(1, row: 1, digest: 9, batch: batch, creation: after)
+        }
         #expect(try partition.read("a", from: 1).count == (isSame ? 1 : 2))
     }
 

@@ -34,10 +34,18 @@ package struct OutboxCreation: Equatable, Sendable {
     package var fingerprint: UInt64 = 0
     /// The number of the step within its row.
     package var step: UInt64 = 0
+    /// The row was inserted after its reader had found the table empty, so no earlier reader has published it.
+    package var isNew = false
 
     package init(microseconds: Int64, columns: OutboxColumns) {
         self.microseconds = microseconds
         self.columns = columns
+    }
+
+    /// Whether this is the row of `earlier`, although its bytes differ.
+    func isSameRow(as earlier: OutboxCreation) -> Bool {
+        guard !isNew else { return false }
+        return fingerprint == earlier.fingerprint && microseconds == earlier.microseconds || isMigration(of: earlier)
     }
 
     /// Whether a change of the columns may have turned `earlier` into this. It can move the time to another zone, and
@@ -51,13 +59,14 @@ package struct OutboxCreation: Equatable, Sendable {
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
         let rest = shift % OutboxCreation.zoneStep
-        return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
+        return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) <= precision / 2
     }
 
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
         writer.write(columns.ofTime)
         writer.write(fingerprint)
+        writer.write(UInt8(isNew ? 1 : 0))
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -70,5 +79,6 @@ package struct OutboxCreation: Equatable, Sendable {
         )
         columns.ofTime = try reader.read()
         fingerprint = try reader.read()
+        isNew = try reader.readByte() != 0
     }
 }

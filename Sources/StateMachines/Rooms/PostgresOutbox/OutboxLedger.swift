@@ -44,7 +44,7 @@ struct OutboxLedger: Sendable {
             guard let creation else { return receipts[receipt] }
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
             let outcome =
-                receipts[receipt] ?? earlier.flatMap { creation.isMigration(of: $0.creation) ? $0.outcome : nil }
+                receipts[receipt] ?? earlier.flatMap { creation.isSameRow(as: $0.creation) ? $0.outcome : nil }
             // A reader that sends the creation tries again after this refusal, and does not report the row as failed.
             return outcome == .changeRefused(.tooManyErasures) ? nil : outcome
         }

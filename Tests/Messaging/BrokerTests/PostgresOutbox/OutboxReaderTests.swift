@@ -331,17 +331,41 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             scene.table[0].key.digest[0] = 9
             scene.table[0].creation?.columns.types = 2
         }
+        let hub = scene.cluster.broker(1).hub
+        hub.follow(featureLevel: FeatureLevel.edits)
         let first = scene.makeReader(seed: 1, waitsForStandby: true)
         scene.run(first, milliseconds: 1000)
         #expect(try scene.messages(in: "a") == ["1"])
         if migratesFirst { migrate() }
-        scene.cluster.announceLevels([1: 6])
+        #expect(!hub.supportsOutboxCreations)
+        hub.follow(featureLevel: FeatureLevel.outboxCreations)
         scene.run(first, milliseconds: 4000)
         first.stop()
         if !migratesFirst { migrate() }
-        scene.run(scene.makeReader(seed: 2), milliseconds: 1000)
+        let second = scene.makeReader(seed: 2, waitsForStandby: true)
+        scene.run(second, milliseconds: 1000)
+        second.stop()
+        scene.run(scene.makeReader(seed: 3), milliseconds: 1000)
         #expect(try scene.messages(in: "a") == ["1"])
         #expect(scene.table.isEmpty)
+    }
+
+    @Test func `a row that follows an empty table is new, although it could be an earlier one migrated`() throws {
+        let scene = try OutboxScene(["a"])
+        scene.cluster.broker(1).hub.follow(featureLevel: FeatureLevel.outboxCreations)
+        var row = scene.table[0]
+        row.creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        scene.table = []
+        let reader = scene.makeReader(seed: 1)
+        scene.run(reader, milliseconds: 1000)
+        for _ in 0..<2 {
+            scene.table = [row]
+            reader.notify()
+            for _ in 0..<100 where !scene.table.isEmpty { scene.run(reader, milliseconds: 10) }
+            row.key.digest[0] = 9
+            row.creation?.columns.types = 2
+        }
+        #expect(try scene.messages(in: "a") == ["1", "1"])
     }
 
     @Test("each new reader starts with a small page, and deletes its rows before it reads a larger one")

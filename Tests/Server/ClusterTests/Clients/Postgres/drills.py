@@ -212,7 +212,7 @@ def migrated_rows_at_level_5(shop: Shop) -> None:
 
 
 def migrated_rows_after_an_upgrade(shop: Shop) -> None:
-    """A row waits from level 5 to level 6, and is migrated while no node runs. Only then does doctor advise that."""
+    """A row waits from level 5 to level 6, and is migrated while no node runs. doctor waits for it to leave."""
 
     def advice() -> str:
         return shop.run("vencejo", "doctor", "--node", "n1", check=False)
@@ -228,15 +228,21 @@ def migrated_rows_after_an_upgrade(shop: Shop) -> None:
     shop.kill()
     del shop.settings["cluster.highest_feature_level"]
     shop.start()
-    until(lambda: "Make it a timestamptz" in advice(), "feature level 6")
+    until(lambda: shop.level() == 6, "feature level 6")
+    assert "Leave it until" in advice()
     errors = metric(shop, "errors_total")
     until(lambda: metric(shop, "errors_total") > errors + 1, "further deletions")
     shop.kill()
     shop.sql(MIGRATIONS[1] + ", ALTER payload TYPE jsonb")
+    shop.start()
+    until(lambda: metric(shop, "errors_total") > 1, "further deletions")
+    shop.kill()
     allow_deletes()
     shop.start()
     shop.await_empty()
     same(messages(shop, "orders"), [{"z": 1000, "a": "é"}])
+    shop.sql(MIGRATIONS[0])
+    assert "Make it a timestamptz" in advice()
 
 
 def reused_id_after_a_migration(shop: Shop) -> None:
