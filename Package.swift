@@ -11,8 +11,9 @@ let hot: Set = [
 ]
 /// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
 let cold: Set = [
-    "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "Import", "Provisioning", "Restore",
-    "S3", "TOML", "vencejo",
+    "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "ErasureTool", "Import", "Provisioning",
+    "Restore",
+    "S3", "vencejo",
 ]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [

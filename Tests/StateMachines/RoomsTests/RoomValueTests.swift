@@ -13,6 +13,18 @@ func roundTrip<Value>(
 
 /// Names, commands and members, on their way to the log and to other nodes.
 @Suite struct RoomValueTests {
+    @Test(arguments: [5, 6] as [UInt64])
+    func `an entry configures its own namespaces, whichever the replica has expected`(count: UInt64) throws {
+        var partition = try Partition()
+        partition.state.expectedNamespaces = NamespaceTable([NamespacePolicy(retentionCount: 5)])
+        try partition.entry {
+            $0.configure(NamespaceTable([NamespacePolicy(retentionCount: count)]), epochSeed: 1)
+            $0.adopt(format: PartitionState.newestFormat)
+        }
+        #expect(partition.state.namespaces?.policy(for: RoomName("a")).retentionCount == count)
+        #expect(partition.state.format == PartitionState.newestFormat)
+    }
+
     private let room = RoomName("a")
 
     @Test("only cancellations, deletions and removals of keys count as commands that only remove")

@@ -152,6 +152,9 @@ final class ControlFollower {
         if shared != context.shared {
             context.shared = shared
             for relay in context.relays.all { relay.settingsChanged() }
+            for replica in context.replicas.all {
+                replica.roomOwner?.withState { $0.expectedNamespaces = shared.namespaces }
+            }
             context.hub.follow(shared.namespaces)
         } else if !shared.namespaces.hasEditableRooms {
             // Otherwise owners may have waited for the feature level.

@@ -6,7 +6,9 @@ extension ClusterConfiguration {
     package var sessionHooks: [(key: String, url: String)] {
         var hooks = [(key: "auth.refresh_url", url: auth.refreshURL)]
         for namespace in namespaces {
-            hooks += Namespace.hookURLs.map { ("\(namespace.keyPath).\($0.key)", namespace[keyPath: $0.path]) }
+            for hook in Namespace.hookURLs where !namespace[keyPath: hook.path].isEmpty {
+                hooks.append(("\(namespace.keyPath).\(hook.key)", namespace[keyPath: hook.path]))
+            }
         }
         return hooks.filter { !$0.url.isEmpty }
     }

@@ -90,6 +90,8 @@ package struct NamespaceTable: Equatable, Sendable {
     package let policies: [NamespacePolicy]
     package let limits: RoomLimits
     private let index: PrefixIndex
+    /// After a reload, each partition compares the table, writes it to its log and reads it back, all on an event loop.
+    private let encoded: [UInt8]
 
     package init(_ policies: [NamespacePolicy], limits: RoomLimits = RoomLimits()) {
         self.limits = limits
@@ -100,7 +102,10 @@ package struct NamespaceTable: Equatable, Sendable {
         if sorted.last?.prefix.isEmpty != true { sorted.append(NamespacePolicy()) }
         self.policies = sorted
         index = PrefixIndex(sorted.map(\.prefix))
+        encoded = NamespaceTable.encoded(sorted, limits)
     }
+
+    package static func == (one: NamespaceTable, other: NamespaceTable) -> Bool { one.encoded == other.encoded }
 
     package func policy(for room: RoomName) -> NamespacePolicy { policies[row(of: room)] }
 
@@ -126,7 +131,10 @@ package struct NamespaceTable: Equatable, Sendable {
     /// In the byte of the delivery class: `EditRules` follow the other settings.
     private static let editsFlag: UInt8 = 128
 
-    package func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) { writer.writeRaw(encoded[...]) }
+
+    private static func encoded(_ policies: [NamespacePolicy], _ limits: RoomLimits) -> [UInt8] {
+        var writer = ByteWriter()
         writer.writeVarint(UInt64(policies.count))
         for policy in policies {
             writer.writeBytes(policy.prefix)
@@ -144,6 +152,19 @@ package struct NamespaceTable: Equatable, Sendable {
         writer.writeVarint(UInt64(limits.producersPerRoom))
         writer.writeVarint(UInt64(limits.keysPerRoom))
         writer.writeVarint(limits.keyWindow)
+        return writer.bytes
+    }
+
+    /// Shares the storage of `expected` if that is what the reader has next.
+    init(from reader: inout ByteReader, expecting expected: NamespaceTable?) throws(DecodeError) {
+        var ahead = reader
+        guard let expected, (try? ahead.readRaw(count: expected.encoded.count))?.elementsEqual(expected.encoded) == true
+        else {
+            self = try NamespaceTable(from: &reader)
+            return
+        }
+        reader = ahead
+        self = expected
     }
 
     package init(from reader: inout ByteReader) throws(DecodeError) {

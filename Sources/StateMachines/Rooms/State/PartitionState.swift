@@ -61,6 +61,8 @@ package struct PartitionState: Sendable {
     /// The log's time. It never goes back, whatever the owners' clocks do.
     package internal(set) var now: Timestamp = 0
     package internal(set) var namespaces: NamespaceTable?
+    /// The namespaces that an entry will probably configure, which saves decoding them. It is not replicated.
+    package var expectedNamespaces: NamespaceTable?
     /// The seed for the epochs of rooms, or 0 until the first owner has configured the partition.
     package internal(set) var epochSeed: UInt64 = 0
     /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
@@ -288,7 +290,7 @@ package struct PartitionState: Sendable {
             case .configure:
                 let seed = try reader.read(UInt64.self)
                 if epochSeed == 0 { epochSeed = seed }
-                let table = try NamespaceTable(from: &reader)
+                let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
                 namespaces = table
                 roomVisits += rooms.count
                 for slot in rooms.indices where rooms[slot].epoch != 0 {
