@@ -16,7 +16,7 @@ struct RevocationRequest {
         guard let user = parameters["user"], !user.isEmpty else { return .invalid("whose tokens? user=ann") }
         let period = SettingText.duration(parameters["for"] ?? "720h")
         guard let period, .seconds(1)...(.seconds(3660 * 86_400)) ~= period else {
-            return .invalid("for how long? for=720h, the longest time that a token or certificate is valid")
+            return .invalid("for how long? from 1s to 3660d: the longest time that a token or certificate is valid")
         }
         return await body(RevocationRequest(user: Array(user.utf8), period: parameters["undo"] == nil ? period : nil))
     }
