@@ -5,7 +5,7 @@ import Sessions
 
 /// Writes and signs the requests of a webhook as Pusher does.
 package struct PusherWebhookFormat: Sendable {
-    /// A reload that has given the app another `room_prefix`.
+    /// The point at which the app's channels move to another `room_prefix`.
     private struct PrefixChange {
         /// The last offset of the lifecycle room to which the former prefix applies.
         let offset: UInt64
@@ -30,14 +30,20 @@ package struct PusherWebhookFormat: Sendable {
         self.readsLifecycle = readsLifecycle
     }
 
-    /// Takes over from the format before a reload. If the prefix differs, the app hears that the channels of its former
-    /// rooms are vacated, and then which of its new ones are occupied. Other nodes may have reloaded earlier.
+    /// Nil if the prefix has no bearing on the events.
+    package var roomPrefix: [UInt8]? { readsLifecycle ? app.roomPrefix : nil }
+    /// The last offset to which a former prefix applies. The next message carries the events of the change.
+    package var lastChange: UInt64? { changes.last?.offset }
+
+    /// Takes over the changes of the format before a reload, whose events may not have been delivered yet.
+    package mutating func keepChanges(of former: PusherWebhookFormat?) { changes = former?.changes ?? [] }
+
+    /// Has the app hear that the channels of its former rooms are vacated, and then which of its new ones are occupied.
+    /// Other nodes may have used the new prefix earlier.
     ///
-    /// - Parameter occupied: returns the occupied rooms in ascending order, and the lifecycle room's last offset.
-    package mutating func follow(_ former: PusherWebhookFormat, occupied: () -> (rooms: [[UInt8]], offset: UInt64)?) {
-        changes = former.changes
-        let (old, new) = (former.app.roomPrefix, app.roomPrefix)
-        guard readsLifecycle, old != new, let (rooms, offset) = occupied() else { return }
+    /// - Parameter rooms: those that are occupied at `offset` of the lifecycle room, in ascending order.
+    package mutating func changePrefix(from old: [UInt8], rooms: [[UInt8]], at offset: UInt64) {
+        let new = app.roomPrefix
         let ends = rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: old) }
         let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: new) }
         let events = (ends + beginnings).filter { app.webhookEvents.contains($0.name) }.map(\.json)

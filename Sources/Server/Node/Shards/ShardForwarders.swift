@@ -21,6 +21,8 @@ final class ShardForwarders {
         /// Nil for the lifecycle stream.
         var definition: WebhookDefinition?
         var backlogLine = LogThrottle()
+        /// This shard owns the forwarder's room.
+        var isOwner = false
 
         init(_ forwarder: RoomForwarder, _ watch: PrefixWatch?, _ subject: String) {
             self.forwarder = forwarder
@@ -38,16 +40,20 @@ final class ShardForwarders {
     private var entries: [Entry] = []
     private var nextBacklogCheck = Instant.zero
     private var stream: StreamReceiver?
+    private var prefixes: WebhookPrefixes
+    private var arePrefixesRecorded = true
 
     init(
         _ configuration: ClusterConfiguration,
         _ broker: Broker,
         _ gateway: GatewayShard,
+        _ records: NodeRecords,
         _ events: EventLog,
         _ logger: Logger
     ) {
         self.broker = broker
         self.gateway = gateway
+        prefixes = WebhookPrefixes(broker, records)
         self.events = events
         self.logger = logger
         httpOptions = configuration.httpClientOptions
@@ -86,28 +92,30 @@ final class ShardForwarders {
             return false
         }
         for var definition in wanted where running[definition.hook.name]?.definition != definition {
-            if let former = running[definition.hook.name]?.definition, let room = former.room {
-                definition.follow(former) {
-                    var state = broker.partitionState(broker.partition(of: room))
-                    return state?.occupiedRooms(reportedIn: room)
-                }
+            let entry = running[definition.hook.name]
+            if let entry, entry.isOwner { prefixes.follow(&definition, after: entry.definition) }
+            install(definition, in: entry)
+        }
+        arePrefixesRecorded = false
+    }
+
+    /// - Parameter entry: nil for a new webhook.
+    private func install(_ definition: WebhookDefinition, in entry: Entry?) {
+        let subject = "webhook \(definition.hook.name)"
+        do {
+            guard let url = HTTPURL(definition.hook.url) else { return }
+            let receiver = try Webhook(url, definition.requests, options: httpOptions, on: gateway.loop)
+            var settings = definition.forwarding
+            settings.backlogLimit = backlogLimit
+            if let entry {
+                entry.forwarder.adopt(settings, receiver)
+                entry.definition = definition
+            } else {
+                entries.append(makeEntry(settings, receiver, prefix: definition.hook.roomPrefix, as: subject))
+                entries.last?.definition = definition
             }
-            let subject = "webhook \(definition.hook.name)"
-            do {
-                guard let url = HTTPURL(definition.hook.url) else { continue }
-                let receiver = try Webhook(url, definition.requests, options: httpOptions, on: gateway.loop)
-                var settings = definition.forwarding
-                settings.backlogLimit = backlogLimit
-                if let entry = running[definition.hook.name] {
-                    entry.forwarder.adopt(settings, receiver)
-                    entry.definition = definition
-                } else {
-                    entries.append(makeEntry(settings, receiver, prefix: definition.hook.roomPrefix, as: subject))
-                    entries.last?.definition = definition
-                }
-            } catch {
-                logger.error("\(subject) is not sent from this node", metadata: ["reason": "\(error)"])
-            }
+        } catch {
+            logger.error("\(subject) is not sent from this node", metadata: ["reason": "\(error)"])
         }
     }
 
@@ -141,12 +149,34 @@ final class ShardForwarders {
         guard !entries.isEmpty else { return }
         for entry in entries {
             for room in entry.watch?.takeRooms() ?? [] { entry.forwarder.wake(room) }
-            entry.forwarder.tick(isOwner: broker.hub.acceptsOperations && broker.owns(entry.forwarder.homeRoom))
+            let isOwner = broker.hub.acceptsOperations && broker.owns(entry.forwarder.homeRoom)
+            if exchange(&entry.isOwner, with: isOwner) != isOwner, isOwner { resume(entry) }
+            entry.forwarder.tick(isOwner: isOwner)
         }
+        if !arePrefixesRecorded { recordPrefixes() }
         let now = MonotonicClock.now()
         guard now >= nextBacklogCheck else { return }
         nextBacklogCheck = now + .seconds(1)
         for entry in entries { checkBacklog(of: entry, at: now) }
+    }
+
+    /// Another node or an earlier process may have sent a Pusher app's webhook with another prefix.
+    private func resume(_ entry: Entry) {
+        guard let former = entry.definition, former.pusher?.roomPrefix != nil else { return }
+        var definition = former
+        prefixes.follow(&definition, after: nil)
+        if former.pusher?.lastChange ?? definition.pusher?.lastChange != nil { install(definition, in: entry) }
+        arePrefixesRecorded = false
+    }
+
+    private func recordPrefixes() {
+        // They all read the lifecycle room, so they have one owner.
+        let sent = entries.filter { $0.isOwner && $0.definition?.pusher?.roomPrefix != nil }
+        arePrefixesRecorded =
+            sent.isEmpty
+            || prefixes.record(
+                sent.compactMap { entry in entry.definition.map { ($0, entry.forwarder.settledOffset) } }
+            )
     }
 
     private func checkBacklog(of entry: Entry, at now: Instant) {

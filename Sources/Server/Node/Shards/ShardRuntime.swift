@@ -117,7 +117,7 @@ final class ShardRuntime: @unchecked Sendable {
         broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
-        forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
+        forwarders = ShardForwarders(node.configuration, broker, gateway, node.records, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
             advanceIfIdle()
             for message in messages { receive(message) }

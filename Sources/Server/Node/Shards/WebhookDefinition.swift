@@ -10,7 +10,9 @@ struct WebhookDefinition: Equatable, Sendable {
     let room: RoomName?
     private let keys: [[UInt8]]
     private let signsTwice: Bool
-    private var pusher: (app: ClusterConfiguration.PusherApp, format: PusherWebhookFormat)?
+    private let app: ClusterConfiguration.PusherApp?
+    /// Nil unless it delivers the events of a Pusher app.
+    var pusher: PusherWebhookFormat?
 
     static func all(in configuration: ClusterConfiguration) -> [WebhookDefinition] {
         let apps = Dictionary(configuration.pusherApps.map { ($0.id, $0) }) { first, _ in first }
@@ -20,29 +22,25 @@ struct WebhookDefinition: Equatable, Sendable {
                 room: configuration.room(of: hook).map { RoomName($0) },
                 keys: configuration.signingKeys(of: hook),
                 signsTwice: configuration.signsTwice(hook),
-                pusher: apps[hook.pusherApp].map { ($0, configuration.pusherFormat(of: hook, by: $0)) }
+                app: apps[hook.pusherApp],
+                pusher: apps[hook.pusherApp].map { configuration.pusherFormat(of: hook, by: $0) }
             )
         }.filter { !$0.keys.isEmpty || $0.pusher != nil }
     }
 
     static func == (one: WebhookDefinition, other: WebhookDefinition) -> Bool {
-        one.hook == other.hook && one.keys == other.keys && one.pusher?.app == other.pusher?.app
+        one.hook == other.hook && one.keys == other.keys && one.app == other.app
     }
 
     func hasSameRooms(as other: WebhookDefinition) -> Bool {
         room == other.room && hook.roomPrefix == other.hook.roomPrefix
     }
 
-    /// See `PusherWebhookFormat.follow`.
-    mutating func follow(_ former: WebhookDefinition, occupied: () -> (rooms: [[UInt8]], offset: UInt64)?) {
-        if let format = former.pusher?.format { pusher?.format.follow(format, occupied: occupied) }
-    }
-
     var requests: Webhook.Settings {
         var requests = Webhook.Settings(name: hook.name, keys: keys, timeout: hook.timeout)
         requests.headers = hook.headers.map { ($0.name, $0.value.text) }
         requests.permanentStatuses = hook.giveUpOn
-        requests.pusher = pusher?.format
+        requests.pusher = pusher
         requests.mayNeedSingleSignature = pusher == nil && signsTwice
         return requests
     }
@@ -55,7 +53,7 @@ struct WebhookDefinition: Equatable, Sendable {
             attempts: hook.maxAttempts
         )
         settings.batchSize = hook.batchSize
-        if let format = pusher?.format { settings.filter = { !format.events(for: Array($0), at: $1).isEmpty } }
+        if let format = pusher { settings.filter = { !format.events(for: Array($0), at: $1).isEmpty } }
         return settings
     }
 }

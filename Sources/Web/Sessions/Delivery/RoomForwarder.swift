@@ -191,6 +191,9 @@ package final class RoomForwarder {
     /// The room whose owner retries dead letters.
     package var homeRoom: RoomName { settings.room ?? deadLetterRoom }
 
+    /// The offset up to which it is done with its one room, since it began to read that.
+    package var settledOffset: UInt64 { sources.values.first?.acknowledged ?? 0 }
+
     /// Call it about every 10 ms.
     ///
     /// - Parameter isOwner: whether this shard owns `homeRoom`.

@@ -219,8 +219,8 @@ import Testing
         }
         var (second, third) = (format("q:"), format("q:"))
         let rooms = ["p:presence-a", "p:presence-a#7", "q:b", "r:c"].map { Array($0.utf8) }
-        second.follow(format("p:")) { (rooms, 10) }
-        third.follow(second) { (rooms, 11) }
+        second.changePrefix(from: Array("p:".utf8), rooms: rooms, at: 10)
+        third.keepChanges(of: second)
         func events(_ room: String, at offset: UInt64) -> [[UInt8]] {
             third.events(for: EdgePeer.bytes("{'event':'vacated','channel':'\(room)'}"), at: offset)
         }

@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -240,14 +241,25 @@ def room_prefix(starter, mode):
     for start in range(0, 150, 50):
         subscribe(channels[start : start + 50], start // 50 % len(starter.nodes))
     until(lambda: occupied() == set(channels), "the channels")
-    starter.configure(hooked.replace('"shop:"', '"store:"'))
-    # One node after the other, so that the webhook's node is early or late.
-    for node in starter.nodes:
-        url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
-        urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).close()
-        subscribe([channels[node], f"new{node}"], node)
-    wanted = {name for node in starter.nodes for name in (channels[node], f"new{node}")}
-    until(lambda: occupied() == wanted, "the channels of the clients that have returned")
+    for prefix, order in ("store:", sorted(starter.nodes)), ("mall:", sorted(starter.nodes, reverse=True)):
+        starter.configure(hooked.replace('"shop:"', f'"{prefix}"'))
+        # The one client has moved before the other nodes reload, so that the webhook's node is early or late.
+        for node in order:
+            url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+            urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).close()
+            if node == order[0]:
+                subscribe([channels[0], prefix[:-1]], node)
+            time.sleep(1)
+        until(lambda prefix=prefix: occupied() == {channels[0], prefix[:-1]}, "the client that has returned")
+    # The cluster's records learn of the delivery a moment later.
+    time.sleep(3)
+    starter.configure(hooked)
+    for node in starter.nodes.values():
+        node.kill()
+        node.wait()
+    for node in list(starter.nodes):
+        starter.start_node(node)
+    until(lambda: not occupied(), "the channels of the former prefix")
 
 
 def many_revocations(starter):
