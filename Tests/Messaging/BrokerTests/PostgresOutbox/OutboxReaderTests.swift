@@ -20,6 +20,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     /// The IDs of the rows that cannot be deleted.
     var locked: Set<Int64> = []
     var hasOtherReader = false
+    /// The feature level that the reader sees.
+    var level = FeatureLevel.newest { didSet { hub.follow(featureLevel: level) } }
     private(set) var reads = 0
     /// By the last read.
     private(set) var skipped = 0
@@ -53,6 +55,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             reader.tick(isOwner: true)
             exchanges.popLast()?()
             cluster.run(milliseconds: 10)
+            hub.follow(featureLevel: level)
             for (directive, _) in cluster.takeEdge(1) {
                 guard case .published(let token, let result) = directive else { continue }
                 switch result {
@@ -331,14 +334,13 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             scene.table[0].key.digest[0] = 9
             scene.table[0].creation?.columns.types = 2
         }
-        let hub = scene.cluster.broker(1).hub
-        hub.follow(featureLevel: FeatureLevel.edits)
+        scene.level = FeatureLevel.edits
         let first = scene.makeReader(seed: 1, waitsForStandby: true)
         scene.run(first, milliseconds: 1000)
         #expect(try scene.messages(in: "a") == ["1"])
         if migratesFirst { migrate() }
-        #expect(!hub.supportsOutboxCreations)
-        hub.follow(featureLevel: FeatureLevel.outboxCreations)
+        #expect(!scene.cluster.broker(1).hub.supportsOutboxCreations)
+        scene.level = FeatureLevel.outboxCreations
         scene.run(first, milliseconds: 4000)
         first.stop()
         if !migratesFirst { migrate() }
@@ -352,7 +354,6 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     @Test func `a row that follows an empty table is new, although it could be an earlier one migrated`() throws {
         let scene = try OutboxScene(["a"])
-        scene.cluster.broker(1).hub.follow(featureLevel: FeatureLevel.outboxCreations)
         var row = scene.table[0]
         row.creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
         scene.table = []
