@@ -42,6 +42,16 @@ package struct OutgoingChange: Equatable, Sendable {
         return all.map { (Array($0.key.utf8), $0.value.map { Array($0.utf8) }) }
     }
 
+    /// Whether a message has one of the tags that describe a change beyond its kind, message and version.
+    package static func hasDetails(in tags: ArraySlice<UInt8>) -> Bool {
+        !tags.isEmpty
+            && MessageWriter.members(of: tags).contains { tag in
+                ["vencejo.new_tags", "vencejo.changed_at", "vencejo.changed_by"].contains {
+                    tag.key.elementsEqual($0.utf8)
+                }
+            }
+    }
+
     func write(_ fields: inout MessageWriter, _ out: inout [UInt8]) {
         fields.text("kind", 1, kind, &out)
         fields.number("message", 2, message, &out)

@@ -226,6 +226,7 @@ final class RoomGate {
     func checkMarks(of message: PublishRequest, by identity: Identity) throws(RoomRefusal) {
         guard context.namespaces.haveEdits, !identity.isBackend,
             MessageBody.imitatesChange(tags: message.tags, payload: message.data)
+                || OutgoingChange.hasDetails(in: message.tags)
         else { return }
         let error = ChangeRefusal.imitation.clientError()
         context.diagnostics.refused(identity, in: RoomName(message.channel), "publish: \(error.message)")

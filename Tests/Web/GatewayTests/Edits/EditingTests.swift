@@ -138,7 +138,7 @@ import Testing
         let (client, token) = (EdgePeer(node, token: "ann"), "Authorization: Bearer ann")
         let (body, refusal) = ("{'channel':'a','data':\(notice)}", "reserved for changes")
         client.ask("'publish':\(body)", refusal)
-        for tag in ["change", "message", "version"] {
+        for tag in ["change", "message", "version", "new_tags", "changed_at", "changed_by"] {
             client.ask("'publish':{'channel':'a','data':1,'tags':{'vencejo.\(tag)':'1'}}", refusal)
         }
         EdgePeer(node, "POST /streams/a", [token, "Content-Type: application/json"], body: notice).gets(refusal)
