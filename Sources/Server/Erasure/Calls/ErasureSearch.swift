@@ -168,6 +168,8 @@ struct ErasureSearch: Sendable {
         for room in rooms {
             var place =
                 room == first.room && first.room.count > 0 ? first : Place(room, part: prefix.isEmpty ? .log : .folded)
+            // A pass has reported the messages that are still in the log.
+            let end = prefix.isEmpty ? UInt64.max : state.head(of: room).first
             while place.part != .end {
                 let isFull = bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline
                 if isFull, prefix + place.cursor != cursor {
@@ -175,11 +177,11 @@ struct ErasureSearch: Sendable {
                     return answer
                 }
                 if case .messages(let filter) = goal, place.part == .folded, place.offset == 0 {
-                    let removed = filter.removedMessages(of: room, in: state)
+                    let removed = filter.removedMessages(of: room, in: state).filter { $0 < end }
                     bytes += answer.add(ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)), offsets: removed))
                 }
                 guard let batch = await read(&place, in: &state) else { return nil }
-                bytes += answer.add(finding(among: batch, of: room, in: state))
+                bytes += answer.add(finding(among: batch.filter { $0.offset < end }, of: room, in: state))
             }
         }
         return answer
