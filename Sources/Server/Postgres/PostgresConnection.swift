@@ -82,7 +82,10 @@ package final class PostgresConnection {
             while pq.isBusy(handle) == 1 {
                 let (unsent, now) = (pq.flush(handle), MonotonicClock.now())
                 guard unsent >= 0 else { throw lastFailure }
-                guard now < deadline else { throw OutboxFailure(reason: "the server has not answered in time") }
+                guard now < deadline else {
+                    // The server's own timeout does not interrupt the conversion of one huge value.
+                    throw OutboxFailure(reason: "the server has not answered in time", mayBeOfOneRow: true)
+                }
                 // Flushing may have read the answer.
                 guard pq.isBusy(handle) == 1 else { break }
                 var watched = pollfd(fd: socket, events: Int16(unsent == 0 ? POLLIN : POLLIN | POLLOUT), revents: 0)
