@@ -49,7 +49,7 @@ package struct OutboxCreation: Equatable, Sendable {
     }
 
     /// Whether a change of the columns may have turned `earlier` into this. It can move the time to another zone, and
-    /// round it to fewer digits.
+    /// round or truncate it.
     package func isMigration(of earlier: OutboxCreation) -> Bool {
         let (old, new) = (earlier.columns, columns)
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
@@ -59,7 +59,7 @@ package struct OutboxCreation: Equatable, Sendable {
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
         let rest = shift % OutboxCreation.zoneStep
-        return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) <= precision / 2
+        return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }
 
     func encode(into writer: inout ByteWriter) {
