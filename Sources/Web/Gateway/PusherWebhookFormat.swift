@@ -7,21 +7,17 @@ import Sessions
 package struct PusherWebhookFormat: Sendable {
     /// The point at which the app's channels move to another `room_prefix`.
     private struct PrefixChange {
-        /// The last offset of the lifecycle room to which the former prefix applies.
+        /// The last offset of the lifecycle room to which the former prefixes apply.
         let offset: UInt64
-        let formerPrefix: [UInt8]
-        /// They lead from the rooms that were then occupied under the former prefix to those under the new one.
+        let formerPrefixes: [[UInt8]]
+        /// They lead from the rooms that were then occupied under the former prefixes to those under the new one.
         let events: [[UInt8]]
     }
-
-    /// A webhook that is further behind than this many changes skips the events of the oldest prefixes.
-    private static let changesMax = 8
 
     private let app: PusherApp.Settings
     private let secrets: PusherSecrets
     private let readsLifecycle: Bool
-    /// Oldest first.
-    private var changes: [PrefixChange] = []
+    private var change: PrefixChange?
 
     /// - Parameter readsLifecycle: false for the app's own webhook room, whose messages need no translation.
     package init(_ app: PusherApp.Settings, _ secrets: PusherSecrets, readsLifecycle: Bool) {
@@ -33,33 +29,33 @@ package struct PusherWebhookFormat: Sendable {
     /// Nil if the prefix has no bearing on the events.
     package var roomPrefix: [UInt8]? { readsLifecycle ? app.roomPrefix : nil }
     /// The last offset to which a former prefix applies. The next message carries the events of the change.
-    package var lastChange: UInt64? { changes.last?.offset }
+    package var lastChange: UInt64? { change?.offset }
 
-    /// Takes over the changes of the format before a reload, whose events may not have been delivered yet.
-    package mutating func keepChanges(of former: PusherWebhookFormat?) { changes = former?.changes ?? [] }
+    /// Takes over the change of the format before a reload, whose events may not have been delivered yet.
+    package mutating func keepChange(of former: PusherWebhookFormat?) { change = former?.change }
 
     /// Has the app hear that the channels of its former rooms are vacated, and then which of its new ones are occupied.
     /// Other nodes may have used the new prefix earlier.
     ///
     /// - Parameter rooms: those that are occupied at `offset` of the lifecycle room, in ascending order.
-    package mutating func changePrefix(from old: [UInt8], rooms: [[UInt8]], at offset: UInt64) {
-        let new = app.roomPrefix
-        let ends = rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: old) }
-        let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: new) }
+    package mutating func changePrefix(from former: [[UInt8]], rooms: [[UInt8]], at offset: UInt64) {
+        let ends = former.flatMap { prefix in
+            rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: prefix) }
+        }
+        let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: app.roomPrefix) }
         let events = (ends + beginnings).filter { app.webhookEvents.contains($0.name) }.map(\.json)
-        changes =
-            changes.suffix(Self.changesMax - 1) + [PrefixChange(offset: offset, formerPrefix: old, events: events)]
+        change = PrefixChange(offset: offset, formerPrefixes: former, events: events)
     }
 
     /// Returns what the app gets for a message of the room.
     package func events(for message: [UInt8], at offset: UInt64) -> [[UInt8]] {
         guard readsLifecycle else { return [message] }
-        let earlier = changes.filter { $0.offset + 1 == offset }.flatMap(\.events)
-        let prefix = changes.first { offset <= $0.offset }?.formerPrefix ?? app.roomPrefix
-        guard let event = PusherWebhookEvent(lifecycle: message, roomPrefix: prefix),
-            app.webhookEvents.contains(event.name)
-        else { return earlier }
-        return earlier + [event.json]
+        var prefixes = [app.roomPrefix]
+        var events: [[UInt8]] = []
+        if let change, offset <= change.offset { prefixes += change.formerPrefixes }
+        if let change, offset == change.offset + 1 { events = change.events }
+        let own = prefixes.compactMap { PusherWebhookEvent(lifecycle: message, roomPrefix: $0) }
+        return events + own.filter { app.webhookEvents.contains($0.name) }.map(\.json)
     }
 
     /// Erased events are left out.

@@ -14,6 +14,14 @@ import Sessions
 
 /// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
 final class ShardForwarders {
+    private enum Role {
+        /// Another shard or node owns the forwarder's room.
+        case bystander
+        /// See `WebhookPrefixes.resume`.
+        case waiting
+        case sender
+    }
+
     private final class Entry {
         let forwarder: RoomForwarder
         let watch: PrefixWatch?
@@ -21,8 +29,7 @@ final class ShardForwarders {
         /// Nil for the lifecycle stream.
         var definition: WebhookDefinition?
         var backlogLine = LogThrottle()
-        /// This shard owns the forwarder's room.
-        var isOwner = false
+        var role = Role.bystander
 
         init(_ forwarder: RoomForwarder, _ watch: PrefixWatch?, _ subject: String) {
             self.forwarder = forwarder
@@ -93,7 +100,12 @@ final class ShardForwarders {
         }
         for var definition in wanted where running[definition.hook.name]?.definition != definition {
             let entry = running[definition.hook.name]
-            if let entry, entry.isOwner { prefixes.follow(&definition, after: entry.definition) }
+            if let entry, entry.definition?.pusher?.roomPrefix != definition.pusher?.roomPrefix {
+                entry.role = .bystander
+                entry.forwarder.tick(isOwner: false)
+            } else {
+                definition.pusher?.keepChange(of: entry?.definition?.pusher)
+            }
             install(definition, in: entry)
         }
         arePrefixesRecorded = false
@@ -150,33 +162,33 @@ final class ShardForwarders {
         for entry in entries {
             for room in entry.watch?.takeRooms() ?? [] { entry.forwarder.wake(room) }
             let isOwner = broker.hub.acceptsOperations && broker.owns(entry.forwarder.homeRoom)
-            if exchange(&entry.isOwner, with: isOwner) != isOwner, isOwner { resume(entry) }
-            entry.forwarder.tick(isOwner: isOwner)
+            if !isOwner { entry.role = .bystander } else if entry.role != .sender { entry.role = resume(entry) }
+            entry.forwarder.tick(isOwner: entry.role == .sender)
         }
-        if !arePrefixesRecorded { recordPrefixes() }
         let now = MonotonicClock.now()
+        if !arePrefixesRecorded, now >= prefixes.nextAttempt { recordPrefixes() }
         guard now >= nextBacklogCheck else { return }
         nextBacklogCheck = now + .seconds(1)
         for entry in entries { checkBacklog(of: entry, at: now) }
     }
 
     /// Another node or an earlier process may have sent a Pusher app's webhook with another prefix.
-    private func resume(_ entry: Entry) {
-        guard let former = entry.definition, former.pusher?.roomPrefix != nil else { return }
-        var definition = former
-        prefixes.follow(&definition, after: nil)
-        if former.pusher?.lastChange ?? definition.pusher?.lastChange != nil { install(definition, in: entry) }
+    private func resume(_ entry: Entry) -> Role {
+        guard let former = entry.definition, former.pusher?.roomPrefix != nil else { return .sender }
         arePrefixesRecorded = false
+        guard let definition = prefixes.resume(former) else { return .waiting }
+        if former.pusher?.lastChange ?? definition.pusher?.lastChange != nil { install(definition, in: entry) }
+        return .sender
     }
 
     private func recordPrefixes() {
         // They all read the lifecycle room, so they have one owner.
-        let sent = entries.filter { $0.isOwner && $0.definition?.pusher?.roomPrefix != nil }
-        arePrefixesRecorded =
-            sent.isEmpty
-            || prefixes.record(
-                sent.compactMap { entry in entry.definition.map { ($0, entry.forwarder.settledOffset) } }
-            )
+        let webhooks = entries.compactMap { entry -> (definition: WebhookDefinition, settled: UInt64?)? in
+            guard entry.role != .bystander, let definition = entry.definition, definition.pusher?.roomPrefix != nil
+            else { return nil }
+            return (definition, entry.role == .sender ? entry.forwarder.settledOffset : nil)
+        }
+        arePrefixesRecorded = webhooks.isEmpty || prefixes.record(webhooks)
     }
 
     private func checkBacklog(of entry: Entry, at now: Instant) {

@@ -219,13 +219,13 @@ import Testing
         }
         var (second, third) = (format("q:"), format("q:"))
         let rooms = ["p:presence-a", "p:presence-a#7", "q:b", "r:c"].map { Array($0.utf8) }
-        second.changePrefix(from: Array("p:".utf8), rooms: rooms, at: 10)
-        third.keepChanges(of: second)
+        second.changePrefix(from: [Array("p:".utf8)], rooms: rooms, at: 10)
+        third.keepChange(of: second)
         func events(_ room: String, at offset: UInt64) -> [[UInt8]] {
             third.events(for: EdgePeer.bytes("{'event':'vacated','channel':'\(room)'}"), at: offset)
         }
         let vacated = EdgePeer.bytes("{'name':'channel_vacated','channel':'x'}")
-        #expect(events("p:x", at: 10) == [vacated] && events("q:x", at: 10).isEmpty)
+        #expect(events("p:x", at: 10) == [vacated] && events("r:x", at: 10).isEmpty)
         #expect(events("q:x", at: 12) == [vacated] && events("p:x", at: 12).isEmpty)
         let change = [
             "{'name':'member_removed','channel':'presence-a','user_id':'7'}",

@@ -251,8 +251,6 @@ def room_prefix(starter, mode):
                 subscribe([channels[0], prefix[:-1]], node)
             time.sleep(1)
         until(lambda prefix=prefix: occupied() == {channels[0], prefix[:-1]}, "the client that has returned")
-    # The cluster's records learn of the delivery a moment later.
-    time.sleep(3)
     starter.configure(hooked)
     for node in starter.nodes.values():
         node.kill()
