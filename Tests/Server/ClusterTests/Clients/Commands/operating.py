@@ -395,7 +395,7 @@ def test_erase_counts_each_message_once_and_retries_only_an_unavailable_owner():
         search = [page(*range(1, 66), next="x"), page(65, 66), page()]
         return erasing(dict(preview=page(messages=3), erase=page(messages=2), search=search, letters=page()))
 
-    sent = "…,63,64,1\n…&offsets=65,65\n…&after=x\n…&offsets=66,66\n…"
+    sent = "…&after=x\n…,63,64,1\n…&offsets=65,66,65\n…"
     cluster().run("erase --user u --timeout 0", 0, "…Erased 70 messages and 0 dead letters.\nComplete…hook…", sent)
     (dry := cluster()).run("erase --user u --dry-run", 0, "…Would erase 72 messages…")
     assert not any("POST" in request for request in dry.nodes[0].requests)
