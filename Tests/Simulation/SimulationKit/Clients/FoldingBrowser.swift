@@ -15,6 +15,7 @@ final class FoldingBrowser: CentrifugoClient {
     private var messages: [UInt64: (version: UInt64, text: String?)] = [:]
     private var hasReadFolded = false
     private var slowUntil = Instant.zero
+    private var nextDial = Instant.zero
 
     override func begin() { step() }
     override var isEstablished: Bool { isSubscribed }
@@ -32,7 +33,7 @@ final class FoldingBrowser: CentrifugoClient {
     private func step() {
         guard !hasLeft else { return }
         if connection == nil {
-            dial()
+            if simulation.now >= nextDial { dial() }
         } else if !isStopped, random.chance(1, in: 15) {
             moveAway()
             if random.chance(1, in: 3) { position = nil }
@@ -65,7 +66,10 @@ final class FoldingBrowser: CentrifugoClient {
         switch message {
         case .reply(id: 1, .success), .push(_, .unsubscribe): subscribe()
         case .reply(_, .success(let reply)): subscribed(reply)
-        case .reply(_, .failure): moveAway()
+        case .reply(_, .failure):
+            moveAway()
+            // The room may never become editable, and a stream of reconnects would keep the cluster from settling.
+            if isStopped { nextDial = simulation.now + .seconds(5) }
         case .push(_, .publication(let publication)): take(publication)
         case .push(_, .gap), .push(_, .dropped):
             if isSubscribed { simulation.fail("browser \(number) goes on after it has missed changes") }
