@@ -8,11 +8,11 @@ package enum JSONFingerprint {
     /// Leaves room for a call's own levels around the deepest message.
     private static let depthLimit = 2 * JSONScanner.maximumDepth
 
-    /// Text that is not JSON is hashed as it is.
-    package static func of(_ text: [UInt8]) -> UInt64 {
+    /// Nil if the text is not JSON, or is nested too deeply.
+    package static func of(_ text: [UInt8]) -> UInt64? {
         text.withUnsafeBytes { bytes in
             var scanner = JSONScanner(bytes, depthLimit: depthLimit)
-            return (try? value(&scanner)) ?? hash(bytes)
+            return try? value(&scanner)
         }
     }
 

@@ -9,20 +9,37 @@ import Rooms
 final class OutboxBatch {
     /// What has been decided about a row. It outlives the batch, so that no step is repeated for the sake of another.
     final class Progress {
-        /// By step. Empty until the row is decoded.
-        fileprivate var isDecided: [Bool] = []
-        fileprivate var undecided = 0
+        fileprivate enum Step: Equatable {
+            case open
+            case decided(hasReceipt: Bool)
+        }
+
+        /// Empty until the row is decoded, and if it cannot be.
+        fileprivate var steps: [Step] = []
+        fileprivate var openSteps = 0
         /// The first reason why a step can never be carried out.
         fileprivate(set) var failure: String?
-        /// The room of failed rows has refused it, and a receipt would repeat that refusal for ever.
+        fileprivate var report = Step.open
+        /// `failedRoom` has refused the report. Below feature level 6, its receipt would repeat that for ever.
         fileprivate var isReportRefused = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
+        private var isCounted = false
         /// The row's digest when its first step was sent. Its receipts keep it through a migration.
         fileprivate var digest: [UInt8]?
 
-        /// Has all steps sent again.
-        func startOver() { (isDecided, failure, isDone) = ([], nil, false) }
+        /// Has the steps sent again that a partition would recognize. The others would take effect twice.
+        func repeatReceipts() {
+            for index in steps.indices where steps[index] == .decided(hasReceipt: true) {
+                steps[index] = .open
+                openSteps += 1
+            }
+            if report == .decided(hasReceipt: true) { report = .open }
+            isDone = false
+        }
+
+        /// Returns true once, although a row that stays in the table can be done in several batches.
+        func count() -> Bool { isDone && !exchange(&isCounted, with: true) }
     }
 
     typealias Row = (row: OutboxRow, progress: Progress)
@@ -42,7 +59,7 @@ final class OutboxBatch {
     private var onEnd: ((OutboxBatch) -> Void)?
     /// The number of rows that have been decoded.
     private var decoded = 0
-    /// The steps of the last of them that have not started. Their indices are those of `Progress.isDecided`.
+    /// The steps of the last of them that have not started. Their indices are those of `Progress.steps`.
     private var steps: ArraySlice<OutboxStep> = []
     /// Failed rows that have yet to be reported.
     private var failed: Deque<Row> = []
@@ -98,17 +115,18 @@ final class OutboxBatch {
         }
         guard let step = steps.first else { return decodeNext() }
         let (row, index) = (rows[decoded - 1], steps.startIndex)
-        if !row.progress.isDecided[index] {
+        if row.progress.steps[index] == .open {
             if step.runsAlone, inFlight.commands > 0 { return false }
             // It may depend on any earlier row, as when a client is disconnected after a last message.
             if step.room == nil, problem != nil { return false }
             steps.removeFirst()
+            let hasReceipt = step.room.map(partitions.hub.stores) ?? false
             perform(step, number: index + 1, of: row) { [self] refusal in
                 if let refusal, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
                 }
-                row.progress.isDecided[index] = true
-                row.progress.undecided -= 1
+                row.progress.steps[index] = .decided(hasReceipt: hasReceipt)
+                row.progress.openSteps -= 1
                 conclude(row)
             }
         } else {
@@ -123,22 +141,29 @@ final class OutboxBatch {
         decoded += 1
         steps = []
         if row.progress.isDone { return true }
-        switch api.steps(of: row.row) {
-        case .failure(let refusal): row.progress.failure = refusal.reason
-        case .success(let all):
-            steps = all[...]
-            if row.progress.isDecided.count != all.count {
-                row.progress.isDecided = Array(repeating: false, count: all.count)
-                row.progress.undecided = all.count
-            }
-        }
+        // A row that could not be decoded may have been reported, so it stays failed through a migration.
+        if row.progress.failure == nil || !row.progress.steps.isEmpty { decode(row) }
         conclude(row)
         return true
     }
 
+    private func decode(_ row: Row) {
+        let result = api.steps(of: row.row)
+        steps = (try? result.get())?[...] ?? []
+        if case .failure(let refusal) = result {
+            // A migration or a reload can make a row invalid after all its steps have been sent.
+            guard row.progress.openSteps > 0 || row.progress.steps.isEmpty else { return }
+            row.progress.failure = refusal.reason
+        }
+        guard row.progress.steps.count != steps.count else { return }
+        row.progress.steps = Array(repeating: .open, count: steps.count)
+        row.progress.openSteps = steps.count
+    }
+
     private func conclude(_ row: Row) {
-        guard row.progress.undecided == 0 else { return }
-        if row.progress.failure == nil { row.progress.isDone = true } else { failed.append(row) }
+        guard row.progress.openSteps == 0 else { return }
+        row.progress.isDone = row.progress.failure == nil || row.progress.report != .open
+        if !row.progress.isDone { failed.append(row) }
     }
 
     /// Calls `decided` with nil or with a lasting refusal, unless the step has to be tried again.
@@ -190,9 +215,12 @@ final class OutboxBatch {
             hub.publish(token, room: room, body: body[...])
             return nil
         }
-        perform(step, number: row.progress.isReportRefused ? nil : 0, of: row) { [self] refusal in
-            row.progress.isDone = refusal == nil
-            guard let refusal else { return }
+        let hasReceipt = !row.progress.isReportRefused || hub.supportsOutboxCreations && row.row.creation != nil
+        perform(step, number: hasReceipt ? 0 : nil, of: row) { [self] refusal in
+            guard let refusal else {
+                row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room))
+                return conclude(row)
+            }
             row.progress.isReportRefused = true
             hold(room, because: "\(room) refuses failed row \(row.row.key.id): \(refusal.reason)")
         }

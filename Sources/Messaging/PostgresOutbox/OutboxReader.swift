@@ -222,7 +222,7 @@ package final class OutboxReader {
     /// Presents the rows that are still in the table once more, so that the partitions learn their creations.
     private func beginCreations(_ tenure: Tenure) {
         tenure.sendsCreations = true
-        tenure.rows.startOver()
+        tenure.rows.repeatReceipts()
         (tenure.kept, tenure.deleting, tenure.undeleted) = ([], [], [])
         (tenure.awaited, tenure.lookAhead) = (0, nil)
     }
@@ -265,6 +265,7 @@ package final class OutboxReader {
         for (row, progress) in batch.rows where progress.isDone {
             tenure.setbacks = 0
             if settings.waitsForStandby { tenure.kept.append(row.key) } else { tenure.deleting.append(row.key) }
+            guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1
                 report(.rowFailed(id: row.key.id, reason: reason))

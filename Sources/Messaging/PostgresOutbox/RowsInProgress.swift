@@ -24,7 +24,7 @@ struct RowsInProgress {
         return progress
     }
 
-    func startOver() { for entry in entries.values { entry.progress.startOver() } }
+    func repeatReceipts() { for entry in entries.values { entry.progress.repeatReceipts() } }
 
     /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {

@@ -16,6 +16,8 @@ package struct OutboxExchanges {
     private var nextSearch = MonotonicClock.now() + OutboxExchanges.searchInterval
     /// Whether the role may see the sessions of the database. Nil until that was asked.
     private var seesSessions: Bool?
+    /// Whether the role may read the table's system columns. Nil until that was asked, and after an error.
+    private var seesVersions: Bool?
     /// A rule or a trigger can make a DELETE report no rows, although it works.
     private var countsDeletions = false
 
@@ -33,6 +35,8 @@ package struct OutboxExchanges {
             if seesSessions == nil { seesSessions = try connection.query(OutboxSQL.seesSessions) == [["t"]] }
             options.looksForOthers = seesSessions == true
         }
+        if seesVersions == nil { seesVersions = try connection.query(sql.seesVersions) == [["t"]] }
+        options.readsVersions = seesVersions == true
         do {
             let page = try read(request, options, connection)
             if !page.undeleted.isEmpty || page.rows.contains(where: { !$0.key.isReadable }) {
@@ -40,6 +44,7 @@ package struct OutboxExchanges {
             }
             return page
         } catch {
+            seesVersions = nil
             if error.mayBeOfOneRow { isolatesUntil = now + OutboxExchanges.isolation }
             throw error
         }
@@ -98,8 +103,9 @@ package struct OutboxExchanges {
         row.key.isReadable = String(cString: values[7]) == "t"
         row.creation = OutboxCreation(microseconds: number(6), columns: OutboxColumns(table: 0, types: 0, revision: 0))
         let method = UInt64(CRC32C.checksum(Array(row.method.utf8)))
-        let fingerprint = JSONFingerprint.of(row.payload) &+ method
+        let fingerprint = row.isTruncated ? nil : JSONFingerprint.of(row.payload).map { $0 &+ method }
         row.creation?.fingerprint = fingerprint
+        row.creation?.hasOriginalTime = String(cString: values[8]) == "t"
         return row
     }
 }

@@ -97,6 +97,7 @@ package struct OutboxSQL: Sendable {
         /// Marks the statements, so that other readers of the table notice this one.
         var reader: UInt64?
         var looksForOthers = false
+        var readsVersions = false
     }
 
     /// The SQLSTATEs of two timeouts, an untranslatable character, a text above 1 GB, and a failed allocation.
@@ -105,6 +106,28 @@ package struct OutboxSQL: Sendable {
     static let seesSessions = """
         SELECT has_table_privilege('pg_catalog.pg_stat_activity', 'SELECT')
             AND has_function_privilege('pg_catalog.pg_stat_get_activity(int)', 'EXECUTE')
+        """
+
+    /// A view has no system columns, and a grant of single columns does not include them.
+    var seesVersions: String {
+        """
+        SELECT relkind IN ('r', 'p') AND has_table_privilege(oid, 'SELECT')
+        FROM pg_class WHERE oid = \(OutboxSQL.literal(table))::regclass
+        """
+    }
+
+    /// Whether the row `t` was written after the catalog's rows of its table and of `created_at`. A migration that
+    /// moves times rewrites all rows before it updates one of those. Within a transaction, `cmin` tells the order,
+    /// unless a failed deletion has overwritten it.
+    private static let hasOriginalTime = """
+        NOT EXISTS (
+            SELECT FROM (
+                SELECT c.xmin AS xid, c.cmin AS command FROM pg_class AS c WHERE c.oid = t.tableoid
+                UNION ALL
+                SELECT a.xmin, a.cmin FROM pg_attribute AS a WHERE attrelid = t.tableoid AND attname = 'created_at'
+            ) AS altered
+            WHERE age(xid) < age(t.xmin)
+                OR xid = t.xmin AND (NOT t.xmax = 0 OR command::text::bigint >= t.cmin::text::bigint))
         """
 
     /// Results are in the log, so this must never change.
@@ -168,7 +191,7 @@ package struct OutboxSQL: Sendable {
         let isWanted = "(t.id = ANY (\(OutboxSQL.array(skipping)))) IS NOT TRUE"
         statements.append(OutboxSQL.begin)
         if options.isolatesRows { statements.append(findUnreadable(request, where: isWanted)) }
-        statements.append(page(request, where: isWanted, isolatesRows: options.isolatesRows))
+        statements.append(page(request, where: isWanted, options))
         let hasOtherReader = """
             EXISTS (SELECT FROM pg_stat_activity
                 WHERE datname = current_database() AND query_start > now() - interval '5s'
@@ -239,16 +262,17 @@ package struct OutboxSQL: Sendable {
     /// The first row of the result has only the lowest ID. The read steps from row to row, so that the server stops
     /// converting payloads once it has enough bytes. The table's columns are qualified, because a missing one would
     /// otherwise be taken from the previous row of the result.
-    private func page(_ request: OutboxRequest, where isWanted: String, isolatesRows: Bool) -> String {
+    private func page(_ request: OutboxRequest, where isWanted: String, _ options: Options) -> String {
         func isListed(_ setting: String) -> String {
-            isolatesRows ? "t.id = ANY (current_setting('vencejo.\(setting)')::bigint[])" : "false"
+            options.isolatesRows ? "t.id = ANY (current_setting('vencejo.\(setting)')::bigint[])" : "false"
         }
         let isOversized = isListed("oversized")
         let isReadable = "NOT (\(isOversized) OR \(isListed("untranslatable")))"
         return """
-            WITH RECURSIVE "outbox.page" (n, total, id, is_cut, digest, method, payload, age, created, is_readable) AS (
+            WITH RECURSIVE "outbox.page"
+                (n, total, id, is_cut, digest, method, payload, age, created, is_readable, is_original) AS (
                 SELECT 0, 0::bigint, (SELECT id::bigint FROM \(table) AS t ORDER BY t.id LIMIT 1),
-                    false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false
+                    false, ''::bytea, ''::bytea, ''::bytea, 0::bigint, 0::bigint, false, false
                 UNION ALL
                 SELECT n + 1, total + length(next.payload), next.*
                 FROM "outbox.page" AS last, LATERAL (
@@ -257,9 +281,13 @@ package struct OutboxSQL: Sendable {
                             ELSE \(OutboxSQL.digestOfUnreadable) END,
                         substr(method, 1, 255), substr(payload, 1, \(request.fetchedBytes)) AS payload,
                         (1000 * least(1e12, greatest(0, extract(epoch FROM now()) - seconds)))::bigint,
-                        (1e6 * least(1e12, greatest(-1e12, seconds)))::bigint, is_readable
+                        (1e6 * least(1e12, greatest(-1e12, seconds_as_utc)))::bigint, is_readable, is_original
                     FROM (
                         SELECT t.id, t.created_at, extract(epoch FROM t.created_at::timestamptz) AS seconds,
+                            CASE WHEN pg_typeof(t.created_at) = 'timestamp'::regtype
+                                THEN extract(epoch FROM t.created_at::timestamp)
+                                ELSE extract(epoch FROM t.created_at::timestamptz) END AS seconds_as_utc,
+                            \(options.readsVersions ? OutboxSQL.hasOriginalTime : "false") AS is_original,
                             \(isReadable) AS is_readable, \(isOversized) AS is_oversized,
                             \(OutboxSQL.bytes("t.method", if: isReadable)) AS method,
                             CASE WHEN \(isOversized) THEN ''
@@ -270,7 +298,7 @@ package struct OutboxSQL: Sendable {
                 ) AS next
                 WHERE n < \(request.limit) AND (n = 0 OR total <= \(request.bytes))
             )
-            SELECT id, is_cut, digest, method, payload, age, created, is_readable FROM "outbox.page"
+            SELECT id, is_cut, digest, method, payload, age, created, is_readable, is_original FROM "outbox.page"
             WHERE n <= 1 OR total <= \(request.bytes) ORDER BY n;
             """
     }

@@ -20,6 +20,20 @@ struct PostgresChecks {
             ? [check(.ok, "may read and delete the rows of \(OutboxSQL(table: outbox.table).table)")] : found
     }
 
+    private func timeZoneFindings(_ table: String, _ connection: PostgresConnection) throws(OutboxFailure) -> [Finding]
+    {
+        let lacksZone = """
+            SELECT attname FROM pg_attribute WHERE attrelid = \(OutboxSQL.literal(table))::regclass
+            AND attname = 'created_at' AND atttypid = 'timestamp'::regtype
+            """
+        guard try !connection.query(lacksZone).isEmpty else { return [] }
+        let fix =
+            try maySafelyMigrate(table, connection)
+            ? "Make it a timestamptz"
+            : "Leave it until a running node reports feature level 6 and no row waits, or rows can repeat"
+        return [check(.warning, "created_at has no time zone, so the lag may be wrong", fix: fix)]
+    }
+
     /// Only the receipts of feature level 6 survive a migration. Any row that waits now may have an older one.
     private func maySafelyMigrate(_ table: String, _ connection: PostgresConnection) throws(OutboxFailure) -> Bool {
         guard status?.featureLevel ?? 0 >= Int(FeatureLevel.outboxCreations) else { return false }
@@ -27,9 +41,8 @@ struct PostgresChecks {
             let id = Int64(newest)
         else { return true }
         for _ in 0..<10 {
-            if try connection.query("SELECT id FROM \(table), pg_sleep(0.2) WHERE id <= \(id) LIMIT 1").isEmpty {
-                return true
-            }
+            try connection.query("SELECT pg_sleep(0.2)")
+            if try connection.query("SELECT id FROM \(table) WHERE id <= \(id) LIMIT 1").isEmpty { return true }
         }
         return false
     }
@@ -61,9 +74,10 @@ struct PostgresChecks {
             let request = OutboxRequest(deleting: [nobody], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
             _ = try exchanges.run(request, on: connection)
             let table = OutboxSQL.literal(sql.table)
-            let flaws = flaws(of: table, mayMigrate: try maySafelyMigrate(sql.table, connection))
+            let flaws = flaws(of: table)
             let answers = try connection.query("SELECT " + flaws.map { $0.test }.joined(separator: ", ")).joined()
             var findings = zip(flaws, answers).filter { $1 == "t" }.map { $0.0.finding }
+            findings += try timeZoneFindings(sql.table, connection)
             let identity = "SELECT pg_postmaster_start_time(), current_database(), \(table)::regclass::oid"
             if let twin = tables.updateValue(outbox.name, forKey: Array(try connection.query(identity).joined())) {
                 let problem = "has the same table as \(twin), so rows are published twice"
@@ -82,7 +96,7 @@ struct PostgresChecks {
     }
 
     /// Each test is true in SQL if its finding applies.
-    private func flaws(of table: String, mayMigrate: Bool) -> [(test: String, finding: Finding)] {
+    private func flaws(of table: String) -> [(test: String, finding: Finding)] {
         let notifying = """
             SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
             WHERE tgrelid = \(table)::regclass AND tgenabled IN ('O', 'A') AND prosrc ILIKE '%notify%'
@@ -116,19 +130,6 @@ struct PostgresChecks {
             ),
             (
                 """
-                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'created_at'
-                AND atttypid = 'timestamp'::regtype)
-                """,
-                check(
-                    .warning,
-                    "created_at has no time zone, so the lag may be wrong",
-                    fix: mayMigrate
-                        ? "Make it a timestamptz"
-                        : "Leave it until a running node reports feature level 6 and no row waits, or rows can repeat"
-                )
-            ),
-            (
-                """
                 EXISTS (SELECT FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
                 WHERE attrelid = \(table)::regclass AND attname = 'payload' AND typname = 'bytea')
                 """,
@@ -142,7 +143,21 @@ struct PostgresChecks {
                 check(.warning, "id may be NULL, and such a row is never read", fix: "Make id the primary key")
             ),
             (
-                "EXISTS (SELECT FROM pg_class WHERE oid = \(table)::regclass AND relpersistence = 'u')",
+                """
+                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'created_at'
+                AND (atttypid = 'date'::regtype OR NOT attnotnull AND NOT atthasdef))
+                """,
+                check(
+                    .warning,
+                    "created_at is a date or may be missing, so a row with a reused id can pass for a published one",
+                    fix: "While the table is empty, make it a timestamptz NOT NULL DEFAULT now()"
+                )
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
+                AND (oid = \(table)::regclass OR oid IN (SELECT relid FROM pg_partition_tree(\(table)::regclass))))
+                """,
                 check(.warning, "is unlogged, so a crash loses the waiting rows", fix: "ALTER TABLE with SET LOGGED")
             ),
             (

@@ -102,8 +102,9 @@ extension Partition {
     }
 
     @Test func `a migration explains no other payload, and another time only if it has altered that column`() {
-        let before = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        func isSameRow(altersTime: Bool, shift: Int64, fingerprint: UInt64) -> Bool {
+        var before = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        before.fingerprint = 0
+        func isSameRow(altersTime: Bool, shift: Int64, fingerprint: UInt64?) -> Bool {
             var after = before
             after.columns.types = 2
             after.columns.ofTime = altersTime ? 1 : 0
@@ -116,5 +117,38 @@ extension Partition {
         #expect(!isSameRow(altersTime: false, shift: 3_600_000_000, fingerprint: 0))
         #expect(isSameRow(altersTime: true, shift: 3_600_000_000, fingerprint: 0))
         #expect(!isSameRow(altersTime: true, shift: 3_600_000_000, fingerprint: 7))
+        #expect(isSameRow(altersTime: false, shift: 0, fingerprint: nil), "the payload has outgrown what is read")
+    }
+
+    @Test(arguments: [0, 3_600_000_000] as [Int64])
+    func `a row that was inserted after a migration is an earlier one only if their times are equal`(shift: Int64)
+        throws
+    {
+        var partition = try Partition(tail: 0)
+        try partition.claim(1)
+        var creation = OutboxCreation(microseconds: 1_000_000, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        _ = try partition.step(1, row: 1, batch: 1, creation: creation)
+        creation.columns.types = 2
+        creation.columns.ofTime = 1
+        creation.microseconds += shift
+        creation.hasOriginalTime = true
+        _ = try partition.step(1, row: 1, digest: 9, batch: 2, creation: creation)
+        #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
+    }
+
+    @Test(arguments: [0, 1] as [UInt64])
+    func `a refusal is final for a row's step, but not for its report`(step: UInt64) throws {
+        var partition = try Partition()
+        try partition.claim(1)
+        var creation = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
+        creation.step = step
+        var body = MessageBody(payload: [49])
+        body.key = [1]
+        let refused = PublishCommand(RoomName("a"), body, TableTerms([.present([1])])).encoded()
+        #expect(try partition.step(1, row: 1, batch: 1, command: refused, creation: creation) == .unmet(condition: 0))
+        for batch in 2...3 as ClosedRange<UInt64> {
+            _ = try partition.step(1, row: 1, batch: batch, creation: creation)
+        }
+        #expect(partition.head("a").next == (step == 0 ? 2 : 1))
     }
 }

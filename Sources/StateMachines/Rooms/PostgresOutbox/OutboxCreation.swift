@@ -27,15 +27,18 @@ package struct OutboxCreation: Equatable, Sendable {
     private static let zoneStep = 15 * 60 * second
     private static let zoneSpan = 26 * 4 * zoneStep
 
-    /// The row's `created_at`, since 1970.
+    /// The row's `created_at`, since 1970. One without a time zone counts as UTC.
     package var microseconds: Int64
     package var columns: OutboxColumns
-    /// Of the row's method and the value of its payload, however the column's type spells it.
-    package var fingerprint: UInt64 = 0
-    /// The number of the step within its row.
+    /// Of the row's method and the value of its payload, however the column's type spells it. Nil for a payload that
+    /// was not read in full, or is not valid JSON.
+    package var fingerprint: UInt64?
+    /// The number of the step within its row. Step 0 reports the row as failed.
     package var step: UInt64 = 0
     /// The row was inserted after its reader had found the table empty, so no earlier reader has published it.
     package var isNew = false
+    /// The row was inserted after its table was last altered, so no migration has moved its time.
+    package var hasOriginalTime = false
 
     package init(microseconds: Int64, columns: OutboxColumns) {
         self.microseconds = microseconds
@@ -53,8 +56,8 @@ package struct OutboxCreation: Equatable, Sendable {
     package func isMigration(of earlier: OutboxCreation) -> Bool {
         let (old, new) = (earlier.columns, columns)
         guard old.types != new.types || old.table == new.table && old.revision != new.revision else { return false }
-        guard fingerprint == earlier.fingerprint else { return false }
-        guard old.ofTime != new.ofTime else { return microseconds == earlier.microseconds }
+        if let fingerprint, let other = earlier.fingerprint, fingerprint != other { return false }
+        guard old.ofTime != new.ofTime, !hasOriginalTime else { return microseconds == earlier.microseconds }
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
@@ -65,8 +68,8 @@ package struct OutboxCreation: Equatable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
         writer.write(columns.ofTime)
-        writer.write(fingerprint)
-        writer.write(UInt8(isNew ? 1 : 0))
+        writer.write(fingerprint ?? 0)
+        writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0))
     }
 
     init(from reader: inout ByteReader) throws(DecodeError) {
@@ -78,7 +81,10 @@ package struct OutboxCreation: Equatable, Sendable {
             revision: reader.readVarint()
         )
         columns.ofTime = try reader.read()
-        fingerprint = try reader.read()
-        isNew = try reader.readByte() != 0
+        let number: UInt64 = try reader.read()
+        fingerprint = number == 0 ? nil : number
+        let flags = try reader.readByte()
+        isNew = flags & 1 != 0
+        hasOriginalTime = flags & 2 != 0
     }
 }

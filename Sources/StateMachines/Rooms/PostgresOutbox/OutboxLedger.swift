@@ -45,8 +45,9 @@ struct OutboxLedger: Sendable {
             let earlier = creations[Step(row: receipt.id, number: creation.step)]
             let outcome =
                 receipts[receipt] ?? earlier.flatMap { creation.isSameRow(as: $0.creation) ? $0.outcome : nil }
-            // A reader that sends the creation tries again after this refusal, and does not report the row as failed.
-            return outcome == .changeRefused(.tooManyErasures) ? nil : outcome
+            // A reader that sends the creation tries again after these refusals.
+            if case .appended? = outcome { return outcome }
+            return creation.step == 0 || outcome == .changeRefused(.tooManyErasures) ? nil : outcome
         }
     }
 

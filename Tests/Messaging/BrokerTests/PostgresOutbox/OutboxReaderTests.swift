@@ -23,6 +23,8 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
     /// The feature level that the reader sees.
     var level = FeatureLevel.newest { didSet { hub.follow(featureLevel: level) } }
     private(set) var reads = 0
+    /// How often a row with the method "kick" has been carried out. It is for no room.
+    private(set) var kicks = 0
     /// By the last read.
     private(set) var skipped = 0
     private(set) var mostDeleted = 0
@@ -87,8 +89,10 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
 
     func steps(of row: OutboxRow) -> Result<[OutboxStep], OutboxRefusal> {
         guard row.method != "bad" else { return .failure(OutboxRefusal("unknown", isTemporary: false)) }
-        let step = OutboxStep(room: RoomName(row.method)) { [self] token in
+        guard !row.isTruncated else { return .failure(OutboxRefusal("too large", isTemporary: false)) }
+        let step = OutboxStep(room: row.method == "kick" ? nil : RoomName(row.method)) { [self] token in
             guard row.method != busyRoom else { return OutboxRefusal("busy", isTemporary: true) }
+            if row.method == "kick" { kicks += 1 }
             hub.publish(token, room: RoomName(row.method), body: MessageBody(payload: row.payload[...]).encoded()[...])
             return nil
         }
@@ -107,6 +111,7 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
             let rows = table.filter { !request.skipping.contains($0.key.id) && !undeleted.contains($0.key.id) }
             var page = OutboxPage(rows: Array(rows.prefix(request.limit)), lowestID: table.first?.key.id)
             (page.undeleted, page.hasOtherReader) = (undeleted, hasOtherReader)
+            page.columns = table.first?.creation?.columns
             done(.success(page))
         }
     }
@@ -350,6 +355,50 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         scene.run(scene.makeReader(seed: 3), milliseconds: 1000)
         #expect(try scene.messages(in: "a") == ["1"])
         #expect(scene.table.isEmpty)
+    }
+
+    @Test func `the switch to level 6 repeats no waiting row that lacks a receipt, and counts none twice`() throws {
+        let scene = try OutboxScene(["a", "kick", "bad"])
+        for row in scene.table.indices {
+            scene.table[row].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        }
+        scene.isStandbyAway = true
+        scene.level = FeatureLevel.edits
+        let reader = scene.makeReader(seed: 1, waitsForStandby: true)
+        scene.run(reader, milliseconds: 1000)
+        scene.level = FeatureLevel.outboxCreations
+        scene.run(reader, milliseconds: 1000)
+        scene.isStandbyAway = false
+        scene.run(reader, milliseconds: 5000)
+        #expect(scene.table.isEmpty)
+        #expect(scene.kicks == 1)
+        #expect(try scene.messages(in: "failed").count == 1)
+        expectSame([reader.figures.rows, reader.figures.failedRows], [2, 1])
+    }
+
+    /// Each case is the row's room, and whether its payload is too large before the migration.
+    @Test(arguments: [("a", false), ("a", true), ("busy", false)])
+    func `a row that a migration takes across the size limit is either published or reported`(
+        room: String,
+        isTooLarge: Bool
+    ) throws {
+        let scene = try OutboxScene([room])
+        scene.table[0].creation = OutboxCreation(microseconds: 1, columns: .init(table: 1, types: 1, revision: 1))
+        scene.busyRoom = "busy"
+        scene.locked = [1]
+        let reader = scene.makeReader(seed: 1)
+        for isCut in [isTooLarge, !isTooLarge] {
+            scene.table[0].isTruncated = isCut
+            scene.table[0].key.digest[0] += 1
+            scene.table[0].creation?.fingerprint = isCut ? nil : 7
+            scene.table[0].creation?.columns.types += 1
+            scene.run(reader, milliseconds: 2000)
+            scene.locked = []
+        }
+        #expect(scene.table.isEmpty)
+        let published: UInt64 = room == "a" && !isTooLarge ? 1 : 0
+        expectSame([reader.figures.rows, reader.figures.failedRows], [published, 1 - published])
+        #expect(scene.cluster.texts(in: "a").count + scene.cluster.texts(in: "failed").count == 1)
     }
 
     @Test func `a row that follows an empty table is new, although it could be an earlier one migrated`() throws {

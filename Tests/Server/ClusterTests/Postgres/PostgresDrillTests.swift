@@ -24,13 +24,19 @@ extension RealProcesses {
         func tables() async throws {
             try await run("migrated_rows", "renamed_columns", "locked_row", "unreadable_row", "without_trigger")
             try await run("migrated_rows_at_level_5", "migrated_rows_after_an_upgrade", "reused_id_after_a_migration")
+            try await run(
+                "restarted_identity_in_a_migration",
+                "failed_rows_in_a_migration",
+                "view",
+                "unlogged_partition"
+            )
         }
 
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
         func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }
 
-        @Test("a payload whose text exceeds 1 GB fails alone", .thorough)
-        func oversized() async throws { try await run("oversized_row") }
+        @Test("a payload whose text exceeds 1 GB fails alone, and rows are tried one by one after a timeout", .thorough)
+        func oversized() async throws { try await run("oversized_row", "unanswered_statement") }
 
         @Test("100,000 rows arrive once and in order while nodes are killed and PostgreSQL restarts", .thorough)
         func faults() async throws { try await run("faults") }

@@ -260,6 +260,67 @@ def reused_id_after_a_migration(shop: Shop) -> None:
     same(messages(shop, "orders"), [1, 2])
 
 
+def restarted_identity_in_a_migration(shop: Shop) -> None:
+    """The new row has the old one's id and payload, and a time that could be the old one's in another zone."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '%s')"""
+    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
+    shop.open()
+    allow_deletes = shop.refuse_deletes()
+    shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
+    shop.await_messages("orders", [1])
+    shop.sql(f"{restart}; {MIGRATIONS[0]}; {insert % '2026-01-01 10:15'}")
+    shop.await_messages("orders", [1, 1])
+    rewrites = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
+    shop.sql(f"{MIGRATIONS[1]}; {rewrites}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
+    allow_deletes()
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, 1])
+
+
+def failed_rows_in_a_migration(shop: Shop) -> None:
+    """Rows that are too large or too deep to have a fingerprint are recorded once, although the reader changes."""
+    shop.open()
+    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE json")
+    allow_deletes = shop.refuse_deletes()
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"a",  "data":%s}');"""
+    shop.sql(insert % json.dumps("x" * 2_000_000) + insert % ("[" * 200 + "]" * 200))
+    until(lambda: len(messages(shop, FAILED)) == 2, "the failed rows")
+    shop.kill()
+    shop.sql("ALTER TABLE vencejo_outbox ALTER payload TYPE jsonb")
+    allow_deletes()
+    shop.start()
+    shop.await_empty()
+    same(len(messages(shop, FAILED)), 2)
+
+
+def view(shop: Shop) -> None:
+    """A view has no system columns."""
+    shop.create_table()
+    shop.sql("CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo")
+    shop.add_outbox(table="waiting")
+    shop.start()
+    shop.commit("orders", 1, 2)
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, 2])
+
+
+def unanswered_statement(shop: Shop) -> None:
+    """The trigger stands in for work that outlasts the server's own timeout, unless rows are tried one by one."""
+    shop.open()
+    shop.sql(
+        """CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            IF current_setting('lock_timeout') <> '1ms' THEN PERFORM pg_sleep(60); END IF;
+            RETURN OLD;
+        EXCEPTION WHEN query_canceled THEN PERFORM pg_sleep(25); RAISE 'too late';
+        END $$;
+        CREATE TRIGGER hang BEFORE DELETE ON vencejo_outbox FOR EACH ROW EXECUTE FUNCTION hang()"""
+    )
+    shop.commit("orders", 1)
+    shop.await_empty(90)
+    assert "has not answered in time" in shop.log()
+    same(messages(shop, "orders"), [1])
+
+
 def renamed_columns(shop: Shop) -> None:
     """A row waits while a column is missing, and does not count as a bad one."""
     shop.open()
@@ -396,6 +457,8 @@ def doctor(shop: Shop) -> None:
     expect("ok", "")
     shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE timestamp")
     expect("warning", "time zone")
+    shop.sql("ALTER TABLE vencejo_outbox ALTER created_at TYPE date")
+    expect("warning", "reused id")
     shop.sql("ALTER TABLE vencejo_outbox SET UNLOGGED, ALTER payload TYPE bytea USING payload::text::bytea")
     expect("warning", "unlogged")
     expect("failed", "payload")
@@ -410,6 +473,20 @@ def doctor(shop: Shop) -> None:
     same(shop.waiting(), 1)
     shop.database.stop()
     expect("failed", "refused")
+
+
+def unlogged_partition(shop: Shop) -> None:
+    shop.sql(
+        """CREATE TABLE vencejo_outbox (id bigserial PRIMARY KEY, method text, payload jsonb,
+            created_at timestamptz DEFAULT now()) PARTITION BY HASH (id);
+        CREATE UNLOGGED TABLE part PARTITION OF vencejo_outbox FOR VALUES WITH (MODULUS 1, REMAINDER 0)"""
+    )
+    shop.grant()
+    shop.add_outbox()
+    shop.start()
+    shop.commit("orders", 1)
+    shop.await_messages("orders", [1])
+    assert "is unlogged" in shop.run("vencejo", "doctor", "--node", "n1", check=False)
 
 
 def low_level(shop: Shop) -> None:
@@ -538,6 +615,8 @@ if __name__ == "__main__":
     drills += [low_level, faults, long_outage, reused_ids, standby, switch_over, unreadable_row, locked_row]
     drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
     drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
+    drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
+    drills += [unlogged_partition]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}
