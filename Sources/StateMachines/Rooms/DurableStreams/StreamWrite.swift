@@ -15,20 +15,21 @@ struct StreamWrite {
     ) {
         state.adopt(PartitionState.streamFormat)
         var changes: [PartitionState.Effect] = []
-        var appended: Set<Int> = []
-        state.applyOnce(in: room, from: origin, into: &effects) { decide(&$0, &changes, &appended) }
+        var repeats: [Int]?
+        state.applyOnce(in: room, from: origin, into: &effects) { decide(&$0, &changes, &repeats) }
         // See `CommandReader.commandOrdinal`.
         let listed = command.keys.isEmpty ? min(1, command.messages.count) : command.keys.count
-        for number in 0..<listed where !appended.contains(number) {
+        for number in repeats ?? Array(0..<listed) {
             state.rejected.append(.init(index: index, ordinal: ordinal + UInt32(number)))
         }
         effects += changes
     }
 
+    /// - Parameter repeats: see `appendMessages`. It stays nil if the write is refused.
     private func decide(
         _ state: inout PartitionState,
         _ changes: inout [PartitionState.Effect],
-        _ appended: inout Set<Int>
+        _ repeats: inout [Int]?
     ) -> PublishOutcome {
         for body in command.messages where state.mayHaveChanges {
             if let refusal = state.refusal(ofImitation: body, in: room) { return refusal }
@@ -59,7 +60,7 @@ struct StreamWrite {
         } else {
             // Otherwise the stream could expire between two of the messages.
             state.rooms[slot].stream = nil
-            appended = appendMessages(to: slot, &state, &changes)
+            repeats = appendMessages(to: slot, &state, &changes)
             stream.record(command, offsets: next..<state.rooms[slot].next, at: state.now)
             record(stream, in: slot, &state)
         }
@@ -85,23 +86,25 @@ struct StreamWrite {
         }
     }
 
-    /// Returns the numbers of the appended messages. Without keys, the first stands for all.
+    /// Returns the numbers of the messages that are left out, because their idempotency keys are known.
     private func appendMessages(to slot: Int, _ state: inout PartitionState, _ changes: inout [PartitionState.Effect])
-        -> Set<Int>
+        -> [Int]
     {
-        var appended: Set<Int> = []
+        var repeats: [Int] = []
         for (number, body) in command.messages.enumerated() {
             var publish = PublishCommand(room: room, body: body)
             if !command.keys.isEmpty {
                 let key = command.keys[number]
-                guard state.rooms[slot].producers.offset(ofKey: key, of: command.author.user) == nil else { continue }
+                guard state.rooms[slot].producers.offset(ofKey: key, of: command.author.user) == nil else {
+                    repeats.append(number)
+                    continue
+                }
                 publish = PublishCommand(room: room, idempotencyKey: key, body: body, author: command.author)
             }
-            if number == 0 || !command.keys.isEmpty { appended.insert(number) }
             let publication = state.append(publish, to: slot, index: index, ordinal: ordinal + UInt32(number))
             changes.append(.streamed(room, epoch: state.rooms[slot].epoch, publication))
         }
-        return appended
+        return repeats
     }
 
     private func record(_ stream: StreamState, in slot: Int, _ state: inout PartitionState) {

@@ -129,7 +129,7 @@ final class StreamWriter {
         )
         let body = publish.encodedBody(from: sender)
         // Each message has a copy of the sender, so a small request can expand to many megabytes.
-        bytes += body.count - traceBytes + publish.idempotencyKey.count
+        bytes += body.count - traceBytes
         guard bytes <= 2 * edge.configuration.httpBody else {
             fail(.contentTooLarge, "too large with the sender of each message: send fewer per request")
             return false
