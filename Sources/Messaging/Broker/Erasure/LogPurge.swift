@@ -3,28 +3,53 @@ import Primitives
 import Raft
 import Rooms
 
-/// Removes erased messages from one replica's disk, once the owner has rewritten the log: saves a snapshot, and has
-/// storage purge what came before. A replica of keys does the same on request: see `KeyPurgeSchedule`.
-/// So does any replica with the log from before its state was replaced: see `FormerLogProgress`.
+/// Removes entries from one replica's disk: it saves a snapshot, and has storage purge what came before.
 ///
-/// Nothing records that this was done. After a restart, storage is asked again.
+/// There are three reasons to do so. The owner of rooms has rewritten the log without erased messages. A replica of
+/// keys is asked to drop the commands that published messages (`KeyPurgeSchedule`). Or a replica still has the log
+/// from before its state was replaced (`FormerLogProgress`).
+///
+/// Nothing records that a purge was done. After a restart, storage is asked again.
 final class LogPurge {
-    /// A rewrite, as the replica's state has it.
     private struct Goal {
-        var index: LogIndex = 0
-        var floor: LogIndex = 0
-        /// For keys, the number of a message.
-        var erasure: UInt64 = 0
-        /// Not 0 if the goal is to drop the log from before this reset.
-        var resetAt: LogIndex = 0
+        enum Subject {
+            /// The erasures of rooms, or the messages of keys, up to this number.
+            case erasures(upTo: UInt64)
+            /// The log from before the state was replaced at this entry.
+            case formerLog(resetAt: LogIndex)
+        }
+
+        let subject: Subject
+        /// The snapshot has to include this entry.
+        let index: LogIndex
+        /// The entries below this one have to leave the disk.
+        let floor: LogIndex
+    }
+
+    /// A goal stays until it is reached, so that a series of rewrites cannot postpone it for ever.
+    private enum State {
+        case idle
+        /// Waits for the snapshot, and for followers that still need the entries.
+        case preparing(Goal, since: Instant)
+        /// Waits for storage.
+        case purging(Goal, since: Instant)
+        /// Waits for storage, although the goal has lost its meaning because the replica's history was replaced.
+        case abandoned
+    }
+
+    private enum Need {
+        case goal(Goal)
+        /// The keys' schedule says when.
+        case later
+        /// The replica's present history has no erasures.
+        case nothing
     }
 
     /// The replica owns both.
     private unowned let owner: Owner
-    private var reached = Goal()
-    /// It stays until it is reached, so that a series of rewrites cannot postpone it for ever.
-    private var pursued: (goal: Goal, since: Instant)?
-    private var isAsking = false
+    private var state = State.idle
+    /// The `index` and the number of the last goal with erasures that was reached.
+    private var reached: (index: LogIndex, erasure: UInt64) = (0, 0)
     private var notBefore = Instant.zero
     /// Nil for rooms, and until the first request. With the `resetAt` of the history whose messages it counts.
     private var keys: (schedule: KeyPurgeSchedule, resetAt: LogIndex)?
@@ -76,20 +101,39 @@ final class LogPurge {
         (wantedReset, reachedReset) = (0, 0)
     }
 
-    private func forgetErasures() { (reached, pursued, keys) = (Goal(), nil, nil) }
+    private func forgetErasures() {
+        state = isWaitingForStorage ? .abandoned : .idle
+        reached = (0, 0)
+        keys = nil
+    }
+
+    private var isWaitingForStorage: Bool {
+        switch state {
+        case .idle, .preparing: false
+        case .purging, .abandoned: true
+        }
+    }
 
     /// Call it while `isDue`, whenever a snapshot could be saved.
     func proceed() {
-        let (replica, context) = (owner.replica, owner.context)
-        guard !isAsking, context.now >= notBefore, !replica.receiver.isReceiving, !replica.receiver.isInstalling else {
+        let receiver: SnapshotReceiver = owner.replica.receiver
+        let context = owner.context
+        guard !isWaitingForStorage, context.now >= notBefore, !receiver.isReceiving, !receiver.isInstalling else {
             return
         }
         notBefore = context.now + Interval(nanoseconds: context.settings.erasureDelay.nanoseconds / 8)
-        guard let newest = newestGoal() else { return }
-        // The primary's snapshot may have brought a state without erasures.
-        guard newest.index > 0 else { return forgetErasures() }
-        let (goal, since) = pursued ?? (goal: newest, since: context.now)
-        pursued = (goal, since)
+        switch (need(), state) {
+        case (.later, _): break
+        case (.nothing, _): forgetErasures()
+        case (.goal, .preparing(let earlier, let since)): prepare(earlier, since: since)
+        case (.goal(let goal), _): prepare(goal, since: context.now)
+        }
+    }
+
+    private func prepare(_ goal: Goal, since: Instant) {
+        assert(goal.floor <= goal.index + 1, "the snapshot covers every entry that is purged")
+        let (replica, context) = (owner.replica, owner.context)
+        state = .preparing(goal, since: since)
         guard replica.saver.lastIndex >= goal.index else { return replica.saver.save() }
         if replica.raft.firstIndex < goal.floor {
             // A slow follower or the standby would need a snapshot instead, so they get some time.
@@ -101,25 +145,31 @@ final class LogPurge {
             guard needed >= goal.floor || context.now - since >= context.settings.cleanup else { return }
             replica.raft.compactLog(upTo: goal.floor - 1)
         }
-        isAsking = true
+        state = .purging(goal, since: since)
         context.outbox.storage.append(.purge(group: replica.group, below: goal.floor))
     }
 
-    /// Nil if there is nothing to do yet.
-    private func newestGoal() -> Goal? {
+    private func need() -> Need {
         if wantedReset > reachedReset, let applied = owner.replica.applied {
+            guard applied > 0 else { return .nothing }
             let resetAt: LogIndex = owner.copy.resetAt
             // The messages that came with the primary's snapshot precede the reset, and follow the former log.
             let needed: LogIndex = owner.replica.roomOwner?.withState { $0.logFloor } ?? LogIndex.max
-            return Goal(index: applied, floor: min(needed, resetAt + 1), resetAt: resetAt)
+            return .goal(Goal(subject: .formerLog(resetAt: resetAt), index: applied, floor: min(needed, resetAt + 1)))
         }
         if let rooms = owner.replica.roomOwner {
-            return rooms.withState { (state: inout PartitionState) -> Goal in
-                Goal(index: state.erasures.rewrittenAt, floor: state.erasures.floor, erasure: state.erasures.rewritten)
-            }
+            let ledger: ErasureLedger = rooms.withState { $0.erasures }
+            // The primary's snapshot may have brought a state without erasures.
+            guard ledger.rewrittenAt > 0 else { return .nothing }
+            let subject = Goal.Subject.erasures(upTo: ledger.rewritten)
+            return .goal(Goal(subject: subject, index: ledger.rewrittenAt, floor: ledger.floor))
         }
-        guard let keyOwner = owner.replica.keyOwner, keys?.resetAt == owner.copy.resetAt else { return Goal() }
-        if let pursued { return pursued.goal }
+        guard let keyOwner = owner.replica.keyOwner, keys?.resetAt == owner.copy.resetAt else { return .nothing }
+        if case .preparing(let goal, _) = state { return .goal(goal) }
+        return need(of: keyOwner)
+    }
+
+    private func need(of keyOwner: KeyOwner) -> Need {
         let context = owner.context
         let applied: LogIndex = keyOwner.withState { $0.applied }
         let waiting: UInt64? = keyOwner.withState { $0.keyspace.messages.entries(after: 0).first?.number }
@@ -134,14 +184,23 @@ final class LogPurge {
             delay: delay,
             cleanup: cleanup
         )
+        guard begins == true else { return .later }
+        guard applied > 0 else { return .nothing }
         // With a lower floor, storage would keep the snapshot before this entry, and thus its backlog.
-        return begins == true ? Goal(index: applied, floor: applied + 1, erasure: forwarded) : nil
+        return .goal(Goal(subject: .erasures(upTo: forwarded), index: applied, floor: applied + 1))
     }
 
     func answered(isComplete: Bool) {
-        guard isAsking else { return }
-        isAsking = false
-        guard isComplete, let goal = pursued.take()?.goal else { return }
-        if goal.resetAt > 0 { reachedReset = goal.resetAt } else { reached = goal }
+        switch state {
+        case .idle, .preparing: break
+        case .abandoned: state = .idle
+        case .purging(let goal, let since) where !isComplete: state = .preparing(goal, since: since)
+        case .purging(let goal, _):
+            state = .idle
+            switch goal.subject {
+            case .erasures(let number): reached = (goal.index, number)
+            case .formerLog(let resetAt): reachedReset = resetAt
+            }
+        }
     }
 }
