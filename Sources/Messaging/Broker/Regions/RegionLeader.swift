@@ -133,7 +133,10 @@ final class RegionLeader {
                 return .refused(peer.problem ?? "the primary does not answer: if it is lost, force the promotion")
             }
             guard primary.hello.namespacesDigest == peer.namespacesDigest else {
-                return .refused("the primary has other namespaces or room limits, so data could be lost: align them")
+                return .refused(
+                    "the primary has other namespaces or room limits, so data could be lost: align them, and the "
+                        + "Pusher apps, which imply namespaces"
+                )
             }
             return change(.setRegion(state.becoming(.promoting)))
         case (.promote, .fenced): return .refused("this cluster was replaced by force: let it follow first")

@@ -73,7 +73,10 @@ import Testing
         let pair = try RegionPair(westNodes: 1) { isEast, settings in
             if !isEast { settings.hub.namespaces = NamespaceTable([NamespacePolicy(retentionCount: 1)]) }
         }
-        let reason = "the primary has other namespaces or room limits, so data could be lost: align them"
+        let reason = """
+            the primary has other namespaces or room limits, so data could be lost: align them, and the Pusher apps, \
+            which imply namespaces
+            """
         #expect(!pair.west.broker(1).regionStatus().hasSameNamespaces)
         #expect(pair.west.request(1, .region(.promote)) == .refused(reason))
         #expect(pair.west.request(1, .region(.forcePromote)) == .accepted)
