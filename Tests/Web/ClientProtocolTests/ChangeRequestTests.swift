@@ -3,6 +3,15 @@ import Testing
 @testable import ClientProtocol
 
 @Suite struct ChangeRequestTests {
+    @Test(arguments: [Base64JSON.auto, .value, .text])
+    func `an edit takes JSON in b64data as a publish does, and an append as bytes`(form: Base64JSON) throws {
+        var limits = ClientProtocolLimits()
+        limits.base64JSON = form
+        let body = ArraySlice(#"{"channel":"a","offset":1,"b64data":"MQ=="}"#.utf8)
+        let requests = try [ChangeTarget.Kind.edit, .append].map { try PublishRequest.readChange($0, body, limits) }
+        #expect(requests.map(\.isBinary) == [form == .text, true])
+    }
+
     private func read(_ method: ServerMethod, _ fields: String) -> Result<PublishRequest, BodyRefusal> {
         do throws(BodyRefusal) {
             let call = try ServerAPI.decode(method, slice(#"{"channel":"a",\#(fields)}"#))

@@ -49,8 +49,9 @@ extension PublishRequest {
             throw BodyRefusal(isJSON: true, message: "offset is missing: where the message was published")
         }
         if kind != .remove, let problem = payload.problem { throw BodyRefusal(isJSON: true, message: problem) }
-        // A piece of binary data may happen to be valid JSON.
-        payload.assign(to: &request, .text)
+        // A piece of binary data may happen to be valid JSON. `auto` differs from `value` only in what `/ws` shows of a
+        // message, and would put its mark into the tags.
+        payload.assign(to: &request, kind == .append || limits.base64JSON == .text ? .text : .value)
         (request.channel, request.target) = (channel, target)
         return request
     }
