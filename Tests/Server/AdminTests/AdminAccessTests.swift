@@ -116,6 +116,15 @@ import Testing
         #expect(permissions == 0o600)
     }
 
+    @Test func `only the end of a large rotated audit file is kept in memory`() throws {
+        let directory = try TemporaryDirectory()
+        try directory.write(String(repeating: "{\"earlier\":true}\n", count: 600_000) + "{}\n", to: "audit-20270101")
+        let archive = AuditArchive(path: directory.path + "/audit", sizeMax: 100, filesMax: 1, retention: 0)
+        let end = try #require(withExtendedLifetime(directory) { archive.newestEnd })
+        #expect(end.count <= 4 << 20)
+        #expect(end.suffix(4).elementsEqual("\n{}\n".utf8))
+    }
+
     @Test func `an audit file is rotated with its period, and kept for the whole retention`() throws {
         let directory = try TemporaryDirectory()
         let paths = try ["audit", "audit.1"].map { try directory.write("{}\n", to: $0) }
