@@ -359,6 +359,13 @@ package final class Broker {
         controlFollower.followSettings()
     }
 
+    /// A reload has brought the first Pusher webhook that needs a lifecycle room.
+    package func openLifecycleRoom(_ room: RoomName) {
+        pacer.noteInput()
+        context.lifecycle = (room, partition(of: room))
+        context.relays[rooms: partition(of: room)]?.openLifecycle(room)
+    }
+
     // MARK: The other region
 
     package func onRegionMessage(from node: NodeID, _ message: RegionMessage) {
@@ -591,6 +598,13 @@ package final class Broker {
     /// The state machine of a local replica, for tests that compare replicas.
     package func partitionState(_ partition: PartitionID) -> PartitionState? {
         context.replicas[GroupID(partition: partition)]?.roomOwner?.state
+    }
+
+    /// Nil unless this shard owns the room.
+    package func lifecycleTable(of room: RoomName) -> LifecycleTable? {
+        guard owns(room), var state = partitionState(partition(of: room)) else { return nil }
+        let rows = state.table(of: room)
+        return LifecycleTable(rows, lastOffset: state.head(of: room).next - 1) { LifecycleSweep.occupiedRooms(rows) }
     }
 
     package func keyPartition(_ partition: PartitionID) -> KeyPartition? {

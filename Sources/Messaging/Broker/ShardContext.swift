@@ -51,6 +51,8 @@ final class ShardContext {
     var hold = BackupHold()
     var transferLimit: TransferRateLimit
     let mirrors = ActiveMirrors()
+    /// A reload can add it. It then stays, because the visits that have begun there have to end.
+    var lifecycle: (room: RoomName, partition: PartitionID)?
     var prefixWatches: [PrefixWatch] = []
     /// Nil unless rooms invalidate key categories.
     private(set) var roomInvalidator: RoomInvalidator?
@@ -73,6 +75,7 @@ final class ShardContext {
         precondition(settings.shards <= ShardSet.capacity, "too many shards")
         self.settings = settings
         own = settings.shared
+        lifecycle = settings.lifecycleRoom.map { ($0, settings.hub.map.partition(of: $0)) }
         shared = own
         self.now = now
         begunAt = now

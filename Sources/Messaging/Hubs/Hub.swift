@@ -322,7 +322,7 @@ package final class Hub {
     /// Adds an event to the lifecycle room.
     package func report(_ visit: VisitChange, in room: RoomName) {
         let partition = context.partition(of: room)
-        router.send(.lifecycle(partition, visit), to: partition)
+        router.send(.lifecycle(partition, room, visit), to: partition)
     }
 
     // MARK: Subscriptions

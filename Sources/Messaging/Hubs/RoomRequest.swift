@@ -31,7 +31,7 @@ package enum RoomRequest: Sendable {
     /// or cannot be stored for the time being.
     case saveCursors(hub: Int, PartitionID, RoomName, token: UInt64)
     indirect case presence(PartitionID, PresenceRequest)
-    indirect case lifecycle(PartitionID, VisitChange)
+    indirect case lifecycle(PartitionID, RoomName, VisitChange)
 
     /// A read from a room's owner.
     package struct Fetch: Sendable {

@@ -6,6 +6,4 @@ package enum RecordPrefix {
     package static let revoked = Array("revoked/".utf8)
     /// The last backup with each outcome.
     package static let backups = Array("backup/".utf8)
-    /// By Pusher app: the room prefixes whose channels its webhook may have heard of.
-    package static let pusherPrefixes = Array("pusher-prefix/".utf8)
 }

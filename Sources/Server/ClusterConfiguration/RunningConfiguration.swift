@@ -33,10 +33,6 @@ package struct RunningConfiguration: Sendable {
         where new.variableTargets[table] != target && Self.applicationTables.contains(where: table.hasPrefix) {
             return "the variables \(SettingVariables.name(table))_… would apply to another table: add new tables last"
         }
-        let implied = ClusterConfiguration.PusherApp.impliedLifecycleRoom
-        if (new.lifecycle.room == implied) != (atStart.lifecycle.room == implied) {
-            return "the first or last Pusher webhook with channel events turns the lifecycle room on or off"
-        }
         // Usually nothing else waits for a restart, and the file has been checked as it is.
         let checked = wanted.adoptingSecrets(of: new)
         guard !checked.differences(from: new).isEmpty, case let problems = checked.problems, !problems.isEmpty else {
@@ -62,6 +58,9 @@ extension ClusterConfiguration {
         running.log.retention = new.log.retention
         running.webhooks = new.webhooks
         running.pusherApps = new.pusherApps
+        if lifecycle.room.isEmpty || lifecycle.room == PusherApp.impliedLifecycleRoom {
+            running.lifecycle.room = new.needsLifecycleRoom ? PusherApp.impliedLifecycleRoom : ""
+        }
         running.keyCategories = new.keyCategories
         running.postgresOutboxes = new.postgresOutboxes
         // Clients were told the interval of the standard profile when they connected.

@@ -37,6 +37,7 @@ package final class Webhook: EventReceiver {
     private let client: HTTPClient
     /// Whether the request that the receiver has last accepted had a single signature. Nil before the first.
     private var signsOnce: Bool?
+    private var cancellations = 0
 
     package init(
         _ url: HTTPURL,
@@ -65,6 +66,8 @@ package final class Webhook: EventReceiver {
         client.shard.loop.execute { finish(nil) }
     }
 
+    package func cancel() { cancellations += 1 }
+
     /// A new `room_prefix` can turn one message into more events than a receiver takes in one request.
     private func send(
         _ events: ArraySlice<[UInt8]>,
@@ -73,7 +76,8 @@ package final class Webhook: EventReceiver {
         _ done: @escaping (ForwardFailure?) -> Void
     ) {
         let (part, rest) = (Array(events.prefix(Self.pusherEventsMax)), events.dropFirst(Self.pusherEventsMax))
-        let next: (ForwardFailure?) -> Void = { [self] failure in
+        let next: (ForwardFailure?) -> Void = { [self, before = cancellations] failure in
+            guard cancellations == before else { return done(ForwardFailure("the webhook was interrupted")) }
             if failure == nil, !rest.isEmpty { send(rest, as: pusher, trace: trace, done) } else { done(failure) }
         }
         post(signingOnce: false, mayRetry: false, next) { _ in

@@ -75,7 +75,7 @@ extension ClientSession {
     }
 
     private final func report(_ membership: Membership?, isEnd: Bool, more: [UInt8] = []) {
-        guard let room = edge.configuration.lifecycleRoom else { return }
+        guard let room = edge.context.lifecycleRoom else { return }
         let client = connectionID
         var details = membership.map { ClientSession.member("channel", $0.name.bytes) } ?? []
         details += ClientSession.member("client", client) + ClientSession.member("user", identity.user)

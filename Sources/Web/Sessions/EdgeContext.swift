@@ -1,6 +1,7 @@
 import Access
 import Hubs
 import Primitives
+import Rooms
 
 /// What all parts of a `ClientEdge` share: its settings, event loop and broker, the current time, and the metrics.
 final class EdgeContext {
@@ -12,6 +13,8 @@ final class EdgeContext {
     private(set) var namespaces: NamespaceIndex
     private(set) var pusherApps: PusherApps
     private(set) var limits: ClientLimits
+    /// Outlasts a reload that removes it, because the visits that have begun there have to end.
+    private(set) var lifecycleRoom: RoomName?
     var metrics = GatewayMetrics()
     let diagnostics = EdgeDiagnostics()
 
@@ -28,6 +31,7 @@ final class EdgeContext {
         rooms = GatedRooms(broker)
         shedder = broker.shedder
         limits = ClientLimits(configuration)
+        lifecycleRoom = configuration.lifecycleRoom
         namespaces = NamespaceIndex(configuration)
         pusherApps = PusherApps(configuration.pusherApps)
         now = loop.now
@@ -38,6 +42,7 @@ final class EdgeContext {
     func adopt(_ new: GatewayConfiguration, _ namespaces: NamespaceIndex, _ pusherApps: PusherApps) {
         precondition(new.maxSize <= configuration.maxSize, "buffers are sized at startup")
         limits = ClientLimits(new)
+        lifecycleRoom = new.lifecycleRoom ?? lifecycleRoom
         let kept = (configuration.node, configuration.shard, configuration.maxSize)
         configuration = new
         (configuration.node, configuration.shard, configuration.maxSize) = kept

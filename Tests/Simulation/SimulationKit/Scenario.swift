@@ -16,6 +16,7 @@ package enum Feature: CaseIterable, Sendable {
     case outbox
     case replicaReads
     case reloads
+    case streams
 
     /// A run in which this has happened has really used the feature.
     package var witness: Sometimes {
@@ -43,6 +44,7 @@ package enum Feature: CaseIterable, Sendable {
         case .outbox: .outboxExact
         case .replicaReads: .replicaAnswered
         case .reloads: .reloaded
+        case .streams: .streamExact
         }
     }
 }
@@ -118,6 +120,7 @@ package struct Scenario: Equatable, Sendable {
             if feature == .outbox { return SplitMix64.mix(seed &+ 6) % 16 < featureShare }
             if feature == .replicaReads { return SplitMix64.mix(seed &+ 7) % 16 < featureShare }
             if feature == .reloads { return SplitMix64.mix(seed &+ 9) % 16 < featureShare }
+            if feature == .streams { return SplitMix64.mix(seed &+ 12) % 16 < featureShare }
             return random.chance(feature == .standby || feature == .upgrade ? 4 : featureShare, in: 16)
         }
         let faults = Fault.allCases.filter { fault in

@@ -11,6 +11,7 @@ final class TableKeeper {
     /// The units of work of one change.
     static let cost = 2
 
+    private let partition: PartitionID
     private let context: ShardContext
     private var sweep: LifecycleSweep?
     private var vacancies: VacancyTimers?
@@ -19,16 +20,20 @@ final class TableKeeper {
     private var inFlight = 0
 
     init(_ partition: PartitionID, before index: LogIndex, _ context: ShardContext) {
+        self.partition = partition
         self.context = context
         let settings = context.settings
         func isHere(_ room: RoomName) -> Bool { settings.hub.map.partition(of: room) == partition }
-        if let room = settings.lifecycleRoom, isHere(room) {
-            sweep = LifecycleSweep(room: room, writesVacated: settings.vacatedDelay == .zero)
-            vacancies = VacancyTimers(room: room, delay: settings.vacatedDelay)
-        }
         mirrors = settings.mirrors.filter { isHere($0.room) }.map { KeyMirror($0, context) }
         context.mirrors.add(mirrors, in: context)
         runsEnded(before: index)
+        followLifecycleRoom()
+    }
+
+    private func followLifecycleRoom() {
+        guard sweep == nil, let lifecycle = context.lifecycle, lifecycle.partition == partition else { return }
+        sweep = LifecycleSweep(room: lifecycle.room, writesVacated: context.settings.vacatedDelay == .zero)
+        vacancies = VacancyTimers(room: lifecycle.room, delay: context.settings.vacatedDelay)
     }
 
     /// The clients of these runs have written nothing after this entry.
@@ -53,7 +58,7 @@ final class TableKeeper {
     func note(_ effects: [PartitionState.Effect]) { vacancies?.note(effects, at: context.now) }
 
     /// True if there may be changes although no key has expired.
-    var hasOwnTables: Bool { sweep != nil || !mirrors.isEmpty }
+    var hasOwnTables: Bool { context.lifecycle?.partition == partition || !mirrors.isEmpty }
 
     /// True while a timer runs, or work that takes one step per tick is unfinished.
     var needsTicks: Bool {
@@ -67,6 +72,7 @@ final class TableKeeper {
         if let due = state.nextKeyExpiry, due <= time {
             commands = state.expiredKeys(at: time, limit: max(1, units / TableKeeper.cost))
         }
+        followLifecycleRoom()
         if let room = sweep?.events.room {
             commands += sweep?.next(in: state.table(of: room), at: context.now, isGone: context.isLongSilent) ?? []
             commands += vacancies?.next(in: state.table(of: room), at: context.now) ?? []

@@ -65,6 +65,16 @@ struct LifecycleFeed {
         self.writesVacated = writesVacated
     }
 
+    init(_ room: RoomName, _ settings: BrokerSettings) {
+        self.init(
+            room: room,
+            node: settings.node,
+            name: settings.nodes.first { $0.id == settings.node }?.name ?? "",
+            queueMax: settings.lifecycleBacklog,
+            writesVacated: settings.vacatedDelay == .zero
+        )
+    }
+
     var hasUnsaved: Bool { !queue.isEmpty }
 
     /// If the start of a visit is dropped, its end is dropped too.

@@ -71,19 +71,16 @@ struct LifecycleSweep {
         let rows = page.publications.prefix { MessageBody.key(of: $0.body)?.starts(with: prefix) ?? false }
         return (Array(rows), page.next?.starts(with: prefix) == true ? page.next : nil)
     }
-}
 
-extension PartitionState {
-    /// Returns the rooms that a lifecycle room has reported as occupied up to its last offset, in ascending order.
-    package mutating func occupiedRooms(reportedIn lifecycle: RoomName) -> (rooms: [[UInt8]], offset: UInt64) {
-        let (table, prefix) = (table(of: lifecycle), LifecycleEvents.Kind.room.prefix)
+    static func occupiedRooms(_ table: KeyedTable) -> [[UInt8]] {
+        let prefix = LifecycleEvents.Kind.room.prefix
         var rooms: [[UInt8]] = []
         var next: [UInt8]? = prefix
         while let after = next {
-            let page = LifecycleSweep.rows(.room, after: after, table)
+            let page = rows(.room, after: after, table)
             rooms += page.rows.compactMap { MessageBody.key(of: $0.body).map { Array($0.dropFirst(prefix.count)) } }
             next = page.next
         }
-        return (rooms, head(of: lifecycle).next - 1)
+        return rooms
     }
 }

@@ -82,17 +82,7 @@ final class RoomRelay: Relay {
         requests = OwnerRequests(of: relay)
         super.init(partition: partition, relay: relay, context: context)
         cursors = CursorRelay(self)
-        let settings = context.settings
-        if let room = settings.lifecycleRoom, settings.hub.map.partition(of: room) == partition {
-            let name = settings.nodes.first { $0.id == settings.node }?.name ?? ""
-            lifecycle = LifecycleFeed(
-                room: room,
-                node: settings.node,
-                name: name,
-                queueMax: settings.lifecycleBacklog,
-                writesVacated: settings.vacatedDelay == .zero
-            )
-        }
+        if let lifecycle = context.lifecycle, lifecycle.partition == partition { openLifecycle(lifecycle.room) }
     }
 
     // MARK: Owner
@@ -678,7 +668,13 @@ final class RoomRelay: Relay {
 
     // MARK: Lifecycle
 
-    func report(_ visit: VisitChange) { lifecycle?.add(visit) }
+    func openLifecycle(_ room: RoomName) { if lifecycle == nil { lifecycle = LifecycleFeed(room, context.settings) } }
+
+    /// Another shard may have taken the reload that brings the room before this one.
+    func report(_ visit: VisitChange, in room: RoomName) {
+        openLifecycle(room)
+        lifecycle?.add(visit)
+    }
 
     /// These commands never time out, so each of them is decided once however long the owner is away.
     private func feedLifecycle() {

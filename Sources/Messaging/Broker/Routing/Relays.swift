@@ -66,7 +66,7 @@ final class Relays {
         case .saveCursors(let hub, let partition, _, let token):
             self[rooms: partition]?.cursors.save(hub: hub, token: token)
         case .presence(let partition, let request): self[rooms: partition]?.neededPresence.receive(request)
-        case .lifecycle(let partition, let visit): self[rooms: partition]?.report(visit)
+        case .lifecycle(let partition, let room, let visit): self[rooms: partition]?.report(visit, in: room)
         }
     }
 }

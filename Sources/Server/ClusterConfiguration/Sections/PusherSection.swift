@@ -68,11 +68,11 @@ extension ClusterConfiguration {
             namespace.retention.time = .seconds(30 * 60)
             namespaces.append(namespace)
         }
-        if lifecycle.room.isEmpty, mode != .redis,
-            pusherApps.contains(where: { $0.sends(anyOf: PusherApp.lifecycleEvents) })
-        {
-            lifecycle.room = PusherApp.impliedLifecycleRoom
-        }
+        if lifecycle.room.isEmpty, needsLifecycleRoom { lifecycle.room = PusherApp.impliedLifecycleRoom }
+    }
+
+    var needsLifecycleRoom: Bool {
+        mode != .redis && pusherApps.contains { $0.sends(anyOf: PusherApp.lifecycleEvents) }
     }
 
     /// The webhooks of the file, and those that deliver the events of Pusher apps.

@@ -246,8 +246,10 @@ extension GatewayConfiguration {
             pingTimeout = profile.pingTimeout
         }
         broadcastRoom = configuration.gateway.broadcastRoom
-        lifecycleRoom = configuration.lifecycleRoom
-        ownRooms = Set([lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) })
+        lifecycleRoom = setup.showsBackup ? nil : configuration.lifecycleRoom
+        ownRooms = Set(
+            [configuration.lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) }
+        )
         deadLetterRooms = Set(configuration.allWebhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
         pusherApps = configuration.servedPusherApps
         audit = setup.audit.rooms
@@ -345,5 +347,5 @@ extension GatewayNamespace {
 }
 
 extension ClusterConfiguration {
-    fileprivate var lifecycleRoom: RoomName? { lifecycle.room.isEmpty ? nil : RoomName(lifecycle.room) }
+    var lifecycleRoom: RoomName? { lifecycle.room.isEmpty ? nil : RoomName(lifecycle.room) }
 }

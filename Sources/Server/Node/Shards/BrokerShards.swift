@@ -56,12 +56,13 @@ struct BrokerShards: Sendable {
         node.setup.live.follow { running, file in
             let shared = SharedSettings(running.adoptingSecrets(of: file))
             let (keyedRooms, webhooks) = (KeyedRooms(running), WebhookDefinition.all(in: running))
+            let room = running.lifecycleRoom
             let adoptForRedisClients = node.respServer.prepare(running)
             return {
                 node.agreement.own = shared
                 adoptForRedisClients()
                 for runtime in runtimes {
-                    runtime.shard.loop.execute { runtime.adopt(shared, keyedRooms, webhooks) }
+                    runtime.shard.loop.execute { runtime.adopt(shared, keyedRooms, webhooks, lifecycleRoom: room) }
                 }
                 // During a takeover, the rooms are still in Redis.
                 Task { await node.takeover.bridge()?.follow(node.agreement.own.namespaces) }

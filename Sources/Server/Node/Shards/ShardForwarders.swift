@@ -14,14 +14,6 @@ import Sessions
 
 /// The webhooks and the lifecycle stream whose rooms belong to one shard. Confined to the shard's loop.
 final class ShardForwarders {
-    private enum Role {
-        /// Another shard or node owns the forwarder's room.
-        case bystander
-        /// See `WebhookPrefixes.resume`.
-        case waiting
-        case sender
-    }
-
     private final class Entry {
         let forwarder: RoomForwarder
         let watch: PrefixWatch?
@@ -29,7 +21,8 @@ final class ShardForwarders {
         /// Nil for the lifecycle stream.
         var definition: WebhookDefinition?
         var backlogLine = LogThrottle()
-        var role = Role.bystander
+        /// Nil unless it sends the channel events of a Pusher app.
+        var occupancy: PusherOccupancy?
 
         init(_ forwarder: RoomForwarder, _ watch: PrefixWatch?, _ subject: String) {
             self.forwarder = forwarder
@@ -47,20 +40,16 @@ final class ShardForwarders {
     private var entries: [Entry] = []
     private var nextBacklogCheck = Instant.zero
     private var stream: StreamReceiver?
-    private var prefixes: WebhookPrefixes
-    private var arePrefixesRecorded = true
 
     init(
         _ configuration: ClusterConfiguration,
         _ broker: Broker,
         _ gateway: GatewayShard,
-        _ records: NodeRecords,
         _ events: EventLog,
         _ logger: Logger
     ) {
         self.broker = broker
         self.gateway = gateway
-        prefixes = WebhookPrefixes(broker, records)
         self.events = events
         self.logger = logger
         httpOptions = configuration.httpClientOptions
@@ -98,17 +87,9 @@ final class ShardForwarders {
             running[old.hook.name] = entry
             return false
         }
-        for var definition in wanted where running[definition.hook.name]?.definition != definition {
-            let entry = running[definition.hook.name]
-            if let entry, entry.definition?.pusher?.roomPrefix != definition.pusher?.roomPrefix {
-                entry.role = .bystander
-                entry.forwarder.tick(isOwner: false)
-            } else {
-                definition.pusher?.keepChange(of: entry?.definition?.pusher)
-            }
-            install(definition, in: entry)
+        for definition in wanted where running[definition.hook.name]?.definition != definition {
+            install(definition, in: running[definition.hook.name])
         }
-        arePrefixesRecorded = false
     }
 
     /// - Parameter entry: nil for a new webhook.
@@ -119,12 +100,21 @@ final class ShardForwarders {
             let receiver = try Webhook(url, definition.requests, options: httpOptions, on: gateway.loop)
             var settings = definition.forwarding
             settings.backlogLimit = backlogLimit
+            var occupancy = entry?.occupancy
+            if let app = definition.pusher?.occupancyApp, let room = definition.room {
+                let table = { [broker] in broker.lifecycleTable(of: room) }
+                let events = occupancy ?? PusherOccupancy(app, room: room, gateway.edge, table: table)
+                events.app = app
+                events.configure(&settings)
+                occupancy = events
+            }
             if let entry {
                 entry.forwarder.adopt(settings, receiver)
                 entry.definition = definition
             } else {
                 entries.append(makeEntry(settings, receiver, prefix: definition.hook.roomPrefix, as: subject))
                 entries.last?.definition = definition
+                entries.last?.occupancy = occupancy
             }
         } catch {
             logger.error("\(subject) is not sent from this node", metadata: ["reason": "\(error)"])
@@ -162,33 +152,16 @@ final class ShardForwarders {
         for entry in entries {
             for room in entry.watch?.takeRooms() ?? [] { entry.forwarder.wake(room) }
             let isOwner = broker.hub.acceptsOperations && broker.owns(entry.forwarder.homeRoom)
-            if !isOwner { entry.role = .bystander } else if entry.role != .sender { entry.role = resume(entry) }
-            entry.forwarder.tick(isOwner: entry.role == .sender)
+            if let occupancy = entry.occupancy {
+                occupancy.tick(entry.forwarder, isOwner: isOwner)
+            } else {
+                entry.forwarder.tick(isOwner: isOwner)
+            }
         }
         let now = MonotonicClock.now()
-        if !arePrefixesRecorded, now >= prefixes.nextAttempt { recordPrefixes() }
         guard now >= nextBacklogCheck else { return }
         nextBacklogCheck = now + .seconds(1)
         for entry in entries { checkBacklog(of: entry, at: now) }
-    }
-
-    /// Another node or an earlier process may have sent a Pusher app's webhook with another prefix.
-    private func resume(_ entry: Entry) -> Role {
-        guard let former = entry.definition, former.pusher?.roomPrefix != nil else { return .sender }
-        arePrefixesRecorded = false
-        guard let definition = prefixes.resume(former) else { return .waiting }
-        if former.pusher?.lastChange ?? definition.pusher?.lastChange != nil { install(definition, in: entry) }
-        return .sender
-    }
-
-    private func recordPrefixes() {
-        // They all read the lifecycle room, so they have one owner.
-        let webhooks = entries.compactMap { entry -> (definition: WebhookDefinition, settled: UInt64?)? in
-            guard entry.role != .bystander, let definition = entry.definition, definition.pusher?.roomPrefix != nil
-            else { return nil }
-            return (definition, entry.role == .sender ? entry.forwarder.settledOffset : nil)
-        }
-        arePrefixesRecorded = webhooks.isEmpty || prefixes.record(webhooks)
     }
 
     private func checkBacklog(of entry: Entry, at now: Instant) {

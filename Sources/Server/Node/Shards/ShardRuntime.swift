@@ -117,7 +117,7 @@ final class ShardRuntime: @unchecked Sendable {
         broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
-        forwarders = ShardForwarders(node.configuration, broker, gateway, node.records, node.events, node.logger)
+        forwarders = ShardForwarders(node.configuration, broker, gateway, node.events, node.logger)
         node.inboxes.open(shard.index) { [self] messages in
             advanceIfIdle()
             for message in messages { receive(message) }
@@ -130,9 +130,15 @@ final class ShardRuntime: @unchecked Sendable {
     }
 
     /// Applies the settings of a reload.
-    func adopt(_ shared: SharedSettings, _ keyedRooms: KeyedRooms, _ webhooks: [WebhookDefinition]) {
+    func adopt(
+        _ shared: SharedSettings,
+        _ keyedRooms: KeyedRooms,
+        _ webhooks: [WebhookDefinition],
+        lifecycleRoom: RoomName?
+    ) {
         advanceIfIdle()
         broker.onSettingsReloaded(shared, keyedRooms: keyedRooms)
+        if let lifecycleRoom { broker.openLifecycleRoom(lifecycleRoom) }
         forwarders?.adopt(webhooks)
         shard.resumeTicking()
         shard.setNeeds(.step)

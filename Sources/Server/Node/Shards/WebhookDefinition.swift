@@ -12,7 +12,7 @@ struct WebhookDefinition: Equatable, Sendable {
     private let signsTwice: Bool
     private let app: ClusterConfiguration.PusherApp?
     /// Nil unless it delivers the events of a Pusher app.
-    var pusher: PusherWebhookFormat?
+    let pusher: PusherWebhookFormat?
 
     static func all(in configuration: ClusterConfiguration) -> [WebhookDefinition] {
         let apps = Dictionary(configuration.pusherApps.map { ($0.id, $0) }) { first, _ in first }
@@ -53,7 +53,6 @@ struct WebhookDefinition: Equatable, Sendable {
             attempts: hook.maxAttempts
         )
         settings.batchSize = hook.batchSize
-        if let format = pusher { settings.filter = { !format.events(for: Array($0), at: $1).isEmpty } }
         return settings
     }
 }

@@ -24,7 +24,11 @@ package struct ForwardedEvent: Sendable {
 package protocol EventReceiver: AnyObject {
     /// `done` is called once, with nil if all events were accepted and otherwise with the reason.
     func send(_ events: [ForwardedEvent], _ done: @escaping (ForwardFailure?) -> Void)
+    /// The forwarder has stopped, and another may continue. No further request may start for the last events.
+    func cancel()
 }
+
+extension EventReceiver { package func cancel() {} }
 
 /// Forwards the messages of stored rooms to a receiver, in each room's order and at least once.
 ///
@@ -39,7 +43,7 @@ package final class RoomForwarder {
     /// The offsets of a room's last message and of its stored cursor. Nil if this shard does not own the room.
     package typealias Progress = (RoomName) -> (last: UInt64, stored: UInt64)?
 
-    package struct Settings: Sendable {
+    package struct Settings {
         package let name: String
         /// Nil for a prefix, whose rooms are passed to `wake`.
         package let room: RoomName?
@@ -50,8 +54,10 @@ package final class RoomForwarder {
         /// Bytes of unsent messages that the room keeps even beyond its retention.
         package var backlogLimit: UInt64 = 0
         package var batchSize = 100
-        /// Only messages whose payload and offset pass this are sent.
-        package var filter: @Sendable (ArraySlice<UInt8>, UInt64) -> Bool = { _, _ in true }
+        /// Returns what is sent for a payload with its offset, or nil to leave the message out.
+        var rewrite: (ArraySlice<UInt8>, UInt64) -> ArraySlice<UInt8>? = { payload, _ in payload }
+        /// The forwarder stops instead of taking a message whose offset does not pass this.
+        var mayTake: (UInt64) -> Bool = { _ in true }
 
         package init(name: String, room: RoomName?, events: [String] = [], attempts: Int? = nil) {
             self.name = name
@@ -124,7 +130,7 @@ package final class RoomForwarder {
     private let edge: ClientEdge
     private var receiver: any EventReceiver
     private let progress: Progress
-    private let warn: (String) -> Void
+    let warn: (String) -> Void
     private let deadLetterRoom: RoomName
 
     /// Nil while other nodes do the work.
@@ -192,7 +198,7 @@ package final class RoomForwarder {
     package var homeRoom: RoomName { settings.room ?? deadLetterRoom }
 
     /// The offset up to which it is done with its one room, since it began to read that.
-    package var settledOffset: UInt64 { sources.values.first?.acknowledged ?? 0 }
+    var settledOffset: UInt64 { sources.values.first?.acknowledged ?? 0 }
 
     /// Call it about every 10 ms.
     ///
@@ -252,6 +258,7 @@ package final class RoomForwarder {
 
     private func stop() {
         guard let closed = session.take() else { return }
+        receiver.cancel()
         edge.broker.closeSession(closed)
         edge.calledBroker()
         waiting.prepend(contentsOf: active.sorted(by: RoomName.precedes))
@@ -356,17 +363,19 @@ package final class RoomForwarder {
             return acknowledgeDeadLetters()
         }
         guard let source = sources[room], !source.isLeaving, let last = publications.last else { return }
+        guard settings.mayTake(last.offset) else { return stop() }
         (source.taken, source.lastMessage) = (last.offset, edge.now)
         source.queued += publications.count
         source.erased = nil
         for publication in publications {
-            let outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
-            let isWanted = isWanted(outgoing) && settings.filter(outgoing.data, publication.offset)
-            guard isWanted, !publication.isStale(at: edge.wall) else {
-                if isWanted { miss(1, of: source, "they had expired") }
+            var outgoing = edge.dispatcher.outgoing(publication, epoch: source.epoch)
+            let data = isWanted(outgoing) ? settings.rewrite(outgoing.data, publication.offset) : nil
+            guard let data, !publication.isStale(at: edge.wall) else {
+                if data != nil { miss(1, of: source, "they had expired") }
                 open.append((source, publication, nil))
                 continue
             }
+            outgoing.data = data
             open.append((source, publication, makeEvent(outgoing, in: source.name, missed: source.missed)))
             source.missed = 0
         }

@@ -42,7 +42,7 @@ struct PusherWebhookFeed {
     ///
     /// - Parameter other: the app's settings on the other side of a reload. What both want stays as it is.
     func report(_ channel: PusherChannel, as member: PusherUser?, isEnd: Bool, unlessWantedBy other: PusherApp? = nil) {
-        guard let lifecycle = context.configuration.lifecycleRoom, channel.kind != .user else { return }
+        guard let lifecycle = context.lifecycleRoom, channel.kind != .user else { return }
         func wants(_ names: PusherWebhookEvent.Name...) -> Bool {
             !app.settings.webhookEvents.isDisjoint(with: names)
                 && other?.settings.webhookEvents.isDisjoint(with: names) != false

@@ -25,7 +25,10 @@ extension RealProcesses {
             try await run(
                 "reloads.py",
                 Effort.of(
-                    ["cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster"],
+                    [
+                        "cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster",
+                        "first_pusher_webhook",
+                    ],
                     thorough: []
                 )
             )

@@ -30,7 +30,9 @@ struct TableModel {
             return deadLettered.insert(message).inserted ? nil : "duplicate dead letter: \(text)"
         }
         defer { TableModel.apply(publication, to: &tables[room, default: [:]]) }
-        guard room == LifecycleCheck.room, !text.contains("node_down") else { return nil }
+        guard room == LifecycleCheck.room, !text.contains("node_down"), !text.contains("prefix_adopted") else {
+            return nil
+        }
         let table = tables[room] ?? [:]
         guard (table[key] != nil) == body.isRemoval else { return "this begins or ends twice: \(text)" }
         let parts = key.split(separator: 9)

@@ -69,7 +69,8 @@ final class Reader: Client {
         pending = nil
         guard case .success(let answer) = result else { return }
         simulation.sometimes.note(.readServed)
-        if !asked.isReverse, connection?.isToPrimary == true {
+        // The history checker has no records of a stream's batches.
+        if !asked.isReverse, connection?.isToPrimary == true, asked.room != StreamAppender.room {
             record(
                 HistoryRecord(
                     invoked: asked.invoked,

@@ -61,7 +61,10 @@ enum Workload {
         case .standby, .upgrade, .idle: return []
         case .erasure: return [Eraser(simulation)]
         case .outbox: return [OutboxWriter(simulation)]
-        case .reloads: return [Reloader(simulation)]
+        case .reloads:
+            return [Reloader(simulation)] + (simulation.scenario.has(.lifecycle) ? [PusherBackend(simulation)] : [])
+        case .streams:
+            return [StreamAppender(simulation), Reader(simulation, rooms: [StreamAppender.room.description])]
         case .replicaReads:
             let counter = ReplicaReader.Counter()
             return [true, false, false, false].map { ReplicaReader(simulation, counter, writes: $0) }

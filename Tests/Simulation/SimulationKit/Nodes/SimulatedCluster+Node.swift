@@ -162,6 +162,7 @@ extension SimulatedCluster {
         for edge in node.edges { edge.redis.start() }
         node.records.serve(node)
         for case let backend as WebhookBackend in simulation.clients { backend.install(on: node) }
+        for case let backend as PusherBackend in simulation.clients { backend.install(on: node) }
         for case let writer as OutboxWriter in simulation.clients { writer.install(on: node) }
     }
 
@@ -289,6 +290,7 @@ extension SimulatedCluster {
                     sometimes.note(.lightTick)
                 }
                 node.edges[broker.settings.hub.shard].webhook?.tick()
+                node.edges[broker.settings.hub.shard].pusher?.tick()
                 if let outbox = node.edges[broker.settings.hub.shard].outbox {
                     outbox.tick(isOwner: broker.owns(outbox.settings.failedRoom))
                 }
@@ -360,6 +362,7 @@ extension SimulatedCluster {
                     node.edges[shard].browsers.handle(box.edge)
                     node.edges[shard].redis.handle(box.edge)
                     node.edges[shard].webhook?.forwarder.handle(box.edge)
+                    node.edges[shard].pusher?.forwarder.handle(box.edge)
                 }
             }
             for (shard, loop) in node.loops.enumerated() where loop.isFlushDue {

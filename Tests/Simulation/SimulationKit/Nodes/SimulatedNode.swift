@@ -19,6 +19,7 @@ struct ShardEdges {
     var redis: RESPEdge
     var log: SimulatedDirectLog
     var webhook: SimulatedWebhook?
+    var pusher: PusherBackend.Sender?
     var outbox: OutboxReader?
 }
 

@@ -201,37 +201,13 @@ import Testing
         #expect(signatures.map { secrets.isSignature($0, of: [1]) } == [true, true, false])
         var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: "p:")
         app.webhookEvents = [.channelVacated, .memberRemoved]
-        let format = PusherWebhookFormat(app, GateSite.secrets, readsLifecycle: true)
         let messages = [
             ("occupied", "p:a"), ("vacated", "q:a"), ("left", "p:a"), ("vacated", "p:a#7"), ("vacated", "p:b"),
         ]
         let events = messages.flatMap {
-            format.events(for: EdgePeer.bytes("{'event':'\($0)','channel':'\($1)'}"), at: 1)
+            PusherOccupancy.events(in: EdgePeer.bytes("{'event':'\($0)','channel':'\($1)'}"), of: app)
         }
         #expect(events == [EdgePeer.bytes("{'name':'channel_vacated','channel':'b'}")])
-    }
-
-    @Test func `a Pusher webhook changes to a new room prefix at one offset, and closes the former channels`() {
-        func format(_ prefix: String) -> PusherWebhookFormat {
-            var app = PusherApp.Settings(id: "1", key: "k", roomPrefix: prefix)
-            app.webhookEvents = [.channelOccupied, .channelVacated, .memberRemoved]
-            return PusherWebhookFormat(app, GateSite.secrets, readsLifecycle: true)
-        }
-        var (second, third) = (format("q:"), format("q:"))
-        let rooms = ["p:presence-a", "p:presence-a#7", "q:b", "r:c"].map { Array($0.utf8) }
-        second.changePrefix(from: [Array("p:".utf8)], rooms: rooms, at: 10)
-        third.keepChange(of: second)
-        func events(_ room: String, at offset: UInt64) -> [[UInt8]] {
-            third.events(for: EdgePeer.bytes("{'event':'vacated','channel':'\(room)'}"), at: offset)
-        }
-        let vacated = EdgePeer.bytes("{'name':'channel_vacated','channel':'x'}")
-        #expect(events("p:x", at: 10) == [vacated] && events("r:x", at: 10).isEmpty)
-        #expect(events("q:x", at: 12) == [vacated] && events("p:x", at: 12).isEmpty)
-        let change = [
-            "{'name':'member_removed','channel':'presence-a','user_id':'7'}",
-            "{'name':'channel_vacated','channel':'presence-a'}", "{'name':'channel_occupied','channel':'b'}",
-        ]
-        #expect(events("q:x", at: 11) == change.map(EdgePeer.bytes) + [vacated])
     }
 
     @Test("charges add up to a bounded debt, and asking for a token takes none")

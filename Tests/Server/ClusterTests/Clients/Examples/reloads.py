@@ -7,6 +7,7 @@ import socket
 import subprocess
 import threading
 import time
+import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -222,21 +223,45 @@ def stream_keys(starter):
     assert [one["data"] for one in stored] == list("abcde"), stored
 
 
+def pusher_client(starter, channels, node):
+    link = starter.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * node}/app/shop", max_queue=None))
+    for channel in channels:
+        link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
+    return link
+
+
+def occupied_channels(requests):
+    latest = {event["channel"]: event["name"] for *_, body in requests for event in json.loads(body)["events"]}
+    return {channel for channel, name in latest.items() if name == "channel_occupied"}
+
+
+def first_pusher_webhook(starter):
+    """The first webhook with channel events brings the lifecycle room, and the last one may leave and return."""
+    requests = backend(starter)
+    hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
+    serve(starter, app("shop"), mode="cluster")
+    links = [pusher_client(starter, [f"c{node}"], node) for node in range(3)]
+
+    def expect(*channels):
+        until(lambda: occupied_channels(requests) == set(channels), lambda: f"{channels}: {requests}")
+
+    assert not any(node["waiting_for_restart"] for node in reload(starter, hooked))
+    expect("c0", "c1", "c2")
+    reload(starter, app("shop"))
+    links[0].close()
+    pusher_client(starter, ["later"], 0)
+    reload(starter, hooked)
+    expect("later", "c1", "c2")
+    starter.nodes[2].kill()
+    expect("later", "c1")
+
+
 def room_prefix(starter, mode):
     """The webhook of a Pusher app knows which channels are occupied after they have moved to other rooms."""
     requests = backend(starter)
     hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
     serve(starter, hooked, mode=mode)
-
-    def subscribe(channels, node):
-        link = starter.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * node}/app/shop", max_queue=None))
-        for channel in channels:
-            link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
-
-    def occupied():
-        latest = {event["channel"]: event["name"] for *_, body in requests for event in json.loads(body)["events"]}
-        return {channel for channel, name in latest.items() if name == "channel_occupied"}
-
+    subscribe, occupied = partial(pusher_client, starter), partial(occupied_channels, requests)
     channels = [f"c{number}" for number in range(150)]
     for start in range(0, 150, 50):
         subscribe(channels[start : start + 50], start // 50 % len(starter.nodes))
@@ -275,6 +300,24 @@ def many_revocations(starter):
         metrics = urllib.request.urlopen(url, timeout=30).read().decode()
         share = re.search(r'records_usage_ratio\S*revocations\S* (\S+)', metrics)[1]
         assert round(float(share) * 1_000_000) == 300, share
+
+
+def full_revocations(starter):
+    """Below level 6, the limit is near. There, a new user is refused alone, and the others in its change are not."""
+    serve(starter, auth_token_secret=SECRET, cluster_highest_feature_level=5)
+
+    def revoke(number):
+        url = starter.localize(f"http://localhost:9000/revoke?user={number:0250}")
+        try:
+            return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status == 200
+        except urllib.error.HTTPError as error:
+            assert b"records would take more" in error.read()
+            return False
+
+    with ThreadPoolExecutor(24) as pool:
+        assert not all(list(pool.map(revoke, range(4500))))
+        mixed = [number for known in range(200) for number in (known, 10_000 + known)]
+        assert list(pool.map(revoke, mixed)) == [True, False] * 200
 
 
 def new_rules(starter):
@@ -363,6 +406,7 @@ def level_memory(starter):
 
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
-TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations)}
+TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
+TESTS["first_pusher_webhook"] = first_pusher_webhook
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})

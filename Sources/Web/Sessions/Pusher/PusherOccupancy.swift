@@ -1,0 +1,173 @@
+import ClientProtocol
+import Hubs
+import JSON
+import Primitives
+import Rooms
+
+/// Turns the lifecycle room into the channel events of one Pusher app's webhook. It keeps the receiver right when the
+/// app's `room_prefix` changes, by a reload, a restart, or a failover to a node with another file.
+///
+/// The room's table has a row for each prefix whose channels the receiver may have heard of. A node writes the row of
+/// its own prefix before it sends anything, has the channels of the others vacated, and then removes their rows. A
+/// crash may interrupt any step. Confined to the edge's thread.
+package final class PusherOccupancy {
+    private enum State {
+        /// Another shard or node owns the room.
+        case idle
+        /// Waits until the row of its prefix has a higher offset.
+        case adopting(beyond: UInt64, nextWrite: Instant)
+        /// Until the change has been delivered.
+        case changing(Change)
+        case steady
+    }
+
+    private struct Change {
+        /// The last message to which the former prefixes apply. It carries `events`.
+        let offset: UInt64
+        let formerRows: [Row]
+        /// They lead from the rooms that were then occupied under the former prefixes to those under the new one.
+        let events: [PusherWebhookEvent]
+    }
+
+    private typealias Row = (prefix: [UInt8], offset: UInt64)
+
+    /// The member of a forwarded message that has the app's events.
+    private static let member = "pusher_events"
+    private static let writePause = Interval.seconds(2)
+
+    /// A reload sets it, and it applies from the next tick.
+    package var app: PusherApp.Settings
+    private var prefix: [UInt8]
+    private let room: RoomName
+    private let edge: ClientEdge
+    private let table: () -> LifecycleTable?
+    /// The keys of the app's rows are this and a prefix.
+    private let keyStart: [UInt8]
+    private var state = State.idle
+
+    package init(_ app: PusherApp.Settings, room: RoomName, _ edge: ClientEdge, table: @escaping () -> LifecycleTable?)
+    {
+        self.app = app
+        self.room = room
+        self.edge = edge
+        self.table = table
+        prefix = app.roomPrefix
+        keyStart = Array("prefix\t\(app.id)\t".utf8)
+    }
+
+    package func configure(_ settings: inout RoomForwarder.Settings) {
+        settings.rewrite = annotate
+        // Until its next tick, a former owner could acknowledge the message that carries its successor's change.
+        settings.mayTake = { [table] offset in table()?.lastOffset ?? 0 >= offset }
+    }
+
+    /// Call it instead of the forwarder's own `tick`.
+    package func tick(_ forwarder: RoomForwarder, isOwner: Bool) {
+        if isOwner, prefix == app.roomPrefix {
+            advance(forwarder)
+        } else {
+            state = .idle
+            prefix = app.roomPrefix
+        }
+        switch state {
+        case .idle, .adopting: forwarder.tick(isOwner: false)
+        case .changing, .steady: forwarder.tick(isOwner: true)
+        }
+    }
+
+    private func advance(_ forwarder: RoomForwarder) {
+        switch state {
+        case .idle:
+            guard let table = table() else { return }
+            if rows(in: table).map(\.prefix) == [prefix] { state = .steady } else { adopt(beyond: table.lastOffset) }
+        case .adopting(let offset, let nextWrite):
+            guard let table = table() else { return }
+            let rows = rows(in: table)
+            if rows.contains(where: { $0.prefix == prefix && $0.offset > offset }) {
+                state = .changing(change(from: rows.filter { $0.prefix != prefix }, table))
+            } else if nextWrite <= edge.context.loop.now {
+                forwarder.warn("it waits until \(room) takes a write that records the app's room_prefix")
+                adopt(beyond: offset)
+            }
+        case .changing(let change):
+            guard forwarder.settledOffset >= change.offset else { return }
+            for row in change.formerRows { release(row) }
+            state = .steady
+        case .steady: break
+        }
+    }
+
+    private func change(from former: [Row], _ table: LifecycleTable) -> Change {
+        let rooms = former.isEmpty ? [] : table.occupiedRooms()
+        let ends = former.flatMap { row in
+            rooms.reversed().compactMap { PusherWebhookEvent(room: $0, isOccupied: false, roomPrefix: row.prefix) }
+        }
+        // Clients of other nodes may have used the new prefix earlier.
+        let beginnings = rooms.compactMap { PusherWebhookEvent(room: $0, isOccupied: true, roomPrefix: prefix) }
+        return Change(offset: table.lastOffset, formerRows: former, events: ends + beginnings)
+    }
+
+    // MARK: The app's rows
+
+    private func rows(in table: LifecycleTable) -> [Row] {
+        var found: [Row] = []
+        while let row = table.rows.page(after: key(found.last?.prefix)[...], limit: 1, bytes: 0, at: 0).publications
+            .first,
+            let key = MessageBody.key(of: row.body), key.starts(with: keyStart)
+        {
+            found.append((Array(key.dropFirst(keyStart.count).dropLast()), row.offset))
+        }
+        return found
+    }
+
+    /// The final tab keeps the key of an empty prefix apart from `keyStart`.
+    private func key(_ prefix: [UInt8]?) -> [UInt8] { keyStart + (prefix.map { $0 + "\t".utf8 } ?? []) }
+
+    /// Writes the row even if it is there, so that a former owner's late `release` fails.
+    private func adopt(beyond offset: UInt64) {
+        var message = MessageBody(payload: event("prefix_adopted", prefix))
+        message.key = key(prefix)
+        write(message, TableTerms([]))
+        state = .adopting(beyond: offset, nextWrite: edge.context.loop.now + PusherOccupancy.writePause)
+    }
+
+    /// If this is lost, the next owner repeats the change.
+    private func release(_ row: Row) {
+        let message = MessageBody(removing: key(row.prefix), payload: event("prefix_released", row.prefix))
+        write(message, TableTerms([.unchanged(key(row.prefix), offset: row.offset)]))
+    }
+
+    private func event(_ name: String, _ prefix: [UInt8]) -> ArraySlice<UInt8> {
+        let text = String(decoding: prefix, as: UTF8.self)
+        return ArraySlice(#"{"event":"\#(name)","app":\#(json: app.id),"room_prefix":\#(json: text)}"#.utf8)
+    }
+
+    private func write(_ message: MessageBody, _ terms: TableTerms) {
+        edge.rooms.change(.nobody, RoomPass(exempt: .webhook, room), PublishCommand(room, message, terms))
+        edge.calledBroker()
+    }
+
+    // MARK: Events
+
+    /// Adds the app's events to a message of the room, where they also last in a dead letter. Nil if it has none.
+    private func annotate(_ message: ArraySlice<UInt8>, at offset: UInt64) -> ArraySlice<UInt8>? {
+        var (prefixes, ofChange) = ([prefix], [PusherWebhookEvent]())
+        if case .changing(let change) = state, offset <= change.offset {
+            prefixes += change.formerRows.map(\.prefix)
+            if offset == change.offset { ofChange = change.events }
+        }
+        let own = prefixes.compactMap { PusherWebhookEvent(lifecycle: Array(message), roomPrefix: $0) }
+        let events = (own + ofChange).filter { app.webhookEvents.contains($0.name) }.map(\.json)
+        guard !events.isEmpty else { return nil }
+        var annotated = Array(message.dropLast()) + #","\#(PusherOccupancy.member)":["#.utf8
+        annotated += events.joined(separator: [UInt8(ascii: ",")])
+        return (annotated + "]}".utf8)[...]
+    }
+
+    /// Returns the events of a forwarded message. The dead letters of 0.5.0 are not annotated.
+    package static func events(in message: [UInt8], of app: PusherApp.Settings) -> [[UInt8]] {
+        if let events = (try? JSONMembers(message))?.valueTexts(member) { return events }
+        let event = PusherWebhookEvent(lifecycle: message, roomPrefix: app.roomPrefix)
+        return event.flatMap { app.webhookEvents.contains($0.name) ? [$0.json] : nil } ?? []
+    }
+}
