@@ -74,9 +74,11 @@ struct PostgresChecks {
             let request = OutboxRequest(deleting: [nobody], skipping: [], limit: 0, bytes: 0, payloadLimit: 0)
             _ = try exchanges.run(request, on: connection)
             let table = OutboxSQL.literal(sql.table)
-            let flaws = flaws(of: table)
+            let isView = try connection.query("SELECT relkind FROM pg_class WHERE oid = \(table)::regclass") == [["v"]]
+            let flaws = flaws(of: table) + (isView ? [] : flaws(inColumnsOf: table))
             let answers = try connection.query("SELECT " + flaws.map { $0.test }.joined(separator: ", ")).joined()
             var findings = zip(flaws, answers).filter { $1 == "t" }.map { $0.0.finding }
+            if isView { findings.append(check(.unchecked, "is a view, which hides its index, sequence and defaults")) }
             findings += try timeZoneFindings(sql.table, connection)
             let identity = "SELECT pg_postmaster_start_time(), current_database(), \(table)::regclass::oid"
             if let twin = tables.updateValue(outbox.name, forKey: Array(try connection.query(identity).joined())) {
@@ -112,46 +114,10 @@ struct PostgresChecks {
             ),
             (
                 """
-                NOT EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
-                WHERE indrelid = \(table)::regclass AND attname = 'id' AND indisvalid AND indpred IS NULL)
-                """,
-                check(.failed, "has no index on id, so reads scan the whole table", fix: "Make id the primary key")
-            ),
-            (
-                """
-                EXISTS (SELECT FROM pg_sequence WHERE (seqcache > 1 OR seqincrement < 0)
-                AND seqrelid = pg_get_serial_sequence(\(table), 'id')::regclass)
-                """,
-                check(
-                    .failed,
-                    "the sequence of id caches values or descends, so rows lose their order",
-                    fix: "ALTER SEQUENCE with CACHE 1 INCREMENT 1"
-                )
-            ),
-            (
-                """
                 EXISTS (SELECT FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
                 WHERE attrelid = \(table)::regclass AND attname = 'payload' AND typname = 'bytea')
                 """,
                 check(.failed, "payload is a bytea, so every row fails", fix: "Make it a jsonb, json or text")
-            ),
-            (
-                """
-                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'id'
-                AND NOT attnotnull)
-                """,
-                check(.warning, "id may be NULL, and such a row is never read", fix: "Make id the primary key")
-            ),
-            (
-                """
-                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'created_at'
-                AND (atttypid = 'date'::regtype OR NOT attnotnull AND NOT atthasdef))
-                """,
-                check(
-                    .warning,
-                    "created_at is a date or may be missing, so a row with a reused id can pass for a published one",
-                    fix: "While the table is empty, make it a timestamptz NOT NULL DEFAULT now()"
-                )
             ),
             (
                 """
@@ -182,6 +148,54 @@ struct PostgresChecks {
                     .warning,
                     "with synchronous replication, the trigger's NOTIFY makes transactions commit one at a time",
                     fix: "Drop the trigger. For ours, run the output of `vencejo postgres schema --no-trigger`"
+                )
+            ),
+        ]
+    }
+
+    /// The same for what a view does not show.
+    private func flaws(inColumnsOf table: String) -> [(test: String, finding: Finding)] {
+        [
+            (
+                """
+                NOT EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
+                WHERE indrelid = \(table)::regclass AND attname = 'id' AND indisvalid AND indpred IS NULL)
+                """,
+                check(.failed, "has no index on id, so reads scan the whole table", fix: "Make id the primary key")
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_sequence WHERE (seqcache > 1 OR seqincrement < 0)
+                AND (seqrelid = pg_get_serial_sequence(\(table), 'id')::regclass OR seqrelid IN (
+                    SELECT refobjid FROM pg_depend JOIN pg_attrdef ON pg_attrdef.oid = objid
+                    JOIN pg_attribute ON attrelid = adrelid AND attnum = adnum
+                    WHERE classid = 'pg_attrdef'::regclass AND adrelid = \(table)::regclass AND attname = 'id')))
+                """,
+                check(
+                    .failed,
+                    "the sequence of id caches values or descends, so rows lose their order",
+                    fix: "ALTER SEQUENCE with CACHE 1 INCREMENT 1"
+                )
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_attribute WHERE attrelid = \(table)::regclass AND attname = 'id'
+                AND NOT attnotnull)
+                """,
+                check(.warning, "id may be NULL, and such a row is never read", fix: "Make id the primary key")
+            ),
+            (
+                """
+                EXISTS (SELECT FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+                WHERE attrelid = \(table)::regclass AND attname = 'created_at'
+                AND (atttypid = 'date'::regtype OR atttypmod = 0 OR NOT attnotnull AND NOT atthasdef
+                    OR starts_with(adbin::text, '{CONST')))
+                """,
+                check(
+                    .warning,
+                    "created_at lacks fractions of a second, is constant or may be missing, so a row with a reused id "
+                        + "can pass for a published one",
+                    fix: "While the table is empty, make it a timestamptz NOT NULL DEFAULT now()"
                 )
             ),
         ]
