@@ -43,8 +43,8 @@ struct LifecycleFeed {
 
     /// The events that are not known to be in the log.
     private var queue: Deque<VisitChange> = []
-    /// The keys of the visits that have begun here and not ended.
-    private var open: Set<[UInt8]> = []
+    /// By their keys, the visits that have begun here and not ended.
+    private var open: [[UInt8]: VisitChange.Reasons] = [:]
     /// The visits that the log knows as open, with their order.
     private var stored: [[UInt8]: (visit: VisitChange, serial: UInt64)] = [:]
     /// This node's members in each room, as of the events that were sent.
@@ -81,10 +81,13 @@ struct LifecycleFeed {
     mutating func add(_ visit: VisitChange) {
         let key = LifecycleEvents.key(of: visit, at: node)
         if visit.isEnd {
-            guard open.remove(key) != nil else { return }
+            guard open[key]?.remove(visit.reason) != nil, open[key]?.isEmpty == true else { return }
+            open[key] = nil
+        } else if let reasons = open[key] {
+            return open[key] = reasons.union(visit.reason)
         } else {
             guard queue.count < queueMax else { return dropped += 1 }
-            guard open.insert(key).inserted else { return }
+            open[key] = visit.reason
         }
         queue.append(visit)
     }

@@ -60,7 +60,7 @@ struct PusherWebhookFeed {
                 node: context.configuration.nodeName
             )
             context.broker.report(
-                VisitChange(client: socketID, room: room, isEnd: isEnd, details: details),
+                VisitChange(client: socketID, room: room, isEnd: isEnd, details: details, reason: .pusherWebhook),
                 in: lifecycle
             )
         }

@@ -41,6 +41,19 @@ import Testing
         expectSame(Array(texts[605...]), expected + [#"{"event":"node_cleared","node":"b"}"#])
     }
 
+    @Test func `a visit lasts while a namespace or a Pusher webhook needs it`() {
+        var feed = LifecycleFeed(room: events.room, node: NodeID(2), name: "b", queueMax: 10, writesVacated: true)
+        func report(_ reason: VisitChange.Reasons, isEnd: Bool) {
+            feed.add(VisitChange(client: [1], room: RoomName("a"), isEnd: isEnd, details: [], reason: reason))
+            feed.dropFinishedVisits()
+        }
+        for reason in [VisitChange.Reasons.lifecycle, .pusherWebhook] { report(reason, isEnd: false) }
+        for _ in 0..<2 { report(.lifecycle, isEnd: true) }
+        #expect(feed.hasUnsaved)
+        report(.pusherWebhook, isEnd: true)
+        #expect(!feed.hasUnsaved)
+    }
+
     @Test func `a standby keeps only open visits, and one that a full table refuses is counted`() {
         var feed = LifecycleFeed(room: events.room, node: NodeID(2), name: "b", queueMax: 10, writesVacated: true)
         for change in [visit("a"), visit("b"), visit("a", isEnd: true), visit("b"), visit("c", isEnd: true)] {
