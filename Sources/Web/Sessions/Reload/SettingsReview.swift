@@ -24,6 +24,8 @@ struct SettingsReview {
     private let origins: OriginPatterns?
     /// Clients have to prove their names from now on.
     private let beginsAuthentication: Bool
+    /// A connect hook decides on clients without a token from now on.
+    private let gainsConnectHook: Bool
     private let newDeadLetterRooms: Set<RoomName>
     /// These comparisons are slow, and the same for many clients.
     private var allowedOrigins: [String: Bool] = [:]
@@ -36,6 +38,7 @@ struct SettingsReview {
         pusherApps = PusherApps(new.pusherApps)
         origins = new.origins.isSame(as: edge.configuration.origins) ? nil : new.origins
         beginsAuthentication = new.knowsUsers && !edge.knowsUsers
+        gainsConnectHook = new.hasAuthorizer && !edge.configuration.hasAuthorizer
         newDeadLetterRooms = new.deadLetterRooms.subtracting(former.deadLetterRooms)
     }
 
@@ -77,20 +80,24 @@ struct SettingsReview {
         return isAllowed
     }
 
+    private func needsLogin(_ identity: Identity) -> Bool {
+        beginsAuthentication || gainsConnectHook && !identity.isAuthenticated
+    }
+
     /// Nil if the connection may stay.
     private mutating func disconnect(for session: ClientSession) -> Disconnect? {
         guard allows(session.edge.sessions.origin(of: session.id)) else {
             return Disconnect(code: Disconnect.permissionDenied.code, reason: "this origin is no longer allowed")
         }
         guard let old = (session as? PusherSession)?.app.settings else {
-            return beginsAuthentication ? .forceReconnect : nil
+            return needsLogin(session.identity) ? .forceReconnect : nil
         }
         guard let new = pusherApps[old.id]?.settings, new.key == old.key else {
             return Disconnect(.unknownApp, "no [[pusher_app]] has this key any more")
         }
         let keepsCounts = new.announcesCounts == old.announcesCounts || session.memberships.isEmpty
         let keepsChannels = new.roomPrefix == old.roomPrefix && keepsCounts
-        return keepsChannels && !(beginsAuthentication && new.sharesRooms) ? nil : .forceReconnect
+        return keepsChannels && !(needsLogin(session.identity) && new.sharesRooms) ? nil : .forceReconnect
     }
 
     private mutating func hasOtherAccess(_ room: RoomName, formerRow: Int32) -> Bool {
@@ -129,13 +136,14 @@ struct SettingsReview {
         let losesFeature =
             usesDeltas && !new.hasDeltas || membership.map == .keys && old.isKeyed && !new.isKeyed
             || membership.followsRoster && old.presence.answers && !new.presence.answers
+            || membership.wantsJoinLeave && old.presence.announces && !new.presence.announces
             || membership.ackWindow != nil && old.settings.redelivery != new.settings.redelivery
         return losesFeature ? .renew : .keep
     }
 
     private mutating func verdict(on reader: StreamReader) -> Verdict {
         guard allows(reader.origin) else { return .expel(.read, .notGranted) }
-        guard !beginsAuthentication else { return .renew }
+        guard !needsLogin(reader.identity) else { return .renew }
         guard reader.grant == nil, hasOtherAccess(reader.room, formerRow: former.row(of: reader.room)) else {
             return .keep
         }

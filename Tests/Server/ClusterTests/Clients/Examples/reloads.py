@@ -331,6 +331,23 @@ def new_rules(starter):
     assert close_code(link) == 3011
 
 
+def first_connect_hook(starter):
+    """A subscriber is told that `join_leave` has gone, and a guest that a hook now decides although tokens did before."""
+    backend(starter)
+    room = partial(namespace, "a:", "anonymous_subscribe = true", "presence = true")
+    origins = '[auth]\norigins = ["https://a.example"]\n'
+    serve(starter, room("join_leave = true"), origins, auth_token_secret=SECRET)
+    sdk = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    for number, command in enumerate([{"connect": {}}, {"subscribe": {"channel": "a:1", "join_leave": True}}], 1):
+        sdk.send(json.dumps({"id": number, **command}))
+        assert "error" not in json.loads(sdk.recv(30).splitlines()[0])
+    reload(starter, room(), origins)
+    while '"code":2500' not in sdk.recv(30):
+        pass
+    reload(starter, room(), origins + f'connect_url = "{BACKEND}/connect"')
+    assert close_code(sdk) == 3011
+
+
 def consumer(starter):
     """A consumer that has to resubscribe is not charged with an attempt. A monitor without the right is closed."""
     jobs = ["anonymous_subscribe = true", "max_attempts = 1", 'dead_letter_room = "failed"']
@@ -407,6 +424,6 @@ def level_memory(starter):
 TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
 TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
 TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
-TESTS["first_pusher_webhook"] = first_pusher_webhook
+TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook)}
 TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
 main({name: (test, Starter) for name, test in TESTS.items()})
