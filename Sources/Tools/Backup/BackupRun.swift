@@ -91,7 +91,8 @@ struct BackupRun {
         guard last != nil, !plan.wholePartitions.isEmpty else { return }
         Output.error(
             "vencejo: warning: the log of \(BackupRun.list(plan.wholePartitions)) does not reach back to the last "
-                + "backup, so --until may not reach every moment since. See backup check, and log.backup_hold_size"
+                + "backup, so --until may not reach every moment since. Each erasure has that effect. Otherwise, see "
+                + "backup check and log.backup_hold_size"
         )
     }
 
