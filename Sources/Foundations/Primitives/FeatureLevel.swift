@@ -147,6 +147,8 @@ package enum FeatureLevel {
     @inlinable package static var streamKeys: UInt16 { 6 }
     /// Changes to messages name their editor and can replace tags, and messages can be locked.
     @inlinable package static var moderation: UInt16 { 6 }
+    /// Folded messages that do not fit into memory are spilled to the log, and earlier messages are folded too.
+    @inlinable package static var spilledFolds: UInt16 { 6 }
     /// The cluster erases the copies of erased messages by itself, and notes when that is finished.
     @inlinable package static var finishedErasures: UInt16 { 6 }
     /// The commands, options and RDB types of Redis 8.10.

@@ -187,6 +187,8 @@ package struct BrokerSettings: Sendable {
     package var fetchBytes = 256 << 10
     package var pendingFetches = 65_536
     package var tailBytesPerPartition = 4 << 20
+    /// The memory for folded messages, beyond which an owner spills them to the log.
+    package var foldedBytesPerPartition = 1 << 20
     /// A snapshot is taken after this many entries, or this many bytes of entries.
     package var snapshotEntries: UInt64 = 50_000
     package var snapshotBytes = 64 << 20

@@ -121,6 +121,20 @@ package struct RestoredLogs<D: Disk>: Sendable {
         }
     }
 
+    /// Returns the next page of a room's folded messages, in the order of their offsets. It is empty at the end.
+    package func foldedMessages(of room: RoomName, in state: PartitionState, from offset: UInt64, at time: Timestamp)
+        throws -> [Publication]
+    {
+        let group = GroupID(partition: state.partition)
+        var page = state.readFolded(room, .offsets, from: offset, limit: 4096, maxBytes: readBytes, at: time)
+        while let first = page.wanted.first {
+            let entries = try store.read(group: group, each: page.wanted, maxBytes: readBytes)
+            guard entries.first?.index == first else { throw missingEntry(of: group, at: first) }
+            for entry in entries { try page.consume(entry) }
+        }
+        return page.publications
+    }
+
     /// Replaces a partition's log after `end` with the erasures that it lacks there. Returns the new end.
     package func applyErasures(of ledger: ErasureLedger, to partition: PartitionID, after end: LogIndex) throws
         -> LogIndex
@@ -161,13 +175,19 @@ package struct RestoredLogs<D: Disk>: Sendable {
         guard users.hasUsers else { return result }
         for room in rooms.roomNames.sorted(by: RoomName.precedes) {
             let erased = users.messages(of: room, in: rooms)
-            var found = Set(rooms.keptMessages(of: room).filter { erased.covers($0) }.map(\.messageOffset))
-            found.formUnion(users.removedMessages(of: room, in: rooms))
-            var page = try messages(of: room, in: rooms, from: 1)
-            while let last = page.last {
-                found.formUnion(page.filter { erased.covers($0) }.map(\.messageOffset))
-                page = try messages(of: room, in: rooms, from: last.offset + 1)
+            var found = Set(users.removedMessages(of: room, in: rooms))
+            func search(_ read: (_ from: UInt64) throws -> [Publication]) rethrows {
+                var page = try read(1)
+                while let last = page.last {
+                    found.formUnion(page.filter { erased.covers($0) }.map(\.messageOffset))
+                    page = try read(last.offset + 1)
+                }
             }
+            try search { try messages(of: room, in: rooms, from: $0) }
+            // Folded messages and rows can outlive their publications.
+            try search { try foldedMessages(of: room, in: rooms, from: $0, at: 0) }
+            let rows = rooms.table(of: room).page(after: [], limit: .max, bytes: .max, at: 0).publications
+            found.formUnion(rows.filter { erased.covers($0) }.map(\.messageOffset))
             let offsets = found.sorted()
             for start in stride(from: 0, to: offsets.count, by: ErasureScope.offsetsMax) {
                 let part = Array(offsets[start...].prefix(ErasureScope.offsetsMax))

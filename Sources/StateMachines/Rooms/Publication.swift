@@ -202,6 +202,7 @@ package struct MessageBody: Equatable, Sendable {
     }
 
     package static func isChange(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & changing != 0 }
+    static func isJSON(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & json != 0 }
     static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }
     static func isRemoval(_ body: some Collection<UInt8>) -> Bool { (body.first ?? 0) & removal != 0 }
 

@@ -34,6 +34,10 @@ package struct ErasureJob {
         }
     }
 
+    private static let backupNotice = """
+        Earlier backups keep their copies. restore --until cannot reach the time between the last backup and an erasure.
+        """
+
     /// Nil only completes earlier erasures.
     package var subject: Subject?
     package var isDryRun = false
@@ -55,10 +59,7 @@ package struct ErasureJob {
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
         for outbox in configuration.postgresOutboxes {
-            summary.notChecked.append(
-                "PostgreSQL outbox \(outbox.name): \(outbox.failedRoom), and rows that were published but not yet "
-                    + "deleted, which a new reader writes to the log again"
-            )
+            summary.notChecked.append("PostgreSQL outbox \(outbox.name): its table, and \(outbox.failedRoom)")
         }
         var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in
             Output.error("searching partition \(partition + 1) of \(partitions): found \(found)")
@@ -91,6 +92,7 @@ package struct ErasureJob {
             tell(summary.complete ? done : "Not complete:\(left)\n\(advice)")
         }
         tell("Not checked:\n  " + summary.notChecked.joined(separator: "\n  "))
+        if subject != nil { tell(ErasureJob.backupNotice) }
         if isJSON { Output.line(AdminJSON.encode(summary)) }
         return isDryRun || summary.complete
     }

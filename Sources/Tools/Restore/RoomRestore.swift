@@ -221,7 +221,13 @@ struct RoomRestore: Sendable {
             hasChanges = page.contains { MessageBody.isChange($0.body) }
         }
         guard hasChanges else { return nil }
-        var history = FoldedHistory(of: room, in: state)
+        var kept: [Publication] = []
+        while case let from = (kept.last?.offset ?? 0) + 1,
+            case let page = try logs.foldedMessages(of: room, in: state, from: from, at: state.now), !page.isEmpty
+        {
+            kept += page
+        }
+        var history = FoldedHistory(folded: kept)
         offset = 1
         while let page = try savedPage(from: &offset, []) {
             for publication in page { history.add(publication) }

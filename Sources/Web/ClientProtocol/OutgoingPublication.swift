@@ -22,6 +22,8 @@ package struct OutgoingPublication: Equatable, Sendable {
     /// `data` is a `FossilDelta` from the subscription's previous publication.
     package var isDelta = false
     package var change: OutgoingChange?
+    /// It is for an SDK, which only shows some fields to the application.
+    private(set) var isTagged = false
 
     package init(
         data: ArraySlice<UInt8>,
@@ -68,6 +70,7 @@ package struct OutgoingPublication: Equatable, Sendable {
         object.end(&out)
         var tagged = self
         tagged.tags = out[...]
+        tagged.isTagged = true
         return tagged
     }
 

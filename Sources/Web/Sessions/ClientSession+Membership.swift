@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import FanOut
 import Hubs
 import Primitives
 import Rooms
@@ -171,6 +172,30 @@ extension ClientSession {
         guard let row = memberships.firstIndex(where: { $0.name == name && $0.pending == number }) else { return false }
         memberships[row].pending = nil
         return true
+    }
+
+    /// Announces missing messages of a room.
+    final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
+        // A table or a folded message that misses a change would stay wrong. The client reconnects, and reads the
+        // table or the message again.
+        guard !memberships.contains(where: { $0.room == room && ($0.map == .keys || $0.isFolded) }) else {
+            return close(.insufficientState)
+        }
+        let frame = form.frame(MessageLoss(gap, in: record.name, epoch: record.epoch))
+        for membership in memberships where membership.room == room {
+            edge.diagnostics.missed(gap, of: membership, for: self)
+        }
+        guard !frame.isEmpty else { return }
+        // The notice keeps its place among the room's messages, and is repeated with them if the queue is full.
+        enqueue(
+            OutboundFrame(
+                bytes: frame,
+                room: room,
+                offset: gap.from,
+                priority: record.priority,
+                isStored: true
+            )
+        )
     }
 
     /// The broker has refused the subscription. If it was to replace another, the client has left the room.

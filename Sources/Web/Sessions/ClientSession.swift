@@ -268,30 +268,6 @@ class ClientSession: SessionDefaults {
         return backlog.remove(room)
     }
 
-    /// Announces missing messages of a room.
-    final func announce(_ gap: Gap, _ record: RoomRecord, _ room: HubRoomID) {
-        // A table or a folded message that misses a change would stay wrong. The client reconnects, and reads the
-        // table or the message again.
-        guard !memberships.contains(where: { $0.room == room && ($0.map == .keys || $0.isFolded) }) else {
-            return close(.insufficientState)
-        }
-        let frame = form.frame(MessageLoss(gap, in: record.name, epoch: record.epoch))
-        for membership in memberships where membership.room == room {
-            edge.diagnostics.missed(gap, of: membership, for: self)
-        }
-        guard !frame.isEmpty else { return }
-        // The notice keeps its place among the room's messages, and is repeated with them if the queue is full.
-        enqueue(
-            OutboundFrame(
-                bytes: frame,
-                room: room,
-                offset: gap.from,
-                priority: record.priority,
-                isStored: true
-            )
-        )
-    }
-
     // MARK: Outbound
 
     /// Queues a complete frame that answers the client or concerns the connection. Such frames are never dropped.
@@ -408,9 +384,21 @@ class ClientSession: SessionDefaults {
 
     /// The room's messages stay in the log until the queue is empty.
     private final func pause(_ room: HubRoomID, nextOffset: UInt64) {
-        if !extras.congestion.pausedRooms.contains(room) { extras.congestion.pausedRooms.append(room) }
         edge.metrics.pauses += 1
         edge.diagnostics.paused(room, at: nextOffset, for: self)
+        suspend(room, nextOffset: nextOffset)
+    }
+
+    /// Reads a room from the log again, after what is queued. A folded subscription then gets whole messages.
+    final func reread(_ room: HubRoomID, from offset: UInt64) {
+        spill()
+        openBacklog()
+        edge.dispatcher.delivery.mark(id.slot)
+        suspend(room, nextOffset: offset)
+    }
+
+    private final func suspend(_ room: HubRoomID, nextOffset: UInt64) {
+        if !extras.congestion.pausedRooms.contains(room) { extras.congestion.pausedRooms.append(room) }
         edge.broker.pause(id, room, nextOffset: nextOffset)
         edge.calledBroker()
     }

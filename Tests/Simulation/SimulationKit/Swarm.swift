@@ -106,6 +106,7 @@ struct Swarm {
 
         let defaults = Swarm.defaultBroker(nodes, partitions, replicationFactor, namespaces)
         broker = Swarm.drawBroker(&random, from: defaults)
+        broker.foldedBytesPerPartition = [0, 400, 3000, 1 << 20][Int(SplitMix64.mix(scenario.seed &+ 7) % 4)]
         // With one chunk in flight, slow links or disks would need minutes for a snapshot in tiny chunks.
         if latency + syncTime > .milliseconds(3) { broker.snapshotChunkBytes = max(broker.snapshotChunkBytes, 1000) }
         drawKeys(&random, scenario)

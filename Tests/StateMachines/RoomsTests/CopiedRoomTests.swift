@@ -14,6 +14,25 @@ import Testing
         return primary
     }
 
+    @Test("a standby finds the primary's spilled messages in its own log")
+    func spilled() throws {
+        var (primary, standby) = (try Partition.editing(), try Partition(tail: 0))
+        try primary.adoptSpilling()
+        try primary.post(Partition.message("1"))
+        try primary.spill()
+        for data in [seal, beginLoad, CopyCommand.chunk(primary.state.encodeSnapshot()).encoded] {
+            try standby.append(data)
+        }
+        for entry in primary.log[2...] { try standby.append(entry.data) }
+        try standby.append(CopyCommand.endLoad.encoded)
+        #expect(try standby.folded() == ["1 1"])
+        let floor = standby.state.logFloor
+        try primary.sweep()
+        try standby.append(primary.log[4].data)
+        #expect(try standby.folded() == ["1 1"])
+        #expect(standby.state.logFloor > floor + 1)
+    }
+
     @Test("a standby reads the primary's history from its own log, also after a sweep and a forced promotion")
     func history() throws {
         var (primary, standby) = (try primary(), try Partition(tail: 0))

@@ -47,6 +47,24 @@ extension Partition {
         #expect(try partition.read("a", from: 1).map(\.1) == ["1", "1", "3"])
     }
 
+    @Test("a row that is presented again can leave out its message, and still gets its first outcome")
+    func withoutContent() throws {
+        var partition = try Partition()
+        func command(batch: UInt64) -> ArraySlice<UInt8> {
+            let receipt = OutboxReceipt(id: 1, digest: [UInt8](repeating: 0, count: 16), step: 1)
+            let stamp = OutboxStamp(outbox: 1, claim: 1, batch: batch, floor: 1, .step(number: 1, receipt))
+            let body = MessageBody(payload: ArraySlice("secret".utf8)).encoded()
+            return stamp.encoded(before: PublishCommand(room: RoomName("a"), body: body[...]).encoded())[...]
+        }
+        try partition.claim(1)
+        #expect(partition.state.withoutRepeatedContent(command(batch: 1)) == command(batch: 1))
+        _ = try partition.send(Array(command(batch: 1)))
+        let first = Position(epoch: partition.head("a").epoch, offset: 1)
+        let repeated = Array(partition.state.withoutRepeatedContent(command(batch: 2)))
+        #expect(!repeated.contains(Array("secret".utf8)))
+        #expect(try partition.send(repeated) == .duplicate(first))
+    }
+
     @Test("a step waits for those before it, and a later batch ends the earlier ones and forgets deleted rows")
     func batches() throws {
         var partition = try Partition()

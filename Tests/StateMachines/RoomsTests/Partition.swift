@@ -8,6 +8,7 @@ struct Partition {
     private(set) var log: [Entry] = []
     private(set) var effects: [PartitionState.Effect] = []
     var now: Timestamp = 1_700_000_000_000
+    var loadsSpilledMessages = true
     private var sequence: UInt64 = 1
 
     init(namespaces: [NamespacePolicy] = [], limits: RoomLimits = RoomLimits(), tail: Int = 4 << 20) throws {
@@ -66,12 +67,24 @@ struct Partition {
 
     /// Sends a command as a relay does, and returns its outcome.
     mutating func send(_ command: [UInt8]) throws -> PublishOutcome? {
+        var loaded: LoadedMessage?
+        if loadsSpilledMessages, let target = ChangedMessage(encoded: command[...]),
+            case .body(let place, let version) = state.need(ofChanging: target)
+        {
+            loaded = LoadedMessage(target, version: version, body: try place.body(in: retained(place.entry).data))
+        }
         let number = sequence
         sequence += 1
         try entry {
+            if let loaded { $0.load(loaded) }
             $0.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: number, command: command[...])
         }
         if case .published(_, _, _, let outcome, _)? = effects.last { return outcome } else { return nil }
+    }
+
+    func retained(_ index: LogIndex) -> Entry {
+        #expect(index >= state.logFloor, "entries below the floor may be gone")
+        return log[Int(index) - 1]
     }
 
     /// All retained messages of a room from `offset` on, from memory or out of the log.

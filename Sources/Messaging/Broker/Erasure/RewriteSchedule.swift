@@ -23,19 +23,22 @@ struct RewriteSchedule {
 
     /// Call it only between sweeps: one that began before an erasure may move its messages to the end of the log.
     /// The state is only read. It is `inout` because that saves a copy of its fields.
+    ///
+    /// - Parameter settled: entries in flight may still have copies of what later erasures have removed.
     mutating func next(
         _ state: inout PartitionState,
         at now: Instant,
         delay: Interval,
         cleanup: Interval,
-        isDiskFull: Bool
+        isDiskFull: Bool,
+        settled: UInt64? = nil
     ) -> Step {
-        let (count, rewritten) = (state.erasures.count, state.erasures.rewritten)
+        let (count, rewritten) = (settled ?? state.erasures.count, state.erasures.rewritten)
         guard count > rewritten else { return .idle }
         guard reported <= rewritten else { return .wait }
         // A sweep that has stopped short is repeated.
         if let swept = round.take(), state.logFloor > swept.end {
-            let mebibytes = UInt64(clamping: state.retainedBytes >> 20)
+            let mebibytes = UInt64(clamping: state.sweepBytes >> 20)
             restsUntil = now + min(delay * (1 + mebibytes), cleanup * 5)
             reported = swept.erasure
             return .report(swept.erasure)

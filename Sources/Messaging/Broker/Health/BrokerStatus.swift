@@ -41,6 +41,7 @@ package struct BrokerStatus: Sendable {
     /// The bytes that this shard's replicas of rooms keep in memory.
     package struct RoomMemory: Sendable {
         package var recentMessages = 0
+        package var foldedMessages = 0
         package var scheduledMessages = 0
         package var tables = 0
     }

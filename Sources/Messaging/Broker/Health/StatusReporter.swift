@@ -142,6 +142,7 @@ final class StatusReporter {
         for replica in context.replicas.all {
             replica.roomOwner?.withState { state in
                 memory.recentMessages += state.tailBytes
+                memory.foldedMessages += state.foldedBytes
                 memory.scheduledMessages += state.scheduledBytes
                 memory.tables += state.tableBytes
             }

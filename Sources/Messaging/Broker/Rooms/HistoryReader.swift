@@ -300,6 +300,7 @@ final class HistoryReader {
         // the messages belong to its former epoch.
         let head = head(of: part)
         guard head.epoch == part.epoch, owner.isServing else { return fail(part) }
+        let publications = owner.withState { $0.unambiguous(publications, in: part.room) }
         for (node, request) in reads.finish(part, at: context.now) {
             var reply = request
             // A plain read keeps the end that the room had when it was requested. Otherwise the reader would assume

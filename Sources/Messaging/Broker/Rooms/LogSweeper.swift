@@ -46,7 +46,8 @@ final class LogSweeper {
             at: context.now,
             delay: delay,
             cleanup: cleanup,
-            isDiskFull: context.disk == .full
+            isDiskFull: context.disk == .full,
+            settled: owner.folds.writes.lowestErasureCount
         ) {
         case .idle: return false
         case .wait: break

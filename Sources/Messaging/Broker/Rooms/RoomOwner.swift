@@ -23,6 +23,9 @@ final class RoomOwner: Owner {
     private var reads = ConfirmedReads<(read: Read, node: NodeID)>()
     private var histories: HistoryReader!
     private(set) var indexer: RoomIndexer!
+    private(set) var folds: FoldKeeper!
+    private var intake: CommandIntake!
+    private var foldedReads: FoldedReads!
     private var expectedReaders = ExpectedReaders()
     private var failures = RecentFailures()
     private var receipts = CursorReceipts()
@@ -59,6 +62,9 @@ final class RoomOwner: Owner {
         histories = HistoryReader(self)
         indexer = RoomIndexer(self)
         sweeper = LogSweeper(self)
+        folds = FoldKeeper(self)
+        intake = CommandIntake(self)
+        foldedReads = FoldedReads(self)
     }
 
     /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
@@ -124,6 +130,7 @@ final class RoomOwner: Owner {
         receipts = CursorReceipts()
         starts = CursorStarts()
         reads = ConfirmedReads()
+        foldedReads.dropAll()
         expectedReaders = ExpectedReaders()
         deletions.ownershipEnded()
     }
@@ -132,6 +139,8 @@ final class RoomOwner: Owner {
         tables.take()?.end()
         failures = RecentFailures()
         sweeper.stop()
+        folds.stop()
+        intake.stop()
         adopting = 0
         configured = nil
         state.forgetReleases()
@@ -169,7 +178,9 @@ final class RoomOwner: Owner {
         answerEarlyQueries()
     }
 
-    override func runsEnded() { tables?.runsEnded(before: lastGatheredIndex) }
+    override func runsEnded() {
+        intake.afterWaitingCommands { [unowned self] in tables?.runsEnded(before: lastGatheredIndex) }
+    }
 
     /// Runs a job within the shard's budget, unless this ownership has ended by then.
     func perform(_ share: WorkBudget.Share, _ job: @escaping () -> Int) {
@@ -213,37 +224,18 @@ final class RoomOwner: Owner {
 
     // MARK: Publishing
 
-    /// The usual bytes of an entry that describe a publish.
-    private static let publishOverhead = 20
-
     override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { RoomEntryWriter.isWellFormed(command) }
 
     override func take(_ message: PublishStream) {
         makeSpace(for: message.commands.count)
-        let (commands, limit) = (message.commands, context.settings.batchBytes)
-        // The entry stays in memory until it is flushed, and would waste up to half of a buffer that grew by doubling.
-        var left = commands.reduce(8) { $0 + $1.count + RoomOwner.publishOverhead }
-        var next = 0
-        while next < commands.count, acceptsWrites {
-            gather(capacity: min(left, limit + 4096)) { batch in
-                repeat {
-                    batch.publish(
-                        relay: message.relay,
-                        sequence: message.first + UInt64(next),
-                        acknowledgedBelow: message.acknowledgedBelow,
-                        command: commands[next]
-                    )
-                    left -= commands[next].count + RoomOwner.publishOverhead
-                    next += 1
-                } while next < commands.count && batch.byteCount < limit
-            }
-        }
+        intake.take(message)
     }
 
     /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
     /// per room and interested node.
     override func sendResults() {
         if !receipts.isEmpty { sendReceipts() }
+        defer { if withState({ $0.canSpill }) { advanceFolds() } }
         var results: [PublishedResults] = []
         var rooms = OutgoingRooms()
         let needsRooms = !audience.isEmpty || context.roomInvalidator != nil
@@ -262,7 +254,7 @@ final class RoomOwner: Owner {
                 case .moved(let upTo): sweeper.continueSweep(from: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
-                    _ = spread(publication, in: room, epoch)
+                    _ = spread(state.unambiguous([publication], in: room)[0], in: room, epoch)
                 case .changed(let room, let epoch, let publication):
                     tables?.applied(to: room, isRefused: publication == nil)
                     if let publication { _ = spread(publication, in: room, epoch) }
@@ -481,6 +473,7 @@ final class RoomOwner: Owner {
     override func proposed(_ index: LogIndex, _ data: [UInt8]) {
         receipts.noteProposed(index)
         starts.noteProposed(index)
+        folds.writes.noteProposed(index)
     }
 
     private func sendReceipts() {
@@ -538,7 +531,7 @@ final class RoomOwner: Owner {
         }
     }
 
-    private func answer(_ request: FetchRequest, to node: NodeID) {
+    func answer(_ request: FetchRequest, to node: NodeID) {
         let room = request.room
         if request.register, !mayRegister(room) { return context.send(request.reply(.busy), to: node) }
         if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
@@ -567,13 +560,8 @@ final class RoomOwner: Owner {
         if request.register, isOtherEpoch { reply.lineage = state.lineage(of: room) }
         if !audience.hasListeners(room) { expectedReaders.add(room, at: now) }
         let limit = min(Int(request.limit), context.settings.historyLimit)
-        if let order = request.foldOrder, !isOtherEpoch {
-            let bytes = context.settings.fetchBytes
-            let page = state.readFolded(room, order, from: request.from, limit: limit, maxBytes: bytes, at: time)
-            reply.head.first = page.first
-            reply.publications = page.publications
-            reply.lineage = state.lineage(of: room)
-            return context.send(.fetched(reply), to: node)
+        if request.foldOrder != nil, !isOtherEpoch {
+            return foldedReads.answer(request, with: reply, at: time, to: node)
         }
         guard request.from > 0, request.from < head.next, request.limit > 0, !isOtherEpoch else {
             return context.send(.fetched(reply), to: node)
@@ -588,7 +576,7 @@ final class RoomOwner: Owner {
             at: readsHeld ? 0 : time
         ) {
         case .publications(let publications):
-            reply.publications = publications
+            reply.publications = state.unambiguous(publications, in: room)
             reply.pass(from, upTo: head.next)
             context.send(.fetched(reply), to: node)
         case .log: histories.read(from: from, limit: limit, consumer: request.consumer, reply, for: node)
@@ -606,11 +594,18 @@ final class RoomOwner: Owner {
         withState { $0.isReleaseDue(at: time) || $0.nextKeyExpiry ?? .max <= time }
     }
 
-    var needsTicks: Bool { acceptsWrites && tables?.needsTicks == true }
+    var needsTicks: Bool { foldedReads.isWaiting || acceptsWrites && (tables?.needsTicks == true || folds.hasWork) }
+
+    private func advanceFolds() {
+        folds.advance()
+        intake.advance()
+        foldedReads.advance()
+    }
 
     override func housekeep() {
         presence?.tick()
         answerEarlyQueries()
+        if withState({ $0.mayHaveChanges }) { advanceFolds() }
         guard acceptsWrites, context.settings.publishesByItself else { return }
         let time = timeOfEntry()
         // The owner's own messages wait for the subscribers like those of relays.

@@ -26,7 +26,7 @@ struct SweepSchedule {
         isDiskFull: Bool = false
     ) -> Bool {
         guard end == nil, now - last >= cleanup, state.logFloor <= state.applied else { return false }
-        let (log, retained, forgotten) = (state.logBytes, state.retainedBytes, state.forgottenBytes)
+        let (log, retained, forgotten) = (state.logBytes, state.sweepBytes, state.forgottenBytes)
         // For data that expired before this owner's first sweep, only the size of the log shows whether it was swept.
         let hasExpired = finished.map { $0 != forgotten } ?? (forgotten > 0 || log / 2 > retained)
         // Room operations, refused publishes and acknowledgements fill the log, too, although nothing expires.

@@ -10,6 +10,7 @@ extension ClusterConfiguration {
         package var retention = Retention()
         package var snapshotEveryEntries = 10_000
         package var tailRingBytes = 4 << 20
+        package var foldedCacheSize = 64 << 20
         package var cacheSize = 0
         package var minFreeDisk = 256 << 20
         package var scrubInterval = Interval.seconds(24 * 3600)
@@ -133,6 +134,15 @@ extension ClusterConfiguration.Log {
             """
             Memory limit for all cached logs of a node. Lowers `tail_ring_bytes` if necessary. In a container, the \
             node's memory is the container's limit.
+            """
+        ),
+        .size(
+            "folded_cache_size",
+            \.foldedCacheSize,
+            (64 << 10)...(1 << 40),
+            """
+            Memory for the folded messages of editable rooms on a node, in equal shares for all partitions. The least \
+            recently changed messages beyond it are read from the log.
             """
         ),
         .size(

@@ -154,8 +154,9 @@ extension ClusterConfiguration.PusherApp {
             limit: 64,
             mayBeEmpty: true,
             """
-            A channel's room is this prefix plus its name. Apps with the same prefix share their channels. Unless it \
-            begins with `$pusher:`, they share them with the other protocols too, under the namespace's permissions.
+            A channel's room is this prefix plus its name. It is empty or ends with a colon. Apps with the same prefix \
+            share their channels. Unless it begins with `$pusher:`, they share them with the other protocols too, \
+            under the namespace's permissions.
             """
         ),
         .text(

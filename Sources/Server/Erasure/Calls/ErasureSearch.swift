@@ -146,7 +146,7 @@ struct ErasureSearch: Sendable {
             let found = await entries(Array(sweep.index...last))
             guard !found.isEmpty else { return nil }
             for entry in found { do { try sweep.consume(entry, state) } catch { return nil } }
-            for (room, batch) in sweep.takeMessages() {
+            for (room, batch) in sweep.takeMessages(in: state) {
                 bytes += answer.add(finding(among: batch, of: room, in: state))
             }
             guard bytes >= ErasureSearch.pageBytes || MonotonicClock.now() >= deadline else { continue }
@@ -180,7 +180,7 @@ struct ErasureSearch: Sendable {
                     let removed = filter.removedMessages(of: room, in: state).filter { $0 < end }
                     bytes += answer.add(ErasureAnswer.Finding(room: Hex.text(Array(room.bytes)), offsets: removed))
                 }
-                guard let batch = await read(&place, in: &state) else { return nil }
+                guard let batch = await read(&place, in: &state, followsPass: !prefix.isEmpty) else { return nil }
                 bytes += answer.add(finding(among: batch.filter { $0.offset < end }, of: room, in: state))
             }
         }
@@ -206,7 +206,7 @@ struct ErasureSearch: Sendable {
     // MARK: Reading
 
     /// Returns the publications at a place, and moves it behind them.
-    private func read(_ place: inout Place, in state: inout PartitionState) async -> [Publication]? {
+    private func read(_ place: inout Place, in state: inout PartitionState, followsPass: Bool) async -> [Publication]? {
         let (room, limit, bytes) = (place.room, 1024, 1 << 20)
         if place.part == .rows {
             let page = state.table(of: room).page(after: place.key[...], limit: limit, bytes: bytes, at: 0)
@@ -214,8 +214,14 @@ struct ErasureSearch: Sendable {
             return page.publications
         }
         if place.part == .folded {
-            let page = state.readFolded(room, .offsets, from: place.offset, limit: limit, maxBytes: bytes, at: 0)
-            if let last = page.publications.last { place.offset = last.offset + 1 } else { place.part = .rows }
+            var page = state.readFolded(room, .offsets, from: place.offset, limit: limit, maxBytes: bytes, at: 0)
+            if let last = page.lastOffset { place.offset = last + 1 } else { place.part = .rows }
+            if followsPass { page.dropSpilled() }
+            while let first = page.wanted.first {
+                let found = await entries(page.wanted)
+                guard found.first?.index == first else { return nil }
+                for entry in found { do { try page.consume(entry) } catch { return nil } }
+            }
             return page.publications
         }
         if place.offset == 0, case .letters(let rooms) = goal, !rooms.mayHaveCopies(room) {

@@ -375,6 +375,7 @@ package struct NodeReport: NodeReporting {
             ("keys", keyBytes),
             ("keyed_rooms", brokers.sum(\.roomMemory.tables)),
             ("recent_messages", brokers.sum(\.roomMemory.recentMessages)),
+            ("folded_messages", brokers.sum(\.roomMemory.foldedMessages)),
             ("scheduled_messages", brokers.sum(\.roomMemory.scheduledMessages)),
             ("pending_requests", brokers[0].backlog.bytes),
             ("mesh_queues", mesh.queuedBytes),

@@ -177,6 +177,7 @@ extension BrokerSettings {
         formationTimeout = agreesOnTime ? .seconds(1) : .zero
         snapshotEntries = UInt64(configuration.log.snapshotEveryEntries)
         tailBytesPerPartition = memory.tailBytes
+        foldedBytesPerPartition = configuration.log.foldedCacheSize / configuration.cluster.partitions
         keyPartitions = configuration.keys.partitions
         waiterLease = configuration.keys.waiterLease
         replicaReadLag = configuration.keys.replicaReadLag

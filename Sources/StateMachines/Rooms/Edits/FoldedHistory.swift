@@ -7,9 +7,8 @@ package struct FoldedHistory: Sendable {
     /// Also has the messages that the state does not keep folded, because they are older or were dropped for space.
     private var replayed = FoldedRoom(after: 0)
 
-    package init(of room: RoomName, in state: PartitionState) {
-        folded = state.readFolded(room, .offsets, from: 0, limit: .max, maxBytes: .max, at: state.now).publications
-    }
+    /// - Parameter folded: what the state has of the room, in the order of offsets.
+    package init(folded: [Publication]) { self.folded = folded }
 
     /// Call this for each retained publication of the room, in order.
     package mutating func add(_ publication: Publication) { replayed.add(publication) }

@@ -120,6 +120,8 @@ package enum ChangeRefusal: UInt8, Sendable {
     case locked
     /// A client has tried to replace tags, or the cluster is below feature level 6. The log never decides these.
     case tagsFromClient, tagsUnsupported
+    /// The owner could not read the message from the log in time. Since feature level 6.
+    case loading
 }
 
 extension PublishCommand {

@@ -1,8 +1,8 @@
 import Primitives
 
-/// Decides changes to messages, and keeps the messages of editable rooms folded, in memory and in snapshots.
+/// Decides changes to messages, and keeps the messages of editable rooms folded.
 ///
-/// A change is an ordinary publication in the log, and its content exists nowhere else but in its `FoldedRoom`.
+/// A change is an ordinary publication in the log. Its content is also part of its message in the `FoldedRoom`.
 extension PartitionState {
     /// False if no namespace of the partition has ever been editable.
     package var mayHaveChanges: Bool { format >= PartitionState.editFormat }
@@ -27,15 +27,23 @@ extension PartitionState {
         guard let slot = roomIndex[command.room], rooms[slot].streamExpiry > now, let room = folds[slot] else {
             return .changeRefused(.expired)
         }
-        return room.refusal(
-            of: piece,
-            to: change.message,
-            version: terms.version,
-            isFromBackend: isFromBackend,
-            maxBytes: Int(rules.maxBytes),
-            horizon: rooms[slot].horizon(at: now),
-            now: now
-        )
+        switch room.lookUp(change.message, horizon: rooms[slot].horizon(at: now)) {
+        case .missing(let reason): return .changeRefused(reason)
+        case .unfolded: return .changeRefused(.loading)
+        case .found(var message):
+            if message.place != nil, let loaded = folds.loaded, loaded.room == command.room,
+                loaded.offset == message.offset, loaded.version == message.version
+            {
+                message.content = .resident(loaded.body)
+            }
+            return message.refusal(
+                of: piece,
+                expected: terms.version,
+                isFromBackend: isFromBackend,
+                maxBytes: Int(rules.maxBytes),
+                now: now
+            )
+        }
     }
 
     /// Other rooms take any message, because their readers expect no changes.
@@ -56,13 +64,20 @@ extension PartitionState {
             adopt(PartitionState.editorFormat)
         }
         let (policy, horizon) = (rooms[slot].policy, rooms[slot].horizon(at: now))
-        folds.add(publication, to: slot, policy, horizon: horizon)
+        let loaded = folds.loaded?.body
+        folds.change(slot, after: publication.offset - 1) {
+            $0.add(publication, loaded: loaded)
+            $0.trim(to: policy, horizon: horizon)
+        }
+        if !canSpill { folds.dropBeyondFormerLimit() }
     }
 
-    /// Call it when the rooms have their new policies.
-    mutating func followEditRules(of table: NamespaceTable) {
-        if table.hasEditableRooms { adopt(PartitionState.editFormat) }
-        for slot in folds.slots where rooms[slot].policy.edits == nil { folds.remove(slot) }
+    /// Gives a room the policy of a new table of namespaces.
+    mutating func setPolicy(_ policy: NamespacePolicy, of slot: Int) {
+        let wasEditable = rooms[slot].policy.edits != nil
+        rooms[slot].policy = policy
+        guard wasEditable != (policy.edits != nil) else { return }
+        if wasEditable { folds.remove(slot) } else { reopenFold(of: slot) }
     }
 
     /// Applies retention, and returns when the next folded message expires. None outlives the room's last publication,
@@ -81,8 +96,22 @@ extension PartitionState {
 
     // MARK: Reading
 
-    /// The size of the folded messages of all rooms.
-    package var foldedBytes: Int { folds.size }
+    /// The memory that the folded messages of all rooms take.
+    package var foldedBytes: Int { folds.residentMemory + folds.spilledMemory }
+
+    /// A message from before its room was editable may look like a change. Readers get it as a `folded` message.
+    package func unambiguous(_ publications: [Publication], in room: RoomName) -> [Publication] {
+        guard isEditable(room) else { return publications }
+        return publications.map { publication in
+            guard !MessageBody.isChange(publication.body), var message = try? MessageBody(decoding: publication.body),
+                message.imitatesChange
+            else { return publication }
+            message.change = MessageChange(.folded, of: publication.offset)
+            var result = publication
+            result.body = message.encoded()[...]
+            return result
+        }
+    }
 
     /// Reads up to `limit` messages (and about `maxBytes`) as they are now, without those that have expired at `time`.
     package func readFolded(
@@ -93,27 +122,9 @@ extension PartitionState {
         maxBytes: Int,
         at time: Timestamp
     ) -> FoldedPage {
-        guard let slot = roomIndex[name], let room = folds[slot] else { return FoldedPage(first: head(of: name).next) }
+        guard let slot = roomIndex[name], let room = folds[slot] else {
+            return FoldedPage(first: head(of: name).next, [], in: order)
+        }
         return room.read(order, from: from, limit: limit, maxBytes: maxBytes, horizon: rooms[slot].horizon(at: time))
-    }
-
-    // MARK: Snapshots
-
-    func encodeFolds(into writer: inout ByteWriter) {
-        let slots = folds.slots
-        writer.writeVarint(UInt64(slots.count))
-        for slot in slots {
-            writer.writeVarint(UInt64(slot))
-            folds[slot]?.encode(into: &writer, format: format)
-        }
-    }
-
-    mutating func restoreFolds(from reader: inout ByteReader) throws(DecodeError) {
-        for _ in 0..<(try reader.readCount(limit: rooms.count, "folded rooms")) {
-            let slot = try reader.readCount(limit: rooms.count, "folded room")
-            guard slot < rooms.count, rooms[slot].epoch != 0 else { throw .malformed("folded room") }
-            let room = try FoldedRoom(from: &reader, next: rooms[slot].next, format: format)
-            folds.change(slot) { $0 = room }
-        }
     }
 }

@@ -138,6 +138,12 @@ package struct ErasureLedger: Sendable {
         for row in firstPending..<records.count where records[row].room == room { records[row].hidesBelow = 0 }
     }
 
+    /// Whether one of the erasures after this number may have reached messages of the room.
+    package func mayConcern(_ room: RoomName, after number: UInt64) -> Bool {
+        guard number <= count, count - number <= records.count else { return true }
+        return records.suffix(Int(count - number)).contains { $0.room == room }
+    }
+
     /// All erasures that have not made way.
     package var remembered: [ErasureRecord] { Array(records) }
 

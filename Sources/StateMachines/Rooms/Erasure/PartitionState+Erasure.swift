@@ -96,10 +96,4 @@ extension PartitionState {
         }
         return record.offsets.filter { $0 <= shared }
     }
-
-    /// A room's folded messages and rows, which can outlive their publications.
-    package mutating func keptMessages(of room: RoomName) -> [Publication] {
-        let rows = table(of: room).page(after: [], limit: .max, bytes: .max, at: 0).publications
-        return readFolded(room, .offsets, from: 0, limit: .max, maxBytes: .max, at: 0).publications + rows
-    }
 }

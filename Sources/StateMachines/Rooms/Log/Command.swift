@@ -17,6 +17,7 @@ package struct ProducerStamp: Equatable, Sendable {
 /// A publish to a stored room, before it has an offset.
 package struct PublishCommand: Equatable, Sendable {
     static let authorFlag: UInt8 = 8
+    static let changeFlag: UInt8 = 32
 
     package var room: RoomName
     package var producer: ProducerStamp?
@@ -56,7 +57,7 @@ package struct PublishCommand: Equatable, Sendable {
         if terms != nil { flags |= 4 }
         if author.isKnown { flags |= PublishCommand.authorFlag }
         if forward != nil { flags |= 16 }
-        if changeTerms != nil { flags |= 32 }
+        if changeTerms != nil { flags |= PublishCommand.changeFlag }
         writer.write(flags)
         writer.writeBytes(room.bytes)
         if let producer {
@@ -106,8 +107,9 @@ package struct PublishCommand: Equatable, Sendable {
         terms = flags & 4 != 0 ? try TableTerms(from: &reader) : nil
         author = flags & PublishCommand.authorFlag != 0 ? try Author(from: &reader) : .unknown
         forward = flags & 16 != 0 ? try ForwardStamp(from: &reader) : nil
-        changeTerms =
-            flags & 32 != 0 ? ChangeTerms(epoch: try reader.readVarint(), version: try reader.readVarint()) : nil
+        if flags & PublishCommand.changeFlag != 0 {
+            changeTerms = ChangeTerms(epoch: try reader.readVarint(), version: try reader.readVarint())
+        }
         body = data[(data.startIndex + reader.position)...]
     }
 
@@ -148,6 +150,9 @@ package struct RoomEntryWriter {
         case expire = 12
         // Since feature level 5.
         case rewritten = 13
+        // Since feature level 6.
+        case spill = 14
+        case load = 15
     }
 
     package init(timestamp: Timestamp, capacity: Int = 512) {
@@ -251,6 +256,19 @@ package struct RoomEntryWriter {
         count += 1
         writer.write(Tag.rewritten.rawValue)
         writer.writeVarint(erasure)
+    }
+
+    package mutating func spill(_ record: SpillRecord) {
+        count += 1
+        writer.write(Tag.spill.rawValue)
+        record.encode(into: &writer)
+    }
+
+    /// The change that needs this message must follow in the same entry.
+    package mutating func load(_ message: LoadedMessage) {
+        count += 1
+        writer.write(Tag.load.rawValue)
+        message.encode(into: &writer)
     }
 
     /// Publishes a scheduled message, unless it has left the schedule by the time this is applied.

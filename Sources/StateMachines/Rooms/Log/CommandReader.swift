@@ -1,17 +1,19 @@
 import Primitives
 
-/// Reads the messages of a log entry: publishes, and runs of messages that were moved or imported there. Skips
-/// everything else.
+/// Reads the messages of a log entry: publishes, runs of messages that were moved or imported there, and spilled
+/// folded messages. Skips everything else.
 struct CommandReader {
     enum Message {
         /// A publish, and its position among the entry's publishes.
         case publish(ordinal: UInt32, PublishCommand)
         /// A run, and its position among the runs that were moved to the entry.
         case run(ordinal: UInt32, RoomName, MovedRoom.Run)
+        case spill(SpillRecord)
     }
 
     private var reader: ByteReader
     private let data: [UInt8]
+    private let index: LogIndex
     private let wanted: ArraySlice<UInt8>?
     private var publishes: UInt32 = 0
     private var runs: UInt32 = 0
@@ -24,7 +26,10 @@ struct CommandReader {
     private(set) var commandOrdinal: UInt32 = 0
 
     /// `raw` must be the bytes of `data`. With a room, most publishes to others are skipped without being decoded.
-    init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8], lookingFor room: RoomName? = nil) {
+    ///
+    /// - Parameter index: that of the entry, for the places of spilled messages.
+    init(_ raw: UnsafeRawBufferPointer, _ data: [UInt8], index: LogIndex = 0, lookingFor room: RoomName? = nil) {
+        self.index = index
         wanted = room?.bytes
         reader = ByteReader(raw)
         self.data = data
@@ -127,6 +132,8 @@ struct CommandReader {
             case .move:
                 let rooms = try MovedRoom.readMove(&reader, of: data).rooms
                 moved = rooms.flatMap { room in room.runs.map { (room.room, $0) } }.reversed()
+            case .spill: return .spill(try SpillRecord(from: &reader, in: index))
+            case .load: _ = try LoadedMessage(from: &reader)
             case nil: throw .unknown(field: "command", value: UInt64(tag))
             }
         }

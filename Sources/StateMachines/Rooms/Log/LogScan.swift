@@ -257,6 +257,7 @@ package struct LogScan: Sendable {
                     guard !isComplete, nextOffset < leg.end else { break }
                     take(publication)
                 }
+            case .spill: break
             }
         }
     }

@@ -6,7 +6,8 @@ import Primitives
 /// other traffic of that month on disk.
 ///
 /// A sweep starts at the beginning of the log. It therefore sees all retained messages of every room in order, and
-/// finds their offsets by counting, as `LogScan` does for one room. Erased messages are moved as tombstones.
+/// finds their offsets by counting, as `LogScan` does for one room. Erased messages are moved as tombstones. Of the
+/// spilled folded messages, it only collects those that are still current.
 package struct LogSweep: Sendable {
     private struct Count {
         var epoch: UInt64
@@ -27,6 +28,7 @@ package struct LogSweep: Sendable {
     private let time: Timestamp
     private var counts: [RoomName: Count] = [:]
     private var found: [RoomName: Found] = [:]
+    private var relocations: [SpillRecord] = []
     /// Approximate size of the retained messages found so far.
     package private(set) var bytes = 0
     /// The number of publishes and runs examined so far.
@@ -36,13 +38,17 @@ package struct LogSweep: Sendable {
 
     /// Returns nil if no room needs the log. Messages that have expired at `time` are not collected.
     package init?(_ state: PartitionState, at time: Timestamp) {
+        self.time = time
+        if let spilled = state.folds.logStart, spilled.index < state.logStarts.first?.key ?? .max {
+            (index, clock) = (spilled.index, spilled.clock)
+            return
+        }
         guard let first = state.logStarts.first else { return nil }
         let anchors = state.rooms[first.slot].anchors
         guard let start = anchors.first(where: { $0.index == first.key }) else { return nil }
         index = start.index
         // The anchor has the time of the message, which is older than the entry that it was moved to.
         clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
-        self.time = time
     }
 
     /// Reads the entry at `index`. `state` is the current state.
@@ -53,7 +59,7 @@ package struct LogSweep: Sendable {
         let data = entry.data
         let outcome = data.withUnsafeBytes { raw -> Result<Void, DecodeError> in
             do throws(DecodeError) {
-                var reader = CommandReader(raw, data)
+                var reader = CommandReader(raw, data, index: entry.index)
                 clock = max(clock, try reader.readTimestamp())
                 if entry.index < state.logFloor {
                     // This part of the log was dropped during the sweep, and the list of its rejected publishes with
@@ -69,6 +75,7 @@ package struct LogSweep: Sendable {
                         visit(command, index: entry.index, ordinal: ordinal, in: state)
                     case .run(let ordinal, let name, let run):
                         visit(run, of: name, index: entry.index, ordinal: ordinal, in: state)
+                    case .spill(let record): try visit(record, in: data, state)
                     }
                 }
                 return .success(())
@@ -126,6 +133,16 @@ package struct LogSweep: Sendable {
         }
     }
 
+    private mutating func visit(_ record: SpillRecord, in data: [UInt8], _ state: PartitionState) throws(DecodeError) {
+        let current = try state.currentMessages(of: record, in: data)
+        guard !current.isEmpty else { return }
+        let epoch = state.head(of: record.room).epoch
+        let relocation = SpillRecord(room: record.room, epoch: epoch, purpose: .relocation, messages: current)
+        relocations.append(relocation)
+        visits += current.count
+        bytes += relocation.bodyBytes + record.room.count + 16 * current.count + 32
+    }
+
     private mutating func keep(
         _ original: Publication,
         bytesBefore: UInt64,
@@ -158,8 +175,17 @@ package struct LogSweep: Sendable {
     }
 
     /// Returns the messages that were collected since the last call, as readers get them. Use it instead of `write`.
-    package mutating func takeMessages() -> [RoomName: [Publication]] {
-        exchange(&found, with: [:]).mapValues { $0.runs.flatMap(\.publications).map { $0.shown(hiding: nil) } }
+    /// They include the spilled folded messages that have outlived their original publications.
+    package mutating func takeMessages(in state: PartitionState) -> [RoomName: [Publication]] {
+        var taken = exchange(&found, with: [:]).mapValues {
+            $0.runs.flatMap(\.publications).map { $0.shown(hiding: nil) }
+        }
+        for record in exchange(&relocations, with: []) {
+            let first = state.head(of: record.room).first
+            let older = record.messages.filter { $0.offset < first }
+            taken[record.room, default: []] += older.map { $0.publication(in: .offsets) }
+        }
+        return taken
     }
 
     /// Writes the collected messages. The log below `index` is no longer needed once this is applied.
@@ -178,6 +204,7 @@ package struct LogSweep: Sendable {
             let list = found[room.name].flatMap { $0.epoch == room.epoch ? $0.runs : nil }
             moved.append(MovedRoom(room: room.name, epoch: room.epoch, runs: list ?? [], rest: rest))
         }
+        for record in relocations { batch.spill(record) }
         batch.move(moved, upTo: index, clock: clock)
     }
 }

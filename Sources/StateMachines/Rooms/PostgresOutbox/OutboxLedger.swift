@@ -83,6 +83,11 @@ struct OutboxLedger: Sendable {
         return first
     }
 
+    func hasOutcome(of stamp: OutboxStamp) -> Bool {
+        guard case .step(_, let receipt) = stamp.action else { return false }
+        return outboxes.first { $0.name == stamp.outbox }?.outcome(of: receipt, stamp.creation) != nil
+    }
+
     private mutating func claim(_ stamp: OutboxStamp) -> PublishOutcome {
         if let row = outboxes.firstIndex(where: { $0.name == stamp.outbox }) {
             outboxes[row].claim = stamp.claim
@@ -150,6 +155,22 @@ struct OutboxLedger: Sendable {
 extension PartitionState {
     /// The number of steps of PostgreSQL outboxes that the partition would recognize.
     package var outboxReceiptCount: Int { outboxes.receiptCount }
+
+    /// A new reader of an outbox presents the rows again that are still in its table, and their messages may have been
+    /// erased since. Returns a command without the content if the step has an outcome, which both would repeat.
+    package func withoutRepeatedContent(_ command: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        let stamped = command.withUnsafeBytes { raw in
+            OutboxStamp.isEncoded(in: raw) ? try? StampedCommand(decoding: raw, of: command) : nil
+        }
+        guard let stamped, outboxes.hasOutcome(of: stamped.stamp) else { return command }
+        let room: RoomName
+        switch stamped.content {
+        case .publish(let publish): room = publish.room
+        case .operation(.schedule(let name, _, _)): room = name
+        case .operation, .nothing: return command
+        }
+        return stamped.stamp.encoded(before: RoomOperation.cancel(room, id: []).encoded())[...]
+    }
 
     /// - Parameter ordinal: the number of the entry's publishes so far.
     mutating func applyStamped(

@@ -32,6 +32,7 @@ extension PartitionState {
             }
             state.noteLogStart(slot)
         }
+        state.folds.renumberEntries(local)
         copy.inheritSeeds(of: state.copy)
         (state.copy, state.applied, state.roomVisits) = (copy, applied, roomVisits)
         let localFloor = state.logFloor

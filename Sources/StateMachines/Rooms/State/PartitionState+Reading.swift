@@ -41,4 +41,13 @@ extension PartitionState {
         else { return }
         tails.refill(slot, with: scan.expired + scan.publications, next: rooms[slot].next)
     }
+
+    /// Nil unless the room was written through the Durable Streams protocol.
+    package func stream(of room: RoomName, at time: Timestamp) -> StreamStatus? {
+        roomIndex[room].flatMap { rooms[$0].stream?.status(next: rooms[$0].next, at: time) }
+    }
+
+    package func lineage(of room: RoomName) -> EpochLineage {
+        roomIndex[room].map { rooms[$0].lineage } ?? EpochLineage()
+    }
 }

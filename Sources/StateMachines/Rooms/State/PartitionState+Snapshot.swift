@@ -20,6 +20,9 @@ extension PartitionState {
     /// - 9 adds the erasures.
     /// - 10 adds the claims and receipts of PostgreSQL outboxes.
     /// - 11 adds when the rows of those receipts were created.
+    /// - 12 adds who last changed each folded message.
+    /// - 13 adds which erasures are finished.
+    /// - 14 adds the folded messages that are spilled to the log, and the offsets that have yet to be folded.
     ///
     /// The schedule and the tables follow at the end once they are used, which requires feature level 3.
     ///
@@ -55,6 +58,14 @@ extension PartitionState {
         for kind in kinds { encode(kind, isLast: !withIndex, into: &writer) }
         if withIndex { encodeIndex(into: &writer) }
         return writer.bytes
+    }
+
+    /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).
+    package var digest: UInt64 {
+        let bytes = encodeSnapshot()
+        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+        for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        return hash
     }
 
     /// A replica that starts from the snapshot derives these from its rooms, and must reach the same decisions.
@@ -128,7 +139,7 @@ extension PartitionState {
             }
         case .tableKeys: if !tables.isEmpty || !isLast { encodeTables(into: &writer) }
         case .messages:
-            if mayHaveChanges { encodeFolds(into: &writer) }
+            if mayHaveChanges { folds.encode(into: &writer, format: format) }
             if format >= PartitionState.erasureFormat { erasures.encode(into: &writer) }
             if format >= PartitionState.finishFormat { writer.writeVarint(erasures.finished) }
         case .rooms, .cursors, .keys, .functions, .users, .revocations: break
@@ -245,7 +256,7 @@ extension PartitionState {
             if room.isEmpty { vacancies.set(slot, to: now) }
             retainedBytes += room.retainedBytes
         }
-        if mayHaveChanges { try restoreFolds(from: &reader) }
+        if mayHaveChanges { folds = try FoldedRooms(from: &reader, of: rooms, format: format) }
         if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
         if format >= PartitionState.finishFormat { erasures.finished = try reader.readVarint() }
         relays = try RelayStreams(from: &reader)

@@ -43,7 +43,9 @@ package struct PartitionState: Sendable {
     static let editorFormat: UInt8 = 12
     /// From this format on, the `ErasureLedger` knows which erasures are finished. The first of them adopts it.
     static let finishFormat: UInt8 = 13
-    package static let newestFormat = finishFormat
+    /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
+    package static let spillFormat: UInt8 = 14
+    package static let newestFormat = spillFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -204,6 +206,7 @@ package struct PartitionState: Sendable {
             }
         }
         try outcome.get()
+        if canSpill { folds.loaded = nil }
         tails.trim { [rooms] in hasReaders(rooms[$0].name) }
         tails.evictExpired { [rooms] in rooms[$0].first }
     }
@@ -292,13 +295,13 @@ package struct PartitionState: Sendable {
                 if epochSeed == 0 { epochSeed = seed }
                 let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
                 namespaces = table
+                if table.hasEditableRooms { adopt(PartitionState.editFormat) }
                 roomVisits += rooms.count
                 for slot in rooms.indices where rooms[slot].epoch != 0 {
-                    rooms[slot].policy = table.policy(for: rooms[slot].name)
+                    setPolicy(table.policy(for: rooms[slot].name), of: slot)
                     // The next housekeeping removes what the new rules no longer retain.
                     expiries.set(slot, to: 0)
                 }
-                followEditRules(of: table)
             case .housekeeping:
                 while let due = expiries.first, due.key <= now { expire(due.slot) }
                 finishExpiry()
@@ -321,11 +324,14 @@ package struct PartitionState: Sendable {
                     applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
                     movedRuns += UInt32(room.runs.count)
                 }
+                folds.noteSweep(upTo: FoldedRooms.LogStart(index: upTo, clock: clock))
                 dropBelowFloor()
                 effects.append(.moved(upTo: upTo))
             case .rewritten:
                 let (number, floor) = (try reader.readVarint(), logFloor)
                 erasures.noteRewritten(number, at: index, floor: floor)
+            case .spill: apply(try SpillRecord(from: &reader, in: index), at: index)
+            case .load: folds.loaded = try LoadedMessage(from: &reader)
             case nil:
                 throw .unknown(field: "command", value: UInt64(tag))
             }
@@ -339,7 +345,9 @@ package struct PartitionState: Sendable {
         if newer >= PartitionState.userFormat, format < PartitionState.userFormat {
             for slot in rooms.indices { rooms[slot].cursors.disown() }
         }
+        let couldSpill = canSpill
         format = newer
+        if canSpill, !couldSpill { for slot in rooms.indices { reopenFold(of: slot) } }
     }
 
     /// Decides a command that a relay may have sent before, and answers a retry with the first outcome.
@@ -410,7 +418,11 @@ package struct PartitionState: Sendable {
         let outcome: PublishOutcome
         var publication: Publication?
         var known: PublishOutcome?
-        if let stamp { known = outboxes.admit(stamp) }
+        if let stamp {
+            // An outbox tries again without a receipt, and its later steps must not overtake this one.
+            let mustWait = mayNeedLoading && editRefusal(of: command) == .changeRefused(.loading)
+            known = mustWait ? .deferred(.outOfOrder) : outboxes.admit(stamp)
+        }
         if let known {
             outcome = known
         } else if let forward = command.forward, let verdict = forwarded.admit(forward) {
@@ -626,8 +638,10 @@ package struct PartitionState: Sendable {
     /// The maximum number of rooms.
     package var roomLimit: Int { limits.roomsPerPartition }
 
-    /// The oldest log entry that contains a retained message, or `applied + 1` if there is none.
-    package var logFloor: LogIndex { min(logStarts.first?.key ?? .max, copy.loadStart ?? applied + 1) }
+    /// The oldest log entry that may contain a retained message, or `applied + 1` if there is none.
+    package var logFloor: LogIndex {
+        min(logStarts.first?.key ?? .max, folds.logStart?.index ?? .max, copy.loadStart ?? applied + 1)
+    }
 
     /// The epoch of a room, which is known before its first message. It depends on the partition's seed, the name, and
     /// the era in which the room is created.
@@ -669,22 +683,5 @@ package struct PartitionState: Sendable {
     /// Messages of the room with an earlier timestamp have expired at `time`.
     package func horizon(of room: RoomName, at time: Timestamp) -> Timestamp {
         roomIndex[room].map { rooms[$0].horizon(at: time) } ?? 0
-    }
-
-    /// Nil unless the room was written through the Durable Streams protocol.
-    package func stream(of room: RoomName, at time: Timestamp) -> StreamStatus? {
-        roomIndex[room].flatMap { rooms[$0].stream?.status(next: rooms[$0].next, at: time) }
-    }
-
-    package func lineage(of room: RoomName) -> EpochLineage {
-        roomIndex[room].map { rooms[$0].lineage } ?? EpochLineage()
-    }
-
-    /// A hash of the whole state. Replicas with the same applied index must agree (check j of the history checker).
-    package var digest: UInt64 {
-        let bytes = encodeSnapshot()
-        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
-        return hash
     }
 }

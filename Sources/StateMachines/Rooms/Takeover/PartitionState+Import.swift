@@ -30,6 +30,7 @@ extension PartitionState {
     private mutating func merge(_ part: RoomPart, into slot: Int, index: LogIndex, ordinal: UInt32) {
         let retained = rooms[slot].retainedBytes
         let start = rooms[slot].anchors.first
+        let (epoch, next) = (rooms[slot].epoch, rooms[slot].next)
         tails.removeAll(of: slot)
         if part.epoch != rooms[slot].epoch {
             rooms[slot].epoch = part.epoch
@@ -67,6 +68,10 @@ extension PartitionState {
                 now: key.time,
                 limits: limits
             )
+        }
+        if canSpill, rooms[slot].epoch != epoch || rooms[slot].next != next {
+            folds.remove(slot)
+            reopenFold(of: slot)
         }
         noteRetained(slot, before: retained)
         if rooms[slot].anchors.first != start { noteLogStart(slot) }

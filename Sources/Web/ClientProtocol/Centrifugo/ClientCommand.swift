@@ -114,6 +114,8 @@ package struct SubscribeRequest: Equatable, Sendable {
     package var wantsDeltas = false
     /// Our extension, from `data`: catch up with whole messages instead of their changes.
     package var isFolded = false
+    /// Likewise: only get the changes to messages that have passed the filter.
+    package var filtersChanges = false
     /// JSON for the application.
     package var data: ArraySlice<UInt8> = []
     /// Our extension: at-least-once delivery with acknowledgements.

@@ -17,7 +17,7 @@ struct MessageWriter {
         case bytes = 2
     }
 
-    private let format: ClientFormat
+    let format: ClientFormat
     /// The index of the first field.
     private let start: Int
     private var object = JSONObjectWriter()

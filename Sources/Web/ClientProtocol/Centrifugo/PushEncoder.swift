@@ -1,4 +1,5 @@
 import JSON
+import Primitives
 
 /// Encodes messages that are not replies: `{"push":{"channel":…,"<kind>":{…}}}` and the ping `{}`.
 ///
@@ -161,6 +162,12 @@ extension OutgoingPublication {
         if !id.isEmpty { fields.text("id", 1001, id, &out) }
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if let change { fields.message("change", 1003, &out, change.write) }
+        var tags = self.tags
+        if isTagged, change != nil, form == .binary, fields.format == .json {
+            // SDKs hide `b64data`, and a piece that ends inside a character would be missing from its text.
+            let member = Array(#","vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))
+            tags = tags.dropLast() + member + Array(#""}"#.utf8)
+        }
         if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
         if let info { fields.message("info", 5, &out, info.write) }
     }

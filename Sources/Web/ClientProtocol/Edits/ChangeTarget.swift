@@ -58,8 +58,10 @@ extension PublishRequest {
 }
 
 extension SubscribeRequest {
-    /// Reads the member `vencejo.folded` of `data`, the only field that SDKs leave to the application.
+    /// Reads our members of `data`, the only field that SDKs leave to the application.
     package mutating func readFoldingFromData() {
-        isFolded = !data.isEmpty && (try? JSONMembers(Array(data)))?.isTrue("vencejo.folded") == true
+        let members = data.isEmpty ? nil : try? JSONMembers(Array(data))
+        isFolded = members?.isTrue("vencejo.folded") == true
+        filtersChanges = members?.isTrue("vencejo.filter_changes") == true
     }
 }

@@ -38,6 +38,8 @@ package struct OutgoingChange: Equatable, Sendable {
             "vencejo.new_tags": replacesTags ? "true" : nil,
             "vencejo.changed_at": last.map { String($0.time) },
             "vencejo.changed_by": last?.editor,
+            // It depends on the format: see `OutgoingPublication.write`.
+            "vencejo.b64data": nil,
         ]
         return all.map { (Array($0.key.utf8), $0.value.map { Array($0.utf8) }) }
     }

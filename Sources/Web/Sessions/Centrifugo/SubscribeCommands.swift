@@ -55,6 +55,9 @@ struct SubscribeCommands: CommandHandler {
         if request.isFolded, request.acknowledgement != nil || request.map.kind != .none {
             return ClientError(code: 108, message: "a folded subscription can be neither a consumer nor a map")
         }
+        if request.filtersChanges, !request.isFolded {
+            return ClientError(code: 108, message: "vencejo.filter_changes needs vencejo.folded")
+        }
         guard let wanted = request.acknowledgement else { return nil }
         return session.consumers.refusal(of: wanted, in: RoomName(request.channel))
     }
@@ -79,7 +82,8 @@ struct SubscribeCommands: CommandHandler {
             stay = session.takeOver(row)
             options.takesOver = true
         }
-        let filter = try? request.filter?.get()
+        let tags = try? request.filter?.get()
+        let filter = tags.map { SubscriptionFilter(tags: $0, coversChanges: request.filtersChanges) }
         if filter != nil || session.hasUsedFilters { session.filters.prepare(filter, in: name, &options) }
         join(name, request, options, for: UInt64(id), isServerSide: false, grant: grant, stay: stay)
     }
@@ -220,7 +224,7 @@ struct SubscribeCommands: CommandHandler {
         while let next = rest.first, next.body.count + 128 <= budget {
             rest.removeFirst()
             result.offset = next.offset
-            guard edge.dispatcher.offer(next, room: room, to: session) else { continue }
+            guard let next = edge.dispatcher.offer(next, room: room, to: session) else { continue }
             budget -= next.body.count + 128
             guard var outgoing = edge.dispatcher.outgoing(next, room: room, for: session) else { continue }
             outgoing.attempt = session.attempt(at: next.offset, in: room)

@@ -159,6 +159,7 @@ final class PublicationDispatcher {
         var subscribers = context.broker.liveSubscribers(of: room)
         if let audience = audiences[room] {
             subscribers = audience.recipients(of: publication, among: subscribers, at: context.wall)
+            for slot in audience.takeRefolding() { sessions[slot: slot]?.reread(room, from: publication.offset) }
         }
         if let sender = pusherSockets.slot(excludedFrom: publication) { subscribers.removeAll { $0 == sender } }
         tracer?.arrived(publication, in: context.broker.roomName(of: room), record, subscribers: subscribers.count)
@@ -241,14 +242,17 @@ final class PublicationDispatcher {
         return membership.ackWindow == nil && context.namespaces.table(membership.namespace)?.coalesces == true
     }
 
-    /// Returns false if the session's filter rejects a message that was read for it.
-    func offer(_ publication: Publication, room: HubRoomID, to session: ClientSession) -> Bool {
-        audiences[room]?.offer(publication, to: session.id.slot, at: context.wall) ?? true
+    /// Returns what the session's filter lets pass of a message that was read for it.
+    func offer(_ publication: Publication, room: HubRoomID, to session: ClientSession) -> Publication? {
+        guard let audience = audiences[room] else { return publication }
+        let passed = audience.offer(publication, to: session.id.slot, at: context.wall)
+        if !audience.takeRefolding().isEmpty { session.reread(room, from: publication.offset) }
+        return passed
     }
 
     /// Delivers one message to one session.
     func deliver(_ publication: Publication, room: HubRoomID, to session: ClientSession) {
-        guard offer(publication, room: room, to: session) else { return }
+        guard let publication = offer(publication, room: room, to: session) else { return }
         let record = record(of: room)
         let isStale = publication.isStale(at: context.wall)
         let attempt = session.willDeliver(publication.offset, in: room, isStale: isStale)

@@ -58,17 +58,16 @@ extension TagFilter {
 }
 
 extension Publication {
-    var changesEarlierMessage: Bool {
-        guard MessageBody.isChange(body), let change = EncodedPublication.decode(self).change else { return false }
-        return change.kind != .folded
-    }
+    var change: MessageChange? { MessageBody.isChange(body) ? EncodedPublication.decode(self).change : nil }
+    var changesEarlierMessage: Bool { change.map { $0.kind != .folded } ?? false }
 }
 
 extension ChangeRefusal {
     /// - Parameter number: that of the outcome.
     package func clientError(_ number: UInt64 = 0) -> ClientError {
         func error(_ code: UInt32, _ reason: String, _ message: String) -> ClientError {
-            ClientError(code: code, message: message, isTemporary: self == .tooManyErasures, reason: reason)
+            let isTemporary = self == .tooManyErasures || self == .loading
+            return ClientError(code: code, message: message, isTemporary: isTemporary, reason: reason)
         }
         func denied(_ reason: String, _ cause: String) -> ClientError {
             error(103, reason, "permission denied: " + cause)
@@ -87,12 +86,8 @@ extension ChangeRefusal {
         case .tagsUnsupported: return error(108, "unsupported", "not available: new_tags needs feature level 6")
         case .wrongEpoch: return error(112, "wrong_epoch", "wrong epoch: the room has started a new history")
         case .unknown: return error(107, "unknown_message", "unknown message: the room has not reached this offset")
-        case .expired:
-            return error(
-                107,
-                "expired",
-                "message expired: it is no longer retained, or is older than the setting editable"
-            )
+        case .expired: return error(107, "expired", "message expired: it is no longer retained")
+        case .loading: return error(111, "loading", "try again: the room's earlier messages are still being loaded")
         case .notAMessage:
             return error(107, "not_a_message", "not a message: this is the offset of a change; use that of its message")
         case .removed: return error(107, "removed", "message removed: it cannot be changed any more")
@@ -102,7 +97,7 @@ extension ChangeRefusal {
             return error(111, "too_many_erasures", message)
         case .wrongVersion: return error(107, "version_conflict", "version conflict: the message has version \(number)")
         case .notAppendable:
-            let message = "cannot append: add a string in data to a JSON string, or b64data to a binary message"
+            let message = "cannot append: add a string in data to a JSON string, or b64data to any other message"
             return error(107, "cannot_append", message)
         case .tooLarge: return error(107, "too_large", "folded message too large: max_folded_size is \(number) bytes")
         case .imitation:

@@ -41,6 +41,7 @@ struct EventEndpoint {
     private let lastEventID: ArraySlice<UInt8>
     private let filter: TagFilter.Requested?
     private let isFolded: Bool
+    private let filtersChanges: Bool
 
     /// Returns nil after refusing a request with invalid parameters.
     private init?(_ request: HTTPRequest, _ cache: EventStamp.Cache) {
@@ -57,7 +58,12 @@ struct EventEndpoint {
                 request.refuse(.badRequest, "folded must be true or false")
                 return nil
             }
+            guard let filtersChanges = try head.queryFlag("filter_changes"), isFolded || !filtersChanges else {
+                request.refuse(.badRequest, "filter_changes must be true or false, and needs folded=true")
+                return nil
+            }
             self.isFolded = isFolded
+            self.filtersChanges = filtersChanges
         } catch {
             request.refuse(error.status, error.reason)
             return nil
@@ -96,7 +102,7 @@ struct EventEndpoint {
                 let session: EventSession
                 if case .success(let wanted)? = filter {
                     let filtered = FilteredEventSession(link, client, id: caller.client, positions, cache)
-                    filtered.filter = wanted
+                    filtered.filter = SubscriptionFilter(tags: wanted, coversChanges: filtersChanges)
                     session = filtered
                 } else {
                     session = EventSession(link, client, id: caller.client, positions, cache)

@@ -7,7 +7,7 @@ import Rooms
 /// were filtered out, so that a reconnect neither reads them again nor depends on their retention.
 final class FilteredEventSession: EventSession {
     /// Set before the session begins.
-    var filter: TagFilter?
+    var filter: SubscriptionFilter?
 
     override func narrow(_ start: Hubs.SubscribeResult) -> Bool {
         guard let filter else { return true }

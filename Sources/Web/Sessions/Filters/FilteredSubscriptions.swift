@@ -14,16 +14,16 @@ final class FilteredSubscriptions: CommandHandler {
 
     unowned let session: CentrifugoSession
     /// Those of subscribes that the broker has not answered.
-    private var requested: [RoomName: TagFilter] = [:]
+    private var requested: [RoomName: SubscriptionFilter] = [:]
     /// For each subscription that is skipping messages, where and when that began.
     private var skipping: [RoomName: (after: UInt64, since: Timestamp)] = [:]
     /// The subscriptions that were ended at the last ping.
-    private var renewals: [RoomName: (filter: TagFilter, epoch: UInt64, run: SkippedRun)] = [:]
+    private var renewals: [RoomName: (filter: SubscriptionFilter, epoch: UInt64, run: SkippedRun)] = [:]
 
     init(_ session: CentrifugoSession) { self.session = session }
 
     /// Call it before each subscribe of the client goes to the broker.
-    func prepare(_ filter: TagFilter?, in room: RoomName, _ options: inout SubscribeOptions) {
+    func prepare(_ filter: SubscriptionFilter?, in room: RoomName, _ options: inout SubscribeOptions) {
         requested = requested.filter { session.row(of: $0.key) != nil }
         requested[room.compacted()] = filter
         guard let renewal = renewals.removeValue(forKey: room), renewal.filter == filter,

@@ -30,21 +30,29 @@ struct SkippedRun: Equatable {
     }
 }
 
+/// What a subscriber wants of a room.
+struct SubscriptionFilter: Hashable {
+    let tags: TagFilter
+    /// Only the changes to its own messages pass, instead of all. It needs a folded subscription.
+    var coversChanges = false
+}
+
 /// The subscribers of a room with filters on one shard, grouped by filter. A live message costs one evaluation for each
-/// group, and nothing for the subscribers that do not get it.
+/// group, and nothing for the subscribers that do not get it. A change costs a lookup for each subscriber whose filter
+/// covers changes.
 final class RoomAudience {
     /// The limit for the sum of the costs of a room's different filters.
     static let maxCost = 8192
 
     private final class Group {
         /// Nil for the subscribers without a filter.
-        let filter: TagFilter?
+        let filter: SubscriptionFilter?
         var members = 0
         /// The slots of the members that get broadcasts.
         var live: [UInt32] = []
         var skipped = SkippedRun(at: 0)
 
-        init(_ filter: TagFilter?) { self.filter = filter }
+        init(_ filter: SubscriptionFilter?) { self.filter = filter }
     }
 
     private struct Member {
@@ -53,18 +61,22 @@ final class RoomAudience {
         var skipped: SkippedRun
         /// The number of broadcasts when `skipped` last changed.
         var broadcasts: UInt64
+        /// Nil unless its filter covers changes.
+        var received: ReceivedMessages?
     }
 
     private let unfiltered = Group(nil)
     /// In the order of their creation, so that the order of delivery does not depend on hashes.
     private var groups: [Group] = []
-    private var groupsByFilter: [TagFilter: Group] = [:]
+    private var groupsByFilter: [SubscriptionFilter: Group] = [:]
     private var cost = 0
     private var members: [UInt32: Member] = [:]
     /// The hub's list of live subscribers at the last broadcast, and the place of each in its group's list.
     private var live: [UInt32] = []
     private var places: [UInt32: Int] = [:]
     private var broadcasts: UInt64 = 0
+    /// The subscribers that have to read folded messages again, from the last publication on.
+    private var refolding: [UInt32] = []
 
     var isEmpty: Bool { members.isEmpty }
 
@@ -72,18 +84,22 @@ final class RoomAudience {
 
     /// Returns false if the room cannot afford another filter.
     ///
-    /// - Parameter offset: the subscription starts after it.
-    func add(_ slot: UInt32, _ filter: TagFilter, after offset: UInt64) -> Bool {
+    /// - Parameters:
+    ///   - offset: the subscription starts after it.
+    ///   - isResumed: the subscriber keeps the messages that it has.
+    func add(_ slot: UInt32, _ filter: SubscriptionFilter, after offset: UInt64, isResumed: Bool = false) -> Bool {
         remove(slot)
         let group = groupsByFilter[filter] ?? Group(filter)
         if group.members == 0 {
-            guard cost + filter.cost <= RoomAudience.maxCost else { return false }
-            cost += filter.cost
+            guard cost + filter.tags.cost <= RoomAudience.maxCost else { return false }
+            cost += filter.tags.cost
             groups.append(group)
             groupsByFilter[filter] = group
         }
         group.members += 1
-        assign(slot, Member(group: group, skipped: SkippedRun(at: offset), broadcasts: broadcasts))
+        var member = Member(group: group, skipped: SkippedRun(at: offset), broadcasts: broadcasts)
+        if filter.coversChanges { member.received = ReceivedMessages(unknownThrough: isResumed ? offset : 0) }
+        assign(slot, member)
         return true
     }
 
@@ -92,7 +108,7 @@ final class RoomAudience {
         assign(slot, nil)
         group.members -= 1
         guard group.members == 0, let filter = group.filter else { return }
-        cost -= filter.cost
+        cost -= filter.tags.cost
         groups.removeAll { $0 === group }
         groupsByFilter[filter] = nil
     }
@@ -140,28 +156,59 @@ final class RoomAudience {
         follow(subscribers)
         broadcasts += 1
         let (tags, isStale) = (publication.filterTags, publication.isStale(at: time))
-        let passesAll = publication.changesEarlierMessage
+        let change = publication.change
+        let passesAll = change != nil && change?.kind != .folded
         var recipients = unfiltered.live
         for group in groups {
-            let matches = passesAll || group.filter?.matches(tags) == true
-            group.skipped.note(publication.offset, passes: matches && !isStale)
-            if matches { recipients += group.live }
+            guard let filter = group.filter else { continue }
+            var passes = passesAll && !filter.coversChanges || filter.tags.matches(tags)
+            if filter.coversChanges, passes || change != nil {
+                let before = recipients.count + refolding.count
+                recipients += group.live.filter {
+                    judge(change, at: publication.offset, matches: passes, for: $0) == .pass
+                }
+                passes = recipients.count + refolding.count > before
+            } else if passes {
+                recipients += group.live
+            }
+            group.skipped.note(publication.offset, passes: passes && !isStale)
         }
         return recipients
     }
 
-    /// Returns whether a subscriber gets a message that was read for it alone.
-    func offer(_ publication: Publication, to slot: UInt32, at time: Timestamp) -> Bool {
-        guard var member = members[slot] else { return true }
-        let matches = member.group.filter?.passes(publication) == true
-        member.skipped.note(publication.offset, passes: matches && !publication.isStale(at: time))
-        member.broadcasts = broadcasts
-        members[slot] = member
-        return matches
+    /// Returns what a subscriber gets of a message that was read for it alone.
+    func offer(_ publication: Publication, to slot: UInt32, at time: Timestamp) -> Publication? {
+        guard let filter = members[slot]?.group.filter else { return publication }
+        let verdict: ReceivedMessages.Verdict
+        if filter.coversChanges {
+            let matches = filter.tags.matches(publication.filterTags)
+            verdict = judge(publication.change, at: publication.offset, matches: matches, for: slot)
+        } else {
+            verdict = filter.tags.passes(publication) ? .pass : .skip
+        }
+        let isNeeded = verdict == .refold || verdict != .skip && !publication.isStale(at: time)
+        members[slot]?.skipped.note(publication.offset, passes: isNeeded)
+        members[slot]?.broadcasts = broadcasts
+        guard verdict == .passAsEdit else { return verdict == .pass ? publication : nil }
+        var (edit, message) = (publication, EncodedPublication.decode(publication))
+        message.change?.kind = .edit
+        edit.body = message.encoded()[...]
+        return edit
     }
 
+    private func judge(_ change: MessageChange?, at offset: UInt64, matches: Bool, for slot: UInt32)
+        -> ReceivedMessages.Verdict
+    {
+        let verdict = members[slot]?.received?.judge(change, at: offset, matches: matches) ?? .skip
+        if verdict == .refold { refolding.append(slot) }
+        return verdict
+    }
+
+    /// Call it after `recipients` and `offer`. These subscribers have to read folded messages from that publication on.
+    func takeRefolding() -> [UInt32] { exchange(&refolding, with: []) }
+
     /// Returns a subscriber's filter, and the messages that it has kept from the subscriber since its last one.
-    func skipped(by slot: UInt32) -> (filter: TagFilter, run: SkippedRun)? {
+    func skipped(by slot: UInt32) -> (filter: SubscriptionFilter, run: SkippedRun)? {
         guard let member = members[slot], let filter = member.group.filter else { return nil }
         let followsBroadcasts = places[slot] != nil && member.broadcasts < broadcasts
         return (filter, followsBroadcasts ? member.skipped.continued(by: member.group.skipped) : member.skipped)
@@ -176,9 +223,9 @@ final class RoomAudiences {
     subscript(room: HubRoomID) -> RoomAudience? { byRoom.isEmpty ? nil : byRoom[room] }
 
     /// Applies a filter to a subscription that has just begun. Returns false if the room cannot afford it.
-    func add(_ session: SessionID, _ filter: TagFilter, _ start: Hubs.SubscribeResult) -> Bool {
+    func add(_ session: SessionID, _ filter: SubscriptionFilter, _ start: Hubs.SubscribeResult) -> Bool {
         let audience = byRoom[start.room] ?? RoomAudience()
-        guard audience.add(session.slot, filter, after: start.offset) else { return false }
+        guard audience.add(session.slot, filter, after: start.offset, isResumed: start.recovered) else { return false }
         byRoom[start.room] = audience
         roomsBySlot[session.slot, default: []].append(start.room)
         return true

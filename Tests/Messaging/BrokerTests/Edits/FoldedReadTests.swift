@@ -90,11 +90,12 @@ private final class FoldingClient {
 
 @Suite(.ownThread(nice: 5)) struct FoldedReadTests {
     /// Pages have two messages, and rooms retain ten.
-    private func start(level: UInt16 = FeatureLevel.edits) throws -> MiniCluster {
+    private func start(level: UInt16 = FeatureLevel.edits, memory: Int = 1 << 20) throws -> MiniCluster {
         let policy = NamespacePolicy(prefix: Array("doc:".utf8), retentionCount: 10, edits: EditRules())
         let cluster = try MiniCluster(partitions: 1) { (settings: inout BrokerSettings) in
             settings.hub.namespaces = NamespaceTable([policy])
             settings.hub.historyLimit = 2
+            settings.foldedBytesPerPartition = memory
             (settings.featureLevel, settings.agreedFeatureLevel) = (level, level)
         }
         cluster.run(milliseconds: 2000)
@@ -114,9 +115,12 @@ private final class FoldingClient {
         #expect(reader.texts == [1: "a", 2: "b"] && reader.gaps == 1)
     }
 
-    @Test("a folded subscription has the exact text, whenever it starts and through a failover")
-    func following() throws {
-        let cluster = try start()
+    @Test(
+        "a folded subscription has the exact text, whenever it starts and through a failover",
+        arguments: [false, true]
+    )
+    func following(spills: Bool) throws {
+        let cluster = try spills ? start(level: FeatureLevel.spilledFolds, memory: 0) : start()
         let owner = try #require(cluster.owner(of: "doc:a"))
         let others = [1, 2, 3].filter { $0 != owner }
         let (writer, reader) = (FoldingClient(cluster, on: others[0]), FoldingClient(cluster, on: others[1]))
@@ -135,6 +139,24 @@ private final class FoldingClient {
         let expected: [UInt64: String] = [1: answer, 2: "b", 3: "c", 4: "d", 5: "e"]
         #expect(reader.texts == expected)
         #expect(reader.gaps == 0 && reader.errors.isEmpty && writer.errors.isEmpty)
+    }
+
+    @Test("changes to spilled messages keep their order among a client's publishes, and every replica frees the memory")
+    func spilled() throws {
+        let cluster = try start(level: FeatureLevel.spilledFolds, memory: 0)
+        let (writer, reader) = (FoldingClient(cluster, on: 1), FoldingClient(cluster, on: 2))
+        for text in ["a", "b"] { writer.post(text) }
+        writer.wait()
+        writer.append("1", to: 1)
+        writer.post("c")
+        for (piece, offset) in [("2", 1), ("3", 2), ("4", 4), ("5", 1)] { writer.append(piece, to: UInt64(offset)) }
+        writer.wait()
+        let memory = [1, 2, 3].map { cluster.broker($0).partitionState(PartitionID(0))?.residentFoldedBytes }
+        #expect(memory == [0, 0, 0])
+        reader.follow()
+        reader.wait()
+        #expect(reader.texts == [1: "a125", 2: "b3", 4: "c4"])
+        #expect(reader.errors.isEmpty && writer.errors.isEmpty)
     }
 
     @Test("a position in the middle of the folded messages continues with whole ones, after a reconnect or a pause")

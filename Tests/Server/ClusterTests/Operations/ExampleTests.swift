@@ -27,7 +27,7 @@ extension RealProcesses {
                 Effort.of(
                     [
                         "cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster",
-                        "first_pusher_webhook",
+                        "first_pusher_webhook", "first_connect_hook",
                     ],
                     thorough: []
                 )
@@ -36,6 +36,10 @@ extension RealProcesses {
 
         @Test func `messages are moderated and erased, and every reader can follow that`() async throws {
             try await run("moderation.py")
+        }
+
+        @Test func `no retained message is missing from a folded read`() async throws {
+            try await run("folds.py", Effort.of(["spilled", "earlier", "filtered", "appended_bytes"], thorough: []))
         }
 
         @Test("the manual's examples do what their pages say")

@@ -15,7 +15,8 @@ final class Eraser: Client {
         case lastErasure
     }
 
-    private static let room = RoomName("erased")
+    /// In an editable room, secrets also have folded copies, which may be spilled to the log.
+    private var room: RoomName { RoomName(simulation.scenario.has(.edits) ? "edit:erased" : "erased") }
 
     private var secrets = 0
     private var stored: [(secret: Int, position: Position)] = []
@@ -37,7 +38,7 @@ final class Eraser: Client {
     }
 
     private func act() {
-        let (command, room) = (self.command(), Eraser.room)
+        let (command, room) = (self.command(), self.room)
         switch simulation.clientRandom.below(4) {
         case 0 where !stored.isEmpty:
             let (secret, position) = stored.remove(at: Int(simulation.clientRandom.below(UInt64(stored.count))))
@@ -69,7 +70,7 @@ final class Eraser: Client {
     }
 
     private func erase(_ scope: ErasureScope, epoch: UInt64, as purpose: Purpose) {
-        let (command, operation) = (self.command(), RoomOperation.erase(Eraser.room, scope, epoch: epoch))
+        let (command, operation) = (self.command(), RoomOperation.erase(room, scope, epoch: epoch))
         requests[command] = purpose
         request { broker, session in broker.hub.perform(RequestToken(session: session, command: command), operation) }
     }
@@ -119,7 +120,7 @@ final class Eraser: Client {
             return isSupported != nil
         }
         guard isSupported == true else { return }
-        let partition = cluster.swarm.partition(of: Eraser.room)
+        let partition = cluster.swarm.partition(of: room)
         // A node of the standby may still be leaving.
         var nodes: [SimulatedNode] { simulation.clusters.flatMap(\.nodes).filter { !$0.isOutside && !$0.isAbandoned } }
         let goal: UInt64 = cluster.nodes.compactMap { progress(of: partition, at: $0)?.applied }.max() ?? 0

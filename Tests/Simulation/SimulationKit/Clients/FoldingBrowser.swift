@@ -114,6 +114,11 @@ final class FoldingBrowser: CentrifugoClient {
         if kind == "remove" { text = nil }
         if kind == "folded" { hasReadFolded = true }
         let model = simulation.edits.history(of: last.epoch)
+        // Feature level 6 brings back earlier messages, which a page that was already open does not have.
+        if kind == "append", messages[message] == nil, message <= model.floor {
+            position = Position(epoch: last.epoch, offset: version)
+            return
+        }
         guard let step = model[version], step.message == message, step.text == text else {
             return simulation.fail("browser \(number) has a wrong message \(message) at version \(version)")
         }

@@ -142,7 +142,7 @@ import Testing
         #expect(partition.state.foldedBytes == 0 && partition.page(.versions).first == 2)
     }
 
-    @Test("a full partition drops the message whose latest change is oldest, in any room")
+    @Test("below feature level 6, a full partition drops the message whose latest change is oldest, in any room")
     func memory() throws {
         var partition = try Partition.editing()
         let large = MessageBody(payload: [UInt8](repeating: 0, count: 22 << 20)[...], isJSON: false)
@@ -178,7 +178,7 @@ import Testing
         for text in ["'a'", "2", "3"] { try partition.post(Partition.message(text)) }
         try partition.change(.append, 1, "'b'")
         try partition.change(.remove, 2)
-        var history = FoldedHistory(of: Partition.editable, in: partition.state)
+        var history = FoldedHistory(folded: partition.page().publications)
         let read = partition.state.read(Partition.editable, from: 1, limit: 10, maxBytes: .max)
         if case .publications(let retained) = read { for publication in retained { history.add(publication) } }
         #expect(try history.messages.map(Partition.describe) == ["1 'ab'", "3 3"])
@@ -234,10 +234,12 @@ import Testing
         }
     }
 
-    @Test("random changes, restarts, sweeps and retention agree with a simple model", arguments: UInt64(1)...8)
+    @Test("random changes, spills, restarts, sweeps and retention agree with a simple model", arguments: UInt64(1)...16)
     func model(seed: UInt64) throws {
         var random = SplitMix64(state: seed)
         var partition = try Partition.editing(count: Model.count, age: Model.age)
+        let spills = seed > 4
+        if spills { try partition.adoptSpilling() }
         var model = Model()
         let kinds: [MessageChange.Kind] = [.append, .append, .append, .edit, .remove]
         for step in 0..<300 {
@@ -257,12 +259,18 @@ import Testing
                 try partition.change(kind, offset, "'+\(step)'")
                 model.change(kind, offset, "+\(step)", at: partition.now)
             }
+            if spills, random.next() % 4 == 0 { try partition.spill() }
             model.expire(at: partition.now)
             let byVersion: [String] = model.messages.map { $0.line(at: $0.version) }
             let byOffset: [String] = model.messages.sorted { $0.offset < $1.offset }.map { $0.line(at: $0.offset) }
             let found: [[String]] = [try partition.folded(.versions), try partition.folded()]
             try #require(found == [byVersion, byOffset], "step \(step)")
             try #require(partition.head("a").next == model.next)
+            let middle = model.next - min(model.next, random.next() % 14)
+            let sorted = model.messages.sorted { $0.offset < $1.offset }.map { ($0.offset, $0.line(at: $0.offset)) }
+            let (before, after) = (sorted.filter { $0.0 < middle }.reversed(), sorted.filter { $0.0 >= middle })
+            try #require(try partition.folded(.reversed, from: middle, limit: 3) == before.prefix(3).map { $0.1 })
+            try #require(try partition.folded(.offsets, from: middle, limit: 3) == after.prefix(3).map { $0.1 })
         }
         var replica = PartitionState(partition: PartitionID(3))
         var effects: [PartitionState.Effect] = []
@@ -282,6 +290,26 @@ import Testing
         #expect(partition.state.foldedBytes == 389)
         _ = try partition.send(RoomOperation.erase(Partition.editable, .messages([4]), epoch: 0).encoded())
         #expect(partition.state.foldedBytes == 387)
+    }
+
+    @Test(
+        "binary data continues any bytes, although their start was valid JSON, but not a string that was sent as JSON"
+    )
+    func bytes() throws {
+        var partition = try Partition.editing()
+        var quotedBytes = Partition.message("'a'")
+        // The mark of a scalar that arrived in base64.
+        quotedBytes.tags = Partition.quoted("{\t \t}")
+        for message in ["1", "{}", "''", "'a'"].map({ Partition.message($0) }) + [quotedBytes] {
+            try partition.post(message)
+        }
+        for offset in UInt64(1)...5 {
+            let outcome = try partition.change(.append, offset, "x", isJSON: false, isOfLevel6: true)
+            #expect((outcome == refused(.notAppendable)) == (offset == 4))
+        }
+        let bodies = try partition.page().publications.map { try MessageBody(decoding: $0.body) }
+        #expect(bodies.map(\.payload) == ["1x", "{}x", "x", "'a'", "'a'x"].map(Partition.quoted))
+        #expect(bodies.map(\.isJSON) == [false, false, false, true, false])
     }
 
     @Test("the other tags of a change are reserved too, and no change may look like a notice")

@@ -1,5 +1,6 @@
 import Primitives
 import Rooms
+import Testing
 
 /// In all texts, `'` stands for `"`.
 extension Partition {
@@ -59,7 +60,37 @@ extension Partition {
     }
 
     func page(_ order: FoldOrder = .offsets, from: UInt64 = 1, limit: Int = .max, bytes: Int = .max) -> FoldedPage {
-        state.readFolded(Partition.editable, order, from: from, limit: limit, maxBytes: bytes, at: now)
+        var page = state.readFolded(Partition.editable, order, from: from, limit: limit, maxBytes: bytes, at: now)
+        for index in page.wanted { #expect(throws: Never.self) { try page.consume(retained(index)) } }
+        return page
+    }
+
+    mutating func adoptSpilling() throws { try entry { $0.adopt(format: PartitionState.spillFormat) } }
+
+    mutating func spill(bytes: Int = .max) throws {
+        let records = state.evictions(bytes: bytes, at: now)
+        try entry { for record in records { $0.spill(record) } }
+    }
+
+    /// Folds what the room lacks, with pages of this size. Stops early after this many records.
+    mutating func replay(pageSize: Int = 3, records limit: Int = .max) throws {
+        guard var replay = FoldReplay(Partition.editable, in: &state) else { return }
+        var written = 0
+        while written < limit, replay.isCurrent(in: &state) {
+            for record in replay.consume(try history(from: replay.next, limit: pageSize), in: &state) {
+                try entry { $0.spill(record) }
+                written += 1
+            }
+        }
+    }
+
+    func history(from offset: UInt64 = 1, limit: Int = 1000) throws -> [Publication] {
+        switch state.read(Partition.editable, from: offset, limit: limit, maxBytes: .max) {
+        case .publications(let publications): return publications
+        case .log(var scan):
+            while !scan.isComplete { try scan.consume(retained(scan.index)) }
+            return scan.publications
+        }
     }
 
     func folded(_ order: FoldOrder = .offsets, from: UInt64 = 1, limit: Int = .max) throws -> [String] {

@@ -42,6 +42,67 @@ import Testing
         EdgePeer(node, "POST /api/history", key, body: "{'channel':'edit:a','limit':5}").gets("'Hel'…'lo'…\(change)")
     }
 
+    private func change(_ kind: MessageChange.Kind, _ offset: UInt64, _ text: String, tags: String = "", in node: Node)
+    {
+        var body = MessageBody(payload: ArraySlice("\"\(text)\"".utf8), tags: ArraySlice(tags.utf8))
+        body.change = MessageChange(kind, of: offset)
+        body.change?.editor = .backend
+        body.change?.replacesTags = !tags.isEmpty
+        node.broker.append(RoomName("edit:a"), body.encoded()[...])
+        node.settle()
+    }
+
+    @Test("on request, a filter only lets the changes to its subscriber's messages pass, whatever their tags become")
+    func filteredChanges() {
+        let node = start()
+        let sdk = EdgePeer(node)
+        let asked = "'subscribe':{'channel':'edit:a','tf':{'key':'s','cmp':'ex'},'data':{'vencejo.filter_changes':true"
+        sdk.ask(asked + "}}", "needs vencejo.folded")
+        sdk.ask(asked + ",'vencejo.folded':true}}", "'subscribe':{")
+        let own = MessageBody(payload: ArraySlice(#""own""#.utf8), tags: ArraySlice(#"{"s":"1"}"#.utf8))
+        node.broker.append(RoomName("edit:a"), own.encoded()[...])
+        change(.append, 1, "foreign", in: node)
+        change(.edit, 2, "retagged", tags: #"{"t":"1"}"#, in: node)
+        change(.append, 2, "later", in: node)
+        sdk.gets("'own'…'retagged'…'later'", without: "foreign")
+        #expect(node.broker.pauses == 0)
+        EdgePeer(node, "GET /sse?room=edit:a&filter_changes=true").gets(" 400 …needs folded=true")
+    }
+
+    @Test("a message that begins to pass is read whole, and one from before a reconnect is never filtered out")
+    func receivedMessages() {
+        func change(_ kind: MessageChange.Kind, _ offset: UInt64, retags: Bool = false) -> MessageChange {
+            var change = MessageChange(kind, of: offset)
+            change.replacesTags = retags
+            return change
+        }
+        let steps: [(MessageChange?, matches: Bool, ReceivedMessages.Verdict)] = [
+            (change(.append, 5), false, .pass), (change(.folded, 5), false, .skip),
+            (change(.folded, 5, retags: true), false, .passAsEdit), (change(.folded, 6, retags: true), false, .skip),
+            (change(.append, 6), true, .skip), (change(.edit, 6, retags: true), false, .skip),
+            (change(.append, 6, retags: true), true, .refold), (change(.folded, 6), true, .pass),
+            (change(.remove, 6), false, .pass),
+        ]
+        var received = ReceivedMessages(unknownThrough: 5)
+        for (change, matches, verdict) in steps { #expect(received.judge(change, at: 9, matches: matches) == verdict) }
+        for offset in UInt64(10)..<10_000 { _ = received.judge(nil, at: offset, matches: true) }
+        #expect(
+            (UInt64(10)..<10_000).allSatisfy { received.judge(change(.append, $0), at: 0, matches: false) == .pass }
+        )
+    }
+
+    @Test("an SDK that only shows data and tags can join pieces that end inside a character")
+    func binaryPiece() {
+        let node = start()
+        let sdk = EdgePeer(node)
+        sdk.ask("'subscribe':{'channel':'edit:a'}", "'subscribe':{")
+        var body = MessageBody(payload: [0xC3], isJSON: false)
+        body.change = MessageChange(.append, of: 1)
+        node.broker.append(RoomName("edit:a"), body.encoded()[...])
+        node.settle()
+        sdk.gets("'b64data':'ww=='…'vencejo.version':'2','vencejo.b64data':'ww=='}")
+    }
+
     @Test("a Pusher client gets a change as an event of its own")
     func pusher() {
         var body = MessageBody(payload: [0xFF], isJSON: false)

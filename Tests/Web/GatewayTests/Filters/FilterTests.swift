@@ -174,7 +174,7 @@ import Testing
             switch random.below(5) {
             case 0:
                 wanted[slot] = symbol
-                let isAdded = audience.add(slot, filters[symbol], after: UInt64(log.count))
+                let isAdded = audience.add(slot, SubscriptionFilter(tags: filters[symbol]), after: UInt64(log.count))
                 #expect(isAdded)
             case 1:
                 wanted[slot] = nil

@@ -1,0 +1,155 @@
+import Hubs
+import Primitives
+import Raft
+import Rooms
+
+/// Keeps a partition's folded messages complete and within their memory. It spills the least recently changed ones to
+/// the log, and folds the history that a room lacks.
+final class FoldKeeper {
+    private enum Replaying {
+        case idle
+        /// A page of the history is being read.
+        case reading
+        /// It goes on once its records are applied.
+        case paused(FoldReplay)
+    }
+
+    /// The most memory that one round of evictions frees.
+    private static let evictionBytes = 4 << 20
+    private static let pageMessages = 1024
+    private static let pageBytes = 512 << 10
+    /// The wait after a round without progress.
+    private static let retryDelay = Interval.milliseconds(200)
+
+    var writes = FoldWrites()
+    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    private let evicting = PacedTask(.timers)
+    private var isAdopting = false
+    private var nextEviction = Instant.zero
+    private var replaying = Replaying.idle
+    private var nextReplay = Instant.zero
+    /// The last room for whose replay a client has had to wait. It is next.
+    private var urgent: RoomName?
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    /// True between the rise of the feature level and the entry from which the partition follows it.
+    var awaitsFormat: Bool {
+        context.featureLevel >= FeatureLevel.spilledFolds && owner.withState { $0.mayHaveChanges && !$0.canSpill }
+    }
+
+    private var excess: Int { owner.withState { $0.residentFoldedBytes } - context.settings.foldedBytesPerPartition }
+
+    var hasWork: Bool {
+        guard owner.withState({ $0.canSpill }) else { return awaitsFormat }
+        return context.disk != .full && (excess > 0 || owner.withState { $0.incompletelyFoldedRoom } != nil)
+    }
+
+    func prefer(_ room: RoomName) { urgent = room.compacted() }
+
+    /// The owner no longer accepts writes.
+    func stop() {
+        writes = FoldWrites()
+        isAdopting = false
+        replaying = .idle
+    }
+
+    /// Call it at every tick, and when entries were applied.
+    func advance() {
+        guard owner.acceptsWrites else { return }
+        writes.noteApplied(owner.withState { $0.applied })
+        if awaitsFormat, !exchange(&isAdopting, with: true) {
+            owner.gather { $0.adopt(format: PartitionState.spillFormat) }
+        }
+        guard owner.withState({ $0.canSpill }), context.disk != .full else { return }
+        if excess > 0, !writes.isEvicting, context.now >= nextEviction {
+            evicting.request(for: owner) { [self] _ in evict() }
+        }
+        if !writes.isReplaying, context.now >= nextReplay { replay() }
+    }
+
+    /// Gathers commands that contain the bodies of folded messages.
+    func write(_ subject: FoldWrites.Subject, _ add: (inout RoomEntryWriter) -> Void) {
+        owner.gather(add)
+        writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
+    }
+
+    // MARK: Evicting
+
+    /// Returns the units of work.
+    private func evict() -> Int {
+        guard excess > 0, !writes.isEvicting else { return 0 }
+        // Freeing more than the excess makes the records larger, and the rounds fewer.
+        let bytes = min(excess + context.settings.foldedBytesPerPartition / 4, FoldKeeper.evictionBytes)
+        let records = owner.withState { [time = owner.time] in $0.evictions(bytes: bytes, at: time) }
+        if records.isEmpty { nextEviction = context.now + FoldKeeper.retryDelay }
+        for record in records { write(.eviction(record.room, lastVersion: record.lastVersion)) { $0.spill(record) } }
+        return records.reduce(1) { $0 + 1 + WorkBudget.units(bytes: $1.bodyBytes) / 4 }
+    }
+
+    // MARK: Replaying
+
+    private func replay() {
+        var current: FoldReplay?
+        switch exchange(&replaying, with: .idle) {
+        case .reading: return replaying = .reading
+        case .paused(let replay): if replay.isCurrent(in: &owner.state) { current = replay }
+        case .idle: break
+        }
+        if current == nil, let room = urgent.take() { current = FoldReplay(room, in: &owner.state) }
+        if current == nil, let room = owner.withState({ $0.incompletelyFoldedRoom }) {
+            current = FoldReplay(room, in: &owner.state)
+        }
+        guard var replay = current.take() else { return }
+        replaying = .reading
+        let (room, from) = (replay.room, replay.next)
+        read(room, from: from) { [self] page in
+            replaying = .idle
+            // An erasure may have been applied during the read.
+            guard let page, replay.isCurrent(in: &owner.state) else {
+                return nextReplay = context.now + FoldKeeper.retryDelay
+            }
+            for record in replay.consume(page, in: &owner.state) { write(.replay) { $0.spill(record) } }
+            replaying = .paused(replay)
+            if !writes.isReplaying { self.replay() }
+        }
+    }
+
+    /// Calls back within the shard's budget, with nil if the log could not be read. It does not call back once the
+    /// owner has stopped writing.
+    private func read(_ room: RoomName, from: UInt64, then: @escaping ([Publication]?) -> Void) {
+        let tenure = owner.tenure
+        var isWanted: Bool { owner.acceptsWrites && owner.tenure == tenure }
+        func finish(_ page: [Publication]?) {
+            context.hub.budget.enqueue(.replies) { [replica = owner.replica] _ in
+                if !replica.isRemoved, isWanted { then(page) }
+                return WorkBudget.units(replying: page ?? [])
+            }
+        }
+        func proceed(_ begun: LogScan) {
+            guard !begun.isComplete else { return finish(begun.publications) }
+            let wanted = begun.wanted(upTo: owner.withState { $0.applied })
+            guard !wanted.isEmpty else { return finish(nil) }
+            context.read(owner.replica, each: wanted, maxBytes: FoldKeeper.pageBytes) { entries in
+                guard isWanted else { return }
+                guard let entries, entries.first?.index == begun.index else { return finish(nil) }
+                var scan = begun
+                for entry in entries {
+                    while !scan.isComplete, entry.index == scan.index {
+                        do { try scan.consume(entry) } catch { return finish(nil) }
+                    }
+                }
+                proceed(scan)
+            }
+        }
+        switch owner.state.read(room, from: from, limit: FoldKeeper.pageMessages, maxBytes: FoldKeeper.pageBytes) {
+        case .publications(let page): finish(page)
+        case .log(let scan): proceed(scan)
+        }
+    }
+}

@@ -1,0 +1,104 @@
+import DequeModule
+import Hubs
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Answers an owner's folded reads. A read waits while its room's history is being folded, and for its turn at the log
+/// if some of its messages are spilled.
+final class FoldedReads {
+    private struct Waiting {
+        let request: FetchRequest
+        let node: NodeID
+        /// By then, the relay has asked again.
+        let deadline: Instant
+    }
+
+    private static let loadsMax = 8
+
+    /// The owner owns this. Reads and jobs keep the owner's replica alive.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    private var forReplay: [Waiting] = []
+    private var nextReview = Instant.zero
+    private var forLog: Deque<Waiting> = []
+    private var loads = 0
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    var isWaiting: Bool { !forReplay.isEmpty }
+
+    func dropAll() {
+        forReplay = []
+        forLog = []
+    }
+
+    private func isIncomplete(_ room: RoomName) -> Bool {
+        owner.acceptsWrites && owner.folds.awaitsFormat || owner.withState { $0.unfoldedOffsets(of: room) } != nil
+    }
+
+    /// - Parameter reply: the answer without its messages.
+    func answer(_ request: FetchRequest, with reply: FetchReply, at time: Timestamp, to node: NodeID) {
+        let (room, settings) = (request.room, context.settings)
+        let waiting = Waiting(request: request, node: node, deadline: context.now + settings.resendAfter)
+        let isFull = forReplay.count + forLog.count >= settings.pendingFetches
+        guard !isIncomplete(room) else {
+            owner.folds.prefer(room)
+            return isFull ? context.send(request.reply(.busy), to: node) : forReplay.append(waiting)
+        }
+        let (order, limit) = (request.foldOrder ?? .offsets, min(Int(request.limit), settings.historyLimit))
+        let page = owner.withState {
+            $0.readFolded(room, order, from: request.from, limit: limit, maxBytes: settings.fetchBytes, at: time)
+        }
+        guard loads < FoldedReads.loadsMax || page.wanted.isEmpty else {
+            return isFull ? context.send(request.reply(.busy), to: node) : forLog.append(waiting)
+        }
+        var reply = reply
+        reply.head.first = page.first
+        reply.lineage = owner.withState { $0.lineage(of: room) }
+        load(page, into: reply, for: waiting)
+    }
+
+    /// Call it at every tick, and when entries were applied.
+    func advance() {
+        guard isWaiting, context.now >= nextReview else { return }
+        nextReview = context.now + .milliseconds(5)
+        for waiting in exchange(&forReplay, with: []) where context.now < waiting.deadline {
+            if isIncomplete(waiting.request.room) { forReplay.append(waiting) } else { restart(waiting) }
+        }
+        if let first = forReplay.first { owner.folds.prefer(first.request.room) }
+    }
+
+    private func restart(_ waiting: Waiting) {
+        if context.now < waiting.deadline { owner.answer(waiting.request, to: waiting.node) }
+    }
+
+    private func load(_ page: FoldedPage, into reply: FetchReply, for waiting: Waiting) {
+        let wanted = page.wanted
+        guard let first = wanted.first else {
+            var reply = reply
+            reply.publications = owner.withState { $0.unambiguous(page.publications, in: reply.room) }
+            return context.send(.fetched(reply), to: waiting.node)
+        }
+        loads += 1
+        context.read(owner.replica, each: wanted, maxBytes: 512 << 10) {
+            [self, term = owner.term, resetAt = owner.copy.resetAt] entries in
+            loads -= 1
+            defer { while loads < FoldedReads.loadsMax, let next = forLog.popFirst() { restart(next) } }
+            guard owner.isServing, owner.term == term, let entries else { return }
+            let isOutdated = owner.withState {
+                $0.copy.resetAt != resetAt || $0.erasures.mayConcern(reply.room, after: reply.erasures)
+                    || first < $0.logFloor && entries.first?.index != first
+            }
+            guard !isOutdated else { return restart(waiting) }
+            var page = page
+            guard entries.first?.index == first, (try? entries.forEach { try page.consume($0) }) != nil else {
+                return context.send(waiting.request.reply(.busy), to: waiting.node)
+            }
+            load(page, into: reply, for: waiting)
+        }
+    }
+}

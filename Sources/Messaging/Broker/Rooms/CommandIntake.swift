@@ -1,0 +1,203 @@
+import DequeModule
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// Writes the commands of relays into an owner's next entries, in each relay's order.
+///
+/// Replicas decide a change from memory. A change to a spilled message therefore waits until its body has been read
+/// from the log, and takes that body with it. The later commands of its relay wait behind it.
+final class CommandIntake {
+    private struct Waiting {
+        let message: PublishStream
+        /// Its first command that has not been gathered.
+        var next = 0
+        /// From then on, it does not wait for a replay, which can take long.
+        let deadline: Instant
+        var whenGathered: (() -> Void)?
+    }
+
+    private enum Step {
+        case gather(with: LoadedMessage?)
+        /// For entries to be applied.
+        case wait
+        case read(SpillPlace)
+    }
+
+    /// The usual bytes of an entry that describe a publish.
+    private static let publishOverhead = 20
+    /// A change and its message share a log entry of at most 16 MiB with the commands before them.
+    private static let changeBytesMax = 16 << 20 - 256 << 10
+    private static let replayWait = Interval.milliseconds(500)
+    /// How many waiting commands are searched for bodies that can be read together.
+    private static let lookAhead = 256
+
+    /// The owner owns this. Reads keep the owner's replica alive.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    /// One queue for each relay that waits. None is empty.
+    private var queues: [Deque<Waiting>] = []
+    /// What the last read has found. Nil for a body that could not be read.
+    private var bodies: [SpillPlace: [UInt8]?] = [:]
+    private var isReading = false
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    func take(_ message: PublishStream) {
+        var message = message
+        owner.withState { state in
+            guard state.erasures.count > 0, state.outboxReceiptCount > 0 else { return }
+            for row in message.commands.indices {
+                message.commands[row] = state.withoutRepeatedContent(message.commands[row])
+            }
+        }
+        guard !queues.isEmpty || owner.folds.writes.isEvicting || owner.withState({ $0.mayNeedLoading }) else {
+            return gather(message.commands.indices, of: message)
+        }
+        let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
+        if let row = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
+            queues[row].append(waiting)
+        } else {
+            queues.append([waiting])
+            advance()
+        }
+    }
+
+    /// Calls `action` now, and again for each relay once the commands that it has waiting now are gathered.
+    func afterWaitingCommands(_ action: @escaping () -> Void) {
+        action()
+        for row in queues.indices { queues[row][queues[row].count - 1].whenGathered = action }
+    }
+
+    /// The owner no longer accepts writes. The relays keep their commands.
+    func stop() {
+        for queue in exchange(&queues, with: []) { owner.streams.interrupt(queue[0].message.relay) }
+        bodies = [:]
+        isReading = false
+    }
+
+    /// Call it at every tick, and when entries were applied.
+    func advance() {
+        guard !queues.isEmpty else { return }
+        var wanted: [SpillPlace] = []
+        for row in queues.indices {
+            while var waiting = queues[row].popFirst() {
+                if drain(&waiting) {
+                    waiting.whenGathered?()
+                    continue
+                }
+                queues[row].prepend(waiting)
+                if !isReading { wanted += missingBodies(in: queues[row]) }
+                break
+            }
+        }
+        queues.removeAll { $0.isEmpty }
+        if !wanted.isEmpty { read(wanted) } else if queues.isEmpty { bodies = [:] }
+    }
+
+    /// Returns false if one of the commands has to wait.
+    private func drain(_ waiting: inout Waiting) -> Bool {
+        let message = waiting.message
+        var end = waiting.next
+        defer {
+            gather(waiting.next..<end, of: message)
+            waiting.next = end
+        }
+        while end < message.commands.count {
+            if let target = ChangedMessage(encoded: message.commands[end]) {
+                guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
+                if let loaded, loaded.body.count + message.commands[end].count <= CommandIntake.changeBytesMax {
+                    gather(waiting.next..<end, of: message)
+                    owner.folds.write(.load(target)) { [end] batch in
+                        batch.load(loaded)
+                        CommandIntake.add(end, of: message, to: &batch)
+                    }
+                    waiting.next = end + 1
+                }
+            }
+            end += 1
+        }
+        return true
+    }
+
+    private func step(for target: ChangedMessage, until deadline: Instant) -> Step {
+        switch owner.withState({ $0.need(ofChanging: target) }) {
+        case .nothing: return .gather(with: nil)
+        case .resident(let version):
+            return owner.folds.writes.isEvicting(version, of: target.room) ? .wait : .gather(with: nil)
+        case .replay:
+            owner.folds.prefer(target.room)
+            return context.now < deadline ? .wait : .gather(with: nil)
+        case .body(let place, let version):
+            // If the earlier change succeeds, this one needs no body.
+            guard !owner.folds.writes.isLoading(target) else { return .wait }
+            guard let body = bodies[place] else { return .read(place) }
+            return .gather(with: body.map { LoadedMessage(target, version: version, body: $0) })
+        }
+    }
+
+    // MARK: Reading
+
+    /// Empty unless the queue's first command waits for a read.
+    private func missingBodies(in queue: Deque<Waiting>) -> [SpillPlace] {
+        var places: [SpillPlace] = []
+        for command in queue.lazy.flatMap({ $0.message.commands[$0.next...] }).prefix(CommandIntake.lookAhead) {
+            if let target = ChangedMessage(encoded: command), case .read(let place) = step(for: target, until: .zero) {
+                places.append(place)
+            }
+            if places.isEmpty { break }
+        }
+        return places
+    }
+
+    private func read(_ places: [SpillPlace], found: [SpillPlace: [UInt8]?] = [:]) {
+        let wanted = Set(places.map(\.entry)).sorted()
+        isReading = true
+        context.read(owner.replica, each: wanted, maxBytes: 1 << 20) { [self, tenure = owner.tenure] entries in
+            guard owner.acceptsWrites, owner.tenure == tenure else { return }
+            var found = found
+            let data = Dictionary((entries ?? []).map { ($0.index, $0.data) }) { first, _ in first }
+            // A body that a sweep has relocated in the meantime is looked up again, at its new place.
+            let last = max(wanted[0], entries?.last?.index ?? 0)
+            for place in places where place.entry <= last {
+                found.updateValue(data[place.entry].flatMap { try? place.body(in: $0) }, forKey: place)
+            }
+            let rest = places.filter { $0.entry > last }
+            // The first place is that of a command that holds up others.
+            guard found[places[0]] != nil else { return read(rest, found: found) }
+            bodies = found
+            isReading = false
+            advance()
+        }
+    }
+
+    // MARK: Gathering
+
+    private static func add(_ number: Int, of message: PublishStream, to batch: inout RoomEntryWriter) {
+        batch.publish(
+            relay: message.relay,
+            sequence: message.first + UInt64(number),
+            acknowledgedBelow: message.acknowledgedBelow,
+            command: message.commands[number]
+        )
+    }
+
+    private func gather(_ numbers: Range<Int>, of message: PublishStream) {
+        let (commands, limit) = (message.commands, context.settings.batchBytes)
+        // The entry stays in memory until it is flushed, and would waste up to half of a buffer that grew by doubling.
+        var left = numbers.reduce(8) { $0 + commands[$1].count + CommandIntake.publishOverhead }
+        var next = numbers.lowerBound
+        while next < numbers.upperBound, owner.acceptsWrites {
+            owner.gather(capacity: min(left, limit + 4096)) { batch in
+                repeat {
+                    CommandIntake.add(next, of: message, to: &batch)
+                    left -= commands[next].count + CommandIntake.publishOverhead
+                    next += 1
+                } while next < numbers.upperBound && batch.byteCount < limit
+            }
+        }
+    }
+}

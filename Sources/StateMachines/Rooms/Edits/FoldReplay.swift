@@ -1,0 +1,99 @@
+import Primitives
+
+/// Folds the part of a room's history that its `FoldedRoom` lacks. The caller reads that history from `next` on, passes
+/// each page, and writes the records that it gets to the log. Since feature level 6.
+///
+/// The history is read twice. The first pass finds each message's version, so that the second can release a message as
+/// soon as it is whole. A new owner starts over, but skips the versions that the room already has.
+package struct FoldReplay: Sendable {
+    private enum Pass { case survey, fold }
+
+    private static let partBytes = 1 << 20
+
+    package let room: RoomName
+    package private(set) var next: UInt64 = 1
+    private let epoch: UInt64
+    private let erasures: UInt64
+    /// As the room will have it once all records so far are applied.
+    private var unfolded: Range<UInt64>
+    private var pass = Pass.survey
+    /// By the offsets of changed messages.
+    private var versions: [UInt64: UInt64] = [:]
+    /// The messages that have further changes.
+    private var open: [UInt64: FoldedMessage] = [:]
+
+    /// Nil if the room lacks nothing.
+    package init?(_ room: RoomName, in state: inout PartitionState) {
+        guard let offsets = state.unfoldedOffsets(of: room) else { return nil }
+        self.room = room
+        epoch = state.head(of: room).epoch
+        erasures = state.erasures.count
+        unfolded = offsets
+    }
+
+    /// Whether it can go on. Ask when its records are applied. The state is `inout` because that saves a copy.
+    package func isCurrent(in state: inout PartitionState) -> Bool {
+        state.unfoldedOffsets(of: room) == unfolded && state.head(of: room).epoch == epoch
+            && !state.erasures.mayConcern(room, after: erasures)
+    }
+
+    /// - Parameter page: the retained publications from `next` on. It is only empty if there are none.
+    package mutating func consume(_ page: [Publication], in state: inout PartitionState) -> [SpillRecord] {
+        let wanted = page.prefix { [end = unfolded.upperBound] in $0.offset < end }
+        // Retention has overtaken the replay, and may have taken changes of the open messages.
+        if wanted.first?.offset != next { open = [:] }
+        next = wanted.last.map { $0.offset + 1 } ?? unfolded.upperBound
+        guard pass == .fold else {
+            for publication in wanted where MessageBody.isChange(publication.body) {
+                versions[publication.messageOffset] = publication.offset
+            }
+            if next == unfolded.upperBound { (pass, next) = (.fold, 1) }
+            return []
+        }
+        var records: [SpillRecord] = []
+        var (messages, bytes): ([FoldedMessage], Int) = ([], 0)
+        for publication in wanted {
+            // The room has those messages that were changed after the unfolded offsets.
+            guard let whole = fold(publication), whole.version >= unfolded.lowerBound,
+                !state.hasFolded(whole.offset, in: room)
+            else { continue }
+            if whole.recorded.isOversized { records += parts(of: whole.body ?? []) }
+            messages.append(whole)
+            bytes += whole.size
+            guard messages.count == SpillRecord.messagesMax || bytes >= SpillRecord.bytesMax else { continue }
+            records.append(record(exchange(&messages, with: []), upTo: whole.version + 1))
+            bytes = 0
+        }
+        if next > unfolded.lowerBound { records.append(record(messages, upTo: next)) }
+        return records
+    }
+
+    /// Returns the publication's message if this is its last change.
+    private mutating func fold(_ publication: Publication) -> FoldedMessage? {
+        let offset = MessageBody.isChange(publication.body) ? publication.messageOffset : publication.offset
+        var message: FoldedMessage
+        if offset == publication.offset {
+            message = FoldedMessage(publication)
+        } else {
+            message = open.removeValue(forKey: offset) ?? FoldedMessage(lostAt: offset)
+            if let piece = try? MessageBody(decoding: publication.body) { message.apply(piece, of: publication) }
+        }
+        guard versions[offset] ?? offset > publication.offset else { return message }
+        open[offset] = message
+        return nil
+    }
+
+    private func parts(of body: [UInt8]) -> [SpillRecord] {
+        stride(from: 0, to: body.count, by: FoldReplay.partBytes).map { start in
+            let bytes = Array(body[start...].prefix(FoldReplay.partBytes))
+            let purpose = SpillRecord.Purpose.part(bytes, position: start, erasures: erasures)
+            return SpillRecord(room: room, epoch: epoch, purpose: purpose, messages: [])
+        }
+    }
+
+    private mutating func record(_ messages: [FoldedMessage], upTo end: UInt64) -> SpillRecord {
+        let purpose = SpillRecord.Purpose.replay(unfolded: unfolded, end: end, erasures: erasures)
+        unfolded = end..<unfolded.upperBound
+        return SpillRecord(room: room, epoch: epoch, purpose: purpose, messages: messages)
+    }
+}

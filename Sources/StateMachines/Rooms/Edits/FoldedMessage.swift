@@ -1,0 +1,307 @@
+import JSON
+import Primitives
+
+/// A message of an editable room with its changes applied.
+struct FoldedMessage: Sendable {
+    enum Content: Sendable {
+        /// An encoded `MessageBody`, whose payload is at its end and so can grow in place.
+        case resident([UInt8])
+        case spilled(SpillPlace)
+        /// In a block or a record: the body is too large for the log, and `SpilledMessages` keeps it in memory.
+        case oversized(size: Int)
+        /// With the user who sent it, because the log may still have a backend's edits of its text.
+        case removed(sender: UserKey)
+        case erased
+        /// It was not folded at the time, and its beginning has left the history since.
+        case lost
+    }
+
+    /// Stored in snapshots and spill records, above the two bits of the editor.
+    private enum Flag {
+        static let retagged: UInt8 = 4
+        static let contentShift: UInt8 = 3
+    }
+
+    /// A log entry must have space for a spilled body together with the largest change.
+    static let spilledBytesMax = 4 << 20
+    private static let quote = UInt8(ascii: "\"")
+
+    let offset: UInt64
+    let timestamp: Timestamp
+    /// The offset and the time of its latest publication.
+    private(set) var version: UInt64
+    private(set) var time: Timestamp
+    var content: Content
+    /// Who made the latest change. Nil if there is none, or if it was made below feature level 6.
+    private(set) var editor: MessageChange.Editor?
+    /// Whether any change has replaced its tags.
+    private(set) var wasRetagged = false
+    /// Whether the latest change was an append. It only guides the owner, and is not replicated.
+    private(set) var isGrowing = false
+
+    /// - Parameter publication: a message, or the marker of an erased one.
+    init(_ publication: Publication) {
+        (offset, timestamp) = (publication.offset, publication.timestamp)
+        (version, time) = (offset, timestamp)
+        // A slice would keep the whole entry in memory.
+        content = MessageBody.isChange(publication.body) ? .erased : .resident(Array(publication.body))
+    }
+
+    /// Stands in for a message of which only changes are left.
+    init(lostAt offset: UInt64) {
+        self.offset = offset
+        (timestamp, version, time) = (0, offset, 0)
+        content = .lost
+    }
+
+    var isChanged: Bool { version != offset }
+    var isLost: Bool { if case .lost = content { true } else { false } }
+    var isOversized: Bool { if case .oversized = content { true } else { false } }
+    var body: [UInt8]? { if case .resident(let body) = content { body } else { nil } }
+    var place: SpillPlace? { if case .spilled(let place) = content { place } else { nil } }
+
+    /// What it counts towards the room's retention.
+    var size: Int {
+        switch content {
+        case .resident(let body): body.count
+        case .spilled(let place): place.size
+        case .oversized(let size): size
+        case .erased: 1
+        case .removed, .lost: 0
+        }
+    }
+
+    /// As a record has it.
+    var recorded: FoldedMessage {
+        var message = self
+        if size > FoldedMessage.spilledBytesMax { message.content = .oversized(size: size) }
+        return message
+    }
+
+    // MARK: Changing
+
+    /// Returns why `piece` cannot change it, or nil if it can.
+    ///
+    /// - Parameter expected: a version, or 0.
+    func refusal(of piece: MessageBody, expected: UInt64, isFromBackend: Bool, maxBytes: Int, now: Timestamp)
+        -> PublishOutcome?
+    {
+        let body: ArraySlice<UInt8>
+        switch content {
+        case .resident(let bytes): body = bytes[...]
+        case .spilled, .oversized: return .changeRefused(.loading)
+        case .removed: return .changeRefused(.removed)
+        case .erased: return .changeRefused(.erased)
+        case .lost: return .changeRefused(.expired)
+        }
+        let followsLevel6 = piece.change?.editor != nil
+        // Histories serve a message beyond its time to live, so it must stay removable.
+        let isStale = Publication(offset: offset, timestamp: timestamp, body: body).isStale(at: now)
+        if isStale, !(followsLevel6 && piece.change?.kind == .remove) { return .changeRefused(.expired) }
+        guard let message = try? MessageBody(decoding: body) else { return .changeRefused(.removed) }
+        let user: ArraySlice<UInt8> = piece.sender?.user ?? []
+        guard isFromBackend || !user.isEmpty && user == message.sender?.user else { return .changeRefused(.notOwn) }
+        if followsLevel6, !isFromBackend, message.isLocked { return .changeRefused(.locked) }
+        guard expected == 0 || expected == version else { return .changeRefused(.wrongVersion, number: version) }
+        var size = piece.change?.kind == .remove ? 0 : piece.payload.count
+        if piece.change?.kind == .append, followsLevel6, !piece.isJSON, let bytes = FoldedMessage.bytes(of: message) {
+            size += bytes.count
+        } else if piece.change?.kind == .append {
+            guard piece.isJSON == message.isJSON, FoldedMessage.appendable(in: message) != nil,
+                let added = FoldedMessage.appendable(in: piece)
+            else { return .changeRefused(.notAppendable) }
+            size = message.payload.count + added.count
+        }
+        return size > maxBytes ? .changeRefused(.tooLarge, number: UInt64(maxBytes)) : nil
+    }
+
+    /// What an append joins: bytes, or a JSON string without its quotes. Nil for other JSON.
+    private static func appendable(in message: MessageBody) -> ArraySlice<UInt8>? {
+        guard message.isJSON else { return message.payload }
+        let value = message.payload.drop { $0 <= UInt8(ascii: " ") }
+        guard value.first == quote, let end = value.dropFirst().lastIndex(of: quote) else { return nil }
+        return value[(value.startIndex + 1)..<end]
+    }
+
+    /// What binary data continues. The start of any bytes may happen to be valid JSON, but a string that was sent as
+    /// JSON is text. Only the empty one may begin either.
+    private static func bytes(of message: MessageBody) -> ArraySlice<UInt8>? {
+        guard message.isJSON, !message.tags.starts(with: ScalarMark.emptyTags.dropLast()),
+            let text = appendable(in: message)
+        else { return message.payload }
+        return text.isEmpty ? [] : nil
+    }
+
+    /// - Parameter publication: the one whose body `piece` is.
+    mutating func apply(_ piece: MessageBody, of publication: Publication) {
+        assert(place == nil, "a change needs the body in memory")
+        (version, time) = (publication.offset, publication.timestamp)
+        editor = piece.change?.editor
+        isGrowing = piece.change?.kind == .append
+        if piece.change?.replacesTags == true { wasRetagged = true }
+        guard var body else { return }
+        // `body` is now the only reference to its bytes, so an append does not copy them.
+        content = .removed(sender: .unknown)
+        if piece.change?.kind != .remove {
+            FoldedMessage.apply(piece, to: &body)
+            content = .resident(body)
+        } else if editor != nil, let user = (try? MessageBody(decoding: body[...]))?.senderName {
+            content = .removed(sender: UserKey(user: user))
+        }
+    }
+
+    private static func apply(_ piece: MessageBody, to body: inout [UInt8]) {
+        if piece.change?.kind == .append, !piece.isJSON, MessageBody.isJSON(body[...]),
+            var message = try? MessageBody(decoding: body[...])
+        {
+            (message.payload, message.isJSON) = (bytes(of: message) ?? [], false)
+            if message.tags.elementsEqual(ScalarMark.emptyTags) { message.tags = [] }
+            body = message.encoded()
+        }
+        if piece.change?.replacesTags == true, var message = try? MessageBody(decoding: body[...]) {
+            message.tags = piece.tags
+            body = message.encoded()
+        }
+        if piece.change?.kind != .append {
+            guard var message = try? MessageBody(decoding: body[...]) else { return }
+            (message.payload, message.isJSON) = (piece.payload, piece.isJSON)
+            body = message.encoded()
+        } else if !piece.isJSON {
+            body.append(contentsOf: piece.payload)
+        } else if let added = appendable(in: piece), let end = body.lastIndex(of: quote) {
+            body.removeLast(body.count - end)
+            body.append(contentsOf: added)
+            body.append(quote)
+        }
+    }
+
+    // MARK: Reading
+
+    func publication(in order: FoldOrder) -> Publication {
+        precondition(place == nil && !isOversized, "the body has been loaded")
+        var result = Publication(offset: order == .versions ? version : offset, timestamp: timestamp, body: [])
+        if let body, !isChanged {
+            result.body = body[...]
+            return result
+        }
+        let kept = body.flatMap { try? MessageBody(decoding: $0[...]) }
+        var change = MessageChange(kept == nil ? .remove : .folded, of: offset)
+        change.foldedVersion = version
+        change.editor = editor
+        if editor != nil {
+            change.time = time
+            change.replacesTags = wasRetagged && kept != nil
+        }
+        var message = kept ?? MessageBody(payload: ArraySlice("null".utf8))
+        message.change = change
+        result.body = message.encoded()[...]
+        return result
+    }
+
+    // MARK: Encoding
+
+    private var flags: UInt8 { (editor?.rawValue ?? 0) | (wasRetagged ? Flag.retagged : 0) }
+
+    /// The form of resident messages in snapshots.
+    func encode(into writer: inout ByteWriter, format: UInt8) {
+        writer.writeVarints(version, offset, time, timestamp)
+        var sender = UserKey.unknown
+        switch content {
+        case .resident(let body): writer.writeBytes(body)
+        case .erased: writer.writeBytes([MessageBody.tombstoneFlags])
+        case .removed(let user):
+            writer.writeVarint(0)
+            sender = user
+        case .spilled, .oversized, .lost: preconditionFailure("these are in blocks")
+        }
+        guard format >= PartitionState.editorFormat else { return }
+        writer.write(flags)
+        writer.writeVarint(sender.rawValue)
+    }
+
+    init(from reader: inout ByteReader, format: UInt8) throws(DecodeError) {
+        version = try reader.readVarint()
+        offset = try reader.readVarint()
+        time = try reader.readVarint()
+        timestamp = try reader.readVarint()
+        let body = try reader.readBytes(limit: reader.remaining, "folded message")
+        var sender = UserKey.unknown
+        if format >= PartitionState.editorFormat {
+            let flags = try reader.readByte()
+            editor = MessageChange.Editor(rawValue: flags & 3)
+            wasRetagged = flags & Flag.retagged != 0
+            sender = UserKey(rawValue: try reader.readVarint())
+        }
+        content =
+            body.isEmpty ? .removed(sender: sender) : MessageBody.isTombstone(body[...]) ? .erased : .resident(body)
+    }
+
+    /// Where the messages of a block or a record begin. Their numbers are stored as distances from it.
+    struct Base: Sendable {
+        var version: UInt64 = 0
+        var time: Timestamp = 0
+        var entry: LogIndex = 0
+    }
+
+    /// The compact form of blocks and records. In a record, the body follows its length.
+    func pack(into writer: inout ByteWriter, from base: Base) {
+        writer.writeVarints(version - base.version, version - offset, time &- base.time, time &- timestamp)
+        func begin(_ kind: UInt8) { writer.write(flags | kind << Flag.contentShift) }
+        switch content {
+        case .resident(let body):
+            begin(0)
+            writer.writeBytes(body)
+        case .spilled(let place):
+            begin(1)
+            writer.writeVarints(UInt64(place.size), UInt64(place.position))
+        case .removed(let sender):
+            begin(2)
+            writer.writeVarint(sender.rawValue)
+        case .erased: begin(3)
+        case .lost: begin(4)
+        case .oversized(let size):
+            begin(5)
+            writer.writeVarint(UInt64(size))
+        }
+    }
+
+    /// A body that follows is not copied. The message refers to its place in what `reader` reads.
+    init(unpacking reader: inout ByteReader, from base: Base) throws(DecodeError) {
+        version = base.version &+ (try reader.readVarint())
+        let changes = try reader.readVarint()
+        guard changes < version, version >= base.version else { throw .malformed("spilled message") }
+        offset = version - changes
+        time = base.time &+ (try reader.readVarint())
+        timestamp = time &- (try reader.readVarint())
+        let flags = try reader.readByte()
+        editor = MessageChange.Editor(rawValue: flags & 3)
+        wasRetagged = flags & Flag.retagged != 0
+        switch flags >> Flag.contentShift {
+        case 0:
+            let size = try reader.readCount(limit: reader.remaining, "spilled message")
+            content = .spilled(SpillPlace(entry: base.entry, position: reader.position, size: size))
+            _ = try reader.readRaw(count: size)
+        case 1:
+            let size = try reader.readCount(limit: Int(Int32.max), "spilled message")
+            let position = try reader.readCount(limit: Int(Int32.max), "place of a message")
+            content = .spilled(SpillPlace(entry: base.entry, position: position, size: size))
+        case 2: content = .removed(sender: UserKey(rawValue: try reader.readVarint()))
+        case 3: content = .erased
+        case 4: content = .lost
+        case 5: content = .oversized(size: try reader.readCount(limit: Int(Int32.max), "oversized message"))
+        default: throw .unknown(field: "content of a spilled message", value: UInt64(flags))
+        }
+    }
+}
+
+/// The bytes of a log entry that are the body of a spilled message.
+package struct SpillPlace: Hashable, Sendable {
+    package let entry: LogIndex
+    let position: Int
+    let size: Int
+
+    package func body(in data: [UInt8]) throws(DecodeError) -> [UInt8] {
+        guard position + size <= data.count else { throw .malformed("a spilled message is not where it should be") }
+        return Array(data[position..<(position + size)])
+    }
+}

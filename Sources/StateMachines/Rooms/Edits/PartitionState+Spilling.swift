@@ -1,0 +1,95 @@
+import Primitives
+
+/// Moves folded messages between memory and the log. The owner proposes each step, so replicas need not agree on how
+/// much memory they have. Since feature level 6.
+extension PartitionState {
+    /// Below this format, a partition drops the folded messages that do not fit into memory.
+    package var canSpill: Bool { format >= PartitionState.spillFormat }
+
+    /// False if every change can be decided from memory.
+    package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }
+
+    /// Approximate size of what a sweep of the whole log would write.
+    package var sweepBytes: Int { retainedBytes + folds.spilledLogBytes }
+
+    // MARK: Applying
+
+    mutating func apply(_ record: SpillRecord, at index: LogIndex) {
+        guard let slot = roomIndex[record.room], rooms[slot].epoch == record.epoch, folds[slot] != nil else { return }
+        switch record.purpose {
+        case .eviction: folds.change(slot) { $0.evict(record.messages, to: index) }
+        case .relocation: folds.change(slot) { $0.relocate(record.messages, to: index) }
+        case .replay(let unfolded, let end, let known):
+            guard !erasures.mayConcern(record.room, after: known) else { return }
+            folds.change(slot) { $0.restore(record.messages, of: unfolded, upTo: end, in: index) }
+            expire(slot)
+        case .part(let bytes, let position, let known):
+            if !erasures.mayConcern(record.room, after: known) {
+                folds.change(slot) { $0.receive(bytes, at: position) }
+            }
+        }
+        folds.noteSpill(at: FoldedRooms.LogStart(index: index, clock: now))
+        roomVisits += record.messages.count / 4
+    }
+
+    /// Has the owner fold those messages of the room's history that are not folded.
+    mutating func reopenFold(of slot: Int) {
+        guard canSpill, case .some = rooms[slot].policy.edits else { return }
+        let first = rooms[slot].first
+        folds.change(slot, after: rooms[slot].next - 1) { $0.reopen(from: first) }
+    }
+
+    // MARK: For the owner
+
+    /// What the owner has to do before it proposes a change.
+    package enum ChangeNeed {
+        case nothing
+        /// The message is in memory, unless an eviction of this version is on its way through the log.
+        case resident(version: UInt64)
+        case body(SpillPlace, version: UInt64)
+        case replay
+    }
+
+    package func need(ofChanging target: ChangedMessage) -> ChangeNeed {
+        guard let slot = roomIndex[target.room], let room = folds[slot] else { return .nothing }
+        switch room.lookUp(target.offset, horizon: 0) {
+        case .missing: return .nothing
+        case .unfolded: return .replay
+        case .found(let message):
+            if let place = message.place { return .body(place, version: message.version) }
+            return message.body == nil ? .nothing : .resident(version: message.version)
+        }
+    }
+
+    package var residentFoldedBytes: Int { folds.residentMemory }
+
+    /// Returns the records that free about `bytes` of memory.
+    package func evictions(bytes: Int, at time: Timestamp) -> [SpillRecord] {
+        folds.evictable(bytes: bytes, at: time).map { slot, messages in
+            SpillRecord(room: rooms[slot].name, epoch: rooms[slot].epoch, purpose: .eviction, messages: messages)
+        }
+    }
+
+    /// A room that needs a `FoldReplay`.
+    package var incompletelyFoldedRoom: RoomName? { folds.firstIncomplete.map { rooms[$0].name } }
+
+    package func unfoldedOffsets(of room: RoomName) -> Range<UInt64>? {
+        roomIndex[room].flatMap { folds[$0]?.unfolded }
+    }
+
+    func hasFolded(_ offset: UInt64, in room: RoomName) -> Bool {
+        roomIndex[room].flatMap { folds[$0]?[offset] } != nil
+    }
+
+    /// Returns the messages that are still read from a record of the log, with their bodies.
+    ///
+    /// - Parameter data: that of the record's entry.
+    func currentMessages(of record: SpillRecord, in data: [UInt8]) throws(DecodeError) -> [FoldedMessage] {
+        guard let slot = roomIndex[record.room] else { return [] }
+        var messages = folds[slot]?.spilled.current(among: record.messages) ?? []
+        for row in messages.indices {
+            if let place = messages[row].place { messages[row].content = .resident(try place.body(in: data)) }
+        }
+        return messages
+    }
+}

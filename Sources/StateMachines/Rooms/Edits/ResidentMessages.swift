@@ -1,0 +1,102 @@
+import DequeModule
+import Primitives
+
+/// The folded messages of a room that are in memory.
+struct ResidentMessages: Sendable {
+    /// The latest publication of a message.
+    private struct Mark: Sendable {
+        let version: UInt64
+        let offset: UInt64
+        let time: Timestamp
+    }
+
+    /// About the memory that a message takes besides its body.
+    static let overheadPerMessage = 128
+
+    /// Sorted by offset.
+    private var rows: Deque<FoldedMessage> = []
+    /// Sorted by version, and so by time.
+    private var marks: Deque<Mark> = []
+    private(set) var bodyBytes = 0
+
+    init() {}
+
+    /// - Parameter messages: in the order of their versions.
+    init(_ messages: [FoldedMessage]) {
+        rows = Deque(messages.sorted { $0.offset < $1.offset })
+        marks = Deque(messages.map { Mark(version: $0.version, offset: $0.offset, time: $0.time) })
+        bodyBytes = messages.reduce(0) { $0 + $1.size }
+    }
+
+    var count: Int { rows.count }
+    var memory: Int { bodyBytes + rows.count * ResidentMessages.overheadPerMessage }
+    var lowestOffset: UInt64? { rows.first?.offset }
+    /// Of the message that leaves next.
+    var oldest: (version: UInt64, time: Timestamp)? { marks.first.map { ($0.version, $0.time) } }
+
+    private func row(of offset: UInt64) -> Int? {
+        let row = rows.firstSorted { $0.offset >= offset }
+        return row < rows.count && rows[row].offset == offset ? row : nil
+    }
+
+    subscript(offset: UInt64) -> FoldedMessage? { row(of: offset).map { rows[$0] } }
+
+    /// The highest version whose time is below `horizon`.
+    func lastVersion(before horizon: Timestamp) -> UInt64? {
+        let expired = marks.firstSorted { $0.time >= horizon }
+        return expired > 0 ? marks[expired - 1].version : nil
+    }
+
+    // MARK: Changing
+
+    /// - Parameter message: has the room's newest version.
+    mutating func append(_ message: FoldedMessage) {
+        assert(marks.last?.version ?? 0 < message.version, "versions only rise")
+        let row = message.isChanged ? rows.firstSorted { $0.offset > message.offset } : rows.count
+        rows.insert(message, at: row)
+        marks.append(Mark(version: message.version, offset: message.offset, time: message.time))
+        bodyBytes += message.size
+    }
+
+    /// Returns false if the message is not here.
+    mutating func apply(_ piece: MessageBody, of publication: Publication, to offset: UInt64) -> Bool {
+        guard let index = row(of: offset) else { return false }
+        let former = rows[index].version
+        bodyBytes -= rows[index].size
+        rows[index].apply(piece, of: publication)
+        bodyBytes += rows[index].size
+        marks.remove(at: marks.firstSorted { $0.version >= former })
+        marks.append(Mark(version: publication.offset, offset: offset, time: publication.timestamp))
+        return true
+    }
+
+    mutating func erase(_ offset: UInt64) {
+        guard let index = row(of: offset) else { return }
+        bodyBytes -= rows[index].size
+        rows[index].content = .erased
+        bodyBytes += rows[index].size
+    }
+
+    mutating func removeOldest() -> FoldedMessage? {
+        guard let mark = marks.popFirst(), let index = row(of: mark.offset) else { return nil }
+        let message = rows.remove(at: index)
+        bodyBytes -= message.size
+        // A deque keeps its capacity.
+        if rows.isEmpty { self = ResidentMessages() }
+        return message
+    }
+
+    // MARK: Reading
+
+    /// See `FoldOrder` for the meaning of `from`.
+    func messages(in order: FoldOrder, from: UInt64) -> AnyIterator<FoldedMessage> {
+        var place = rows.firstSorted { $0.offset >= from }
+        if order == .versions { place = marks.firstSorted { $0.version >= from } }
+        if order == .reversed { place -= 1 }
+        return AnyIterator {
+            guard rows.indices.contains(place) else { return nil }
+            defer { place += order == .reversed ? -1 : 1 }
+            return order == .versions ? self[marks[place].offset] : rows[place]
+        }
+    }
+}

@@ -1,0 +1,96 @@
+import Primitives
+
+/// Some folded messages of a room with neighbouring versions, whose bodies are in one log entry. Everything else about
+/// them is packed into about ten bytes each.
+struct SpillBlock: Sendable {
+    /// The version and the time of the message that was first when the block was made.
+    private(set) var base: FoldedMessage.Base
+    /// In the order of their versions.
+    private var packed: [UInt8]
+    /// The number of messages that were never changed.
+    private(set) var unchanged: Int
+
+    /// - Parameter messages: at least one, in the order of their versions, with their bodies in `entry`.
+    init(_ messages: [FoldedMessage], in entry: LogIndex) {
+        base = FoldedMessage.Base(version: messages[0].version, time: messages[0].time, entry: entry)
+        var writer = ByteWriter()
+        for message in messages {
+            assert(message.body == nil && message.place?.entry ?? entry == entry, "the bodies are in the block's entry")
+            message.pack(into: &writer, from: base)
+        }
+        // The copy has no spare capacity.
+        packed = writer.bytes.withUnsafeBytes { [UInt8]($0) }
+        unchanged = messages.count { !$0.isChanged }
+    }
+
+    var isEmpty: Bool { packed.isEmpty }
+    var memory: Int { packed.count + 96 }
+
+    /// Returns the first message that is wanted, and its bytes.
+    private func find(_ isWanted: (FoldedMessage) -> Bool) -> (message: FoldedMessage, bytes: Range<Int>)? {
+        packed.withUnsafeBytes { raw in
+            var reader = ByteReader(raw)
+            while !reader.isAtEnd {
+                let start = reader.position
+                guard let message = try? FoldedMessage(unpacking: &reader, from: base) else {
+                    preconditionFailure("a block has only what it has packed or checked")
+                }
+                if isWanted(message) { return (message, start..<reader.position) }
+            }
+            return nil
+        }
+    }
+
+    var first: FoldedMessage? { find { _ in true }?.message }
+
+    var messages: [FoldedMessage] {
+        var all: [FoldedMessage] = []
+        _ = find {
+            all.append($0)
+            return false
+        }
+        return all
+    }
+
+    subscript(version: UInt64) -> FoldedMessage? { find { $0.version == version }?.message }
+
+    mutating func remove(_ version: UInt64) {
+        guard let (message, bytes) = find({ $0.version == version }) else { return }
+        packed.removeSubrange(bytes)
+        if !message.isChanged { unchanged -= 1 }
+    }
+
+    /// - Parameter message: has the version of the one that it replaces.
+    mutating func update(_ message: FoldedMessage) {
+        guard let bytes = find({ $0.version == message.version })?.bytes else { return }
+        var writer = ByteWriter()
+        message.pack(into: &writer, from: base)
+        packed.replaceSubrange(bytes, with: writer.bytes)
+    }
+
+    /// The same entry has another index in a standby's log.
+    mutating func renumberEntry(_ local: (LogIndex) -> LogIndex) { base.entry = local(base.entry) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarints(base.version, base.time, base.entry)
+        writer.writeBytes(packed)
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        let base = try FoldedMessage.Base(
+            version: reader.readVarint(),
+            time: reader.readVarint(),
+            entry: reader.readVarint()
+        )
+        let packed = try reader.readBytes(limit: reader.remaining, "spilled messages")
+        unchanged = try packed.decoded { (reader: inout ByteReader) throws(DecodeError) -> Int in
+            var count = 0
+            repeat {
+                if !(try FoldedMessage(unpacking: &reader, from: base).isChanged) { count += 1 }
+            } while !reader.isAtEnd
+            return count
+        }
+        self.base = base
+        self.packed = packed
+    }
+}

@@ -1,0 +1,143 @@
+import Primitives
+
+/// The command that writes whole folded messages of one room to the log, where they become a `SpillBlock`.
+/// Since feature level 6.
+package struct SpillRecord: Sendable {
+    enum Purpose: Sendable {
+        /// They are the room's oldest resident messages.
+        case eviction
+        /// They are in a part of the log that a sweep is about to drop.
+        case relocation
+        /// A replay of the `unfolded` offsets has found them, and has covered all below `end`.
+        ///
+        /// - Parameter erasures: the partition's number of erasures before the replay read the history.
+        case replay(unfolded: Range<UInt64>, end: UInt64, erasures: UInt64)
+        /// It has no messages, but a part of the oversized body with which the replay's next record ends.
+        case part([UInt8], position: Int, erasures: UInt64)
+    }
+
+    /// Reading one message costs its whole record, and changing one costs a scan of its block.
+    static let messagesMax = 64
+    static let bytesMax = 32 << 10
+
+    package let room: RoomName
+    let epoch: UInt64
+    let purpose: Purpose
+    /// In the order of their versions. They are resident in a new record, and spilled in a decoded one.
+    let messages: [FoldedMessage]
+
+    init(room: RoomName, epoch: UInt64, purpose: Purpose, messages: [FoldedMessage]) {
+        self.room = room
+        self.epoch = epoch
+        self.purpose = purpose
+        self.messages = messages.map(\.recorded)
+    }
+
+    package var lastVersion: UInt64 { messages.last?.version ?? 0 }
+    package var bodyBytes: Int { messages.reduce(0) { $0 + $1.size } }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeBytes(room.bytes)
+        writer.write(epoch)
+        switch purpose {
+        case .eviction: writer.write(UInt8(0))
+        case .relocation: writer.write(UInt8(1))
+        case .replay(let unfolded, let end, let erasures):
+            writer.write(UInt8(2))
+            writer.writeVarints(unfolded.lowerBound, unfolded.upperBound, end, erasures)
+        case .part(let bytes, let position, let erasures):
+            writer.write(UInt8(3))
+            writer.writeVarints(UInt64(position), erasures)
+            writer.writeBytes(bytes)
+        }
+        let base = FoldedMessage.Base(version: messages.first?.version ?? 0, time: messages.first?.time ?? 0)
+        writer.writeVarints(base.version, base.time, UInt64(messages.count))
+        for message in messages { message.pack(into: &writer, from: base) }
+    }
+
+    /// - Parameter reader: reads all the data of `entry`.
+    init(from reader: inout ByteReader, in entry: LogIndex) throws(DecodeError) {
+        room = RoomName(try reader.readBytes(limit: 1024, "room"))
+        epoch = try reader.read()
+        var versions: Range<UInt64> = 1..<UInt64.max
+        switch try reader.readByte() {
+        case 0: purpose = .eviction
+        case 1: purpose = .relocation
+        case 2:
+            let (start, stop, end) = (try reader.readVarint(), try reader.readVarint(), try reader.readVarint())
+            guard start < end, end <= stop else { throw .malformed("replayed offsets") }
+            purpose = .replay(unfolded: start..<stop, end: end, erasures: try reader.readVarint())
+            versions = start..<end
+        case 3:
+            let position = try reader.readCount(limit: Int(Int32.max), "position of a part")
+            let erasures = try reader.readVarint()
+            purpose = .part(
+                try reader.readBytes(limit: reader.remaining, "part"),
+                position: position,
+                erasures: erasures
+            )
+        case let tag: throw .unknown(field: "purpose of a spill record", value: UInt64(tag))
+        }
+        let base = try FoldedMessage.Base(version: reader.readVarint(), time: reader.readVarint(), entry: entry)
+        var messages: [FoldedMessage] = []
+        for _ in 0..<(try reader.readCount(limit: SpillRecord.messagesMax, "spilled messages")) {
+            let message = try FoldedMessage(unpacking: &reader, from: base)
+            guard versions.contains(message.version) else { throw .malformed("version of a spilled message") }
+            versions = (message.version + 1)..<versions.upperBound
+            messages.append(message)
+        }
+        self.messages = messages
+    }
+}
+
+/// The command that precedes a change to a spilled message. Replicas decide the change by this body, so that none has
+/// to read its disk while it applies an entry. Since feature level 6.
+package struct LoadedMessage: Sendable {
+    let room: RoomName
+    let offset: UInt64
+    let version: UInt64
+    package let body: [UInt8]
+
+    package init(_ target: ChangedMessage, version: UInt64, body: [UInt8]) {
+        room = target.room
+        offset = target.offset
+        self.version = version
+        self.body = body
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeBytes(room.bytes)
+        writer.writeVarints(offset, version)
+        writer.writeBytes(body)
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        room = RoomName(try reader.readBytes(limit: 1024, "room"))
+        offset = try reader.readVarint()
+        version = try reader.readVarint()
+        body = try reader.readBytes(limit: reader.remaining, "loaded message")
+    }
+}
+
+/// The message that a command changes.
+package struct ChangedMessage: Hashable, Sendable {
+    package let room: RoomName
+    let offset: UInt64
+
+    init?(_ command: PublishCommand) {
+        guard command.changeTerms != nil, let change = (try? MessageBody(decoding: command.body))?.change else {
+            return nil
+        }
+        room = command.room
+        offset = change.message
+    }
+
+    /// - Parameter command: of a relay's stream.
+    package init?(encoded command: ArraySlice<UInt8>) {
+        let content = OutboxStamp.content(of: command) ?? command
+        guard let flags = content.first, flags & ~31 == PublishCommand.changeFlag,
+            let publish = content.withUnsafeBytes({ try? PublishCommand(decoding: $0, of: content) })
+        else { return nil }
+        self.init(publish)
+    }
+}

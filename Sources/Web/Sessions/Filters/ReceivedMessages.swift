@@ -1,0 +1,47 @@
+import Rooms
+
+/// The messages that a folded subscriber has, so that it only gets the changes to those.
+struct ReceivedMessages {
+    enum Verdict {
+        case pass, skip
+        /// A whole message that no longer passes is of use only to a subscriber that has it, like an edit.
+        case passAsEdit
+        /// New tags make a message pass that the subscriber may lack. It has to read folded messages again from here.
+        case refold
+    }
+
+    /// Beyond this number, the older half counts as unknown.
+    private static let offsetsMax = 4096
+
+    /// The subscriber may have any message up to this offset, from an earlier subscription for example.
+    private var unknownThrough: UInt64
+    private var offsets: Set<UInt64> = []
+
+    init(unknownThrough: UInt64) { self.unknownThrough = unknownThrough }
+
+    /// - Parameters:
+    ///   - change: that of the publication at `offset`.
+    ///   - matches: whether the publication's own tags pass the filter.
+    mutating func judge(_ change: MessageChange?, at offset: UInt64, matches: Bool) -> Verdict {
+        let message = change?.message ?? offset
+        let isWhole = change == nil || change?.kind == .folded
+        if isWhole, matches {
+            add(message)
+            return .pass
+        }
+        guard let change else { return .skip }
+        if offsets.contains(message) { return .pass }
+        if change.replacesTags, matches { return .refold }
+        guard message <= unknownThrough else { return .skip }
+        // A whole message whose tags were never replaced cannot have passed earlier.
+        return !isWhole ? .pass : change.replacesTags ? .passAsEdit : .skip
+    }
+
+    private mutating func add(_ offset: UInt64) {
+        offsets.insert(offset)
+        guard offsets.count > ReceivedMessages.offsetsMax else { return }
+        let middle = offsets.sorted()[offsets.count / 2]
+        offsets = offsets.filter { $0 > middle }
+        unknownThrough = max(unknownThrough, middle)
+    }
+}
