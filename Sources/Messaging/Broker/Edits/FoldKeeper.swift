@@ -16,6 +16,7 @@ final class FoldKeeper {
 
     /// The most memory that one round of evictions frees.
     private static let evictionBytes = 4 << 20
+    private static let smallRecordBytes = 8 << 10
     private static let pageMessages = 1024
     private static let pageBytes = 512 << 10
     /// The wait after a round without progress.
@@ -79,6 +80,14 @@ final class FoldKeeper {
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
+    /// A record that is not small ends its entry, because a reader of one message has to read all of that.
+    ///
+    /// - Parameter subject: nil for a sweep, which never overlaps with the start of a rewrite.
+    func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
+        if let subject { write(subject) { $0.spill(record) } } else { owner.gather { $0.spill(record) } }
+        if record.bodyBytes >= FoldKeeper.smallRecordBytes, let entry = owner.takeOpenEntry() { owner.enqueue(entry) }
+    }
+
     // MARK: Evicting
 
     /// Returns the units of work.
@@ -88,7 +97,7 @@ final class FoldKeeper {
         let bytes = min(excess + context.settings.foldedBytesPerPartition / 4, FoldKeeper.evictionBytes)
         let records = owner.withState { [time = owner.time] in $0.evictions(bytes: bytes, at: time) }
         if records.isEmpty { nextEviction = context.now + FoldKeeper.retryDelay }
-        for record in records { write(.eviction(record.room, lastVersion: record.lastVersion)) { $0.spill(record) } }
+        for record in records { write(record, as: .eviction(record.room, lastVersion: record.lastVersion)) }
         return records.reduce(1) { $0 + 1 + WorkBudget.units(bytes: $1.bodyBytes) / 4 }
     }
 
@@ -114,7 +123,7 @@ final class FoldKeeper {
             guard let page, replay.isCurrent(in: &owner.state) else {
                 return nextReplay = context.now + FoldKeeper.retryDelay
             }
-            for record in replay.consume(page, in: &owner.state) { write(.replay) { $0.spill(record) } }
+            for record in replay.consume(page, in: &owner.state) { write(record, as: .replay) }
             replaying = .paused(replay)
             if !writes.isReplaying { self.replay() }
         }

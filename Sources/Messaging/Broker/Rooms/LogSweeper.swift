@@ -101,6 +101,7 @@ final class LogSweeper {
         // Skipping a message is much cheaper than publishing it.
         var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
         if isFull || part.index > end {
+            for record in part.takeRelocations() { owner.folds.write(record, as: nil) }
             owner.gather { part.write(into: &$0, owner.state) }
             units += part.roomCount
         } else if entries.isEmpty {

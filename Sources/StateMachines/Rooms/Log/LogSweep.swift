@@ -180,13 +180,16 @@ package struct LogSweep: Sendable {
         var taken = exchange(&found, with: [:]).mapValues {
             $0.runs.flatMap(\.publications).map { $0.shown(hiding: nil) }
         }
-        for record in exchange(&relocations, with: []) {
+        for record in takeRelocations() {
             let first = state.head(of: record.room).first
             let older = record.messages.filter { $0.offset < first }
             taken[record.room, default: []] += older.map { $0.publication(in: .offsets) }
         }
         return taken
     }
+
+    /// Returns the collected spill records. A caller that takes them has to write them before it calls `write`.
+    package mutating func takeRelocations() -> [SpillRecord] { exchange(&relocations, with: []) }
 
     /// Writes the collected messages. The log below `index` is no longer needed once this is applied.
     package func write(into batch: inout RoomEntryWriter, _ state: PartitionState) {

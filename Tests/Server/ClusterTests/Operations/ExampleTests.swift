@@ -39,7 +39,8 @@ extension RealProcesses {
         }
 
         @Test func `no retained message is missing from a folded read`() async throws {
-            try await run("folds.py", Effort.of(["spilled", "earlier", "filtered", "appended_bytes"], thorough: []))
+            let quick = ["spilled", "earlier", "filtered", "appended_bytes"]
+            try await run("folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
         }
 
         @Test("the manual's examples do what their pages say")

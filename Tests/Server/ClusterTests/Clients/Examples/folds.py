@@ -1,6 +1,6 @@
 """Reads folded messages that do not fit into memory, or that are older than `editable`.
 
-Usage: folds.py VENCEJO [TEST ...]
+Usage: folds.py VENCEJO [TEST ...]. DRILL_MEGABYTES is how much the test `costs` retains.
 """
 
 import base64
@@ -100,7 +100,7 @@ def dropped(starter):
 
 
 def filtered(starter):
-    """A subscriber gets the changes to its own messages, and whole one that begins to match."""
+    """A subscriber gets the changes to its own messages, and gets one whole that begins to match."""
     serve(starter, EDITABLE)
     for thread in "ab":
         api(starter, "publish", channel="chat:1", data=thread, tags={"thread": thread})
@@ -130,7 +130,7 @@ def appended_bytes(starter):
 
 def costs(starter):
     """Compares editable rooms with plain ones: 1,000 messages of 1 kB in each, of which a tenth is changed."""
-    megabytes = int(os.environ.get("DRILL_MEGABYTES", "2000"))
+    megabytes = int(os.environ.get("DRILL_MEGABYTES", "500"))
 
     def figure(node, file, name):
         return int(re.search(name + r":\s*(\d+)", Path(f"/proc/{node.nodes[0].pid}/{file}").read_text())[1])
@@ -159,8 +159,9 @@ def costs(starter):
     with Starter() as other:
         plain_memory, plain_read = measure(other, PLAIN)
     memory, read = measure(starter, EDITABLE, folded=True)
-    print(f"memory: {memory >> 20} MiB, plain {plain_memory >> 20}; the last 50: {read} bytes, plain {plain_read}")
-    assert memory - plain_memory <= 128 << 20 and read <= 2 * plain_read
+    result = f"memory: {memory >> 20} MiB, plain {plain_memory >> 20}; the last 50: {read} bytes, plain {plain_read}"
+    assert memory - plain_memory <= 128 << 20 and read <= 2 * plain_read, result
+    print(result)
 
 
 main({test.__name__: (test, Starter) for test in (costs, dropped, spilled, earlier, filtered, appended_bytes)})
