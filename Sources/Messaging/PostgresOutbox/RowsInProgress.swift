@@ -29,7 +29,10 @@ struct RowsInProgress {
     /// Forgets the rows that are gone. A deletion names a row by its digest, so it misses one that has been migrated.
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
         for key in keys where !page.undeleted.contains(key.id) {
-            if let known = entries[key.id], known.key == key, known.creation?.columns == page.columns {
+            guard let known = entries[key.id], known.key == key else { continue }
+            let (old, new) = (known.creation?.columns, page.columns)
+            // `ofTime` depends on the row.
+            if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
                 entries[key.id] = nil
             }
         }

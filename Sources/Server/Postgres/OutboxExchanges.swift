@@ -78,13 +78,15 @@ package struct OutboxExchanges {
         page.hasOtherReader = facts[1] == "t"
         let numbers: [UInt64] = facts[3...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
-        // Both lists begin with `created_at`.
-        let lists = facts[4...].map { $0.split(separator: ",") }
-        columns.ofTime = UInt32(
-            truncatingIfNeeded: OutboxSQL.hash(lists.flatMap { $0.prefix(1) }.joined(separator: ","))
-        )
+        // Both lists begin with `created_at`: first its type, and then its revision.
+        let versions = facts[4...].flatMap { $0.split(separator: ",").prefix(1) }
+        let ofType = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.prefix(1).joined()))
+        let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns
         for index in page.rows.indices {
+            // A GRANT changes the revision too. Whole seconds can be a time zone apart by chance, so they need more.
+            let isWhole = page.rows[index].creation?.microseconds.isMultiple(of: 1_000_000) == true
+            columns.ofTime = isWhole ? ofType : ofRevision
             page.rows[index].creation?.columns = columns
             page.rows[index].fit(into: request.payloadLimit, isJSONB: facts[2] == "t")
         }

@@ -268,13 +268,15 @@ def restarted_identity_in_a_migration(shop: Shop) -> None:
     allow_deletes = shop.refuse_deletes()
     shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
     shop.await_messages("orders", [1])
-    shop.sql(f"{restart}; {MIGRATIONS[0]}; {insert % '2026-01-01 10:15'}")
+    shop.sql(f"{restart}; {insert % '2026-01-01 11:00'}; GRANT SELECT (created_at) ON vencejo_outbox TO vencejo")
     shop.await_messages("orders", [1, 1])
+    shop.sql(f"{restart}; {MIGRATIONS[0]}; {insert % '2026-01-01 10:15'}")
+    shop.await_messages("orders", [1, 1, 1])
     rewrites = "ALTER TABLE vencejo_outbox SET UNLOGGED; ALTER TABLE vencejo_outbox SET LOGGED"
     shop.sql(f"{MIGRATIONS[1]}; {rewrites}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
     allow_deletes()
     shop.await_empty()
-    same(messages(shop, "orders"), [1, 1])
+    same(messages(shop, "orders"), [1, 1, 1])
 
 
 def failed_rows_in_a_migration(shop: Shop) -> None:
