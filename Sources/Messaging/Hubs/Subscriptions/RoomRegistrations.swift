@@ -61,15 +61,23 @@ final class RoomRegistrations {
         let state = registry[room]
         guard head.epoch == state.epoch, head.next >= state.next else { return false }
         if head.next > state.next {
+            // Sessions that leave the live list do not get the broadcasts that the edge has yet to handle.
+            let next = firstPendingBroadcast(in: room) ?? state.next
             for slot in state.live {
                 guard let row = registry.row(slot, room) else {
                     preconditionFailure("a live session is not subscribed")
                 }
-                registry[slot, row].next = state.next
+                registry[slot, row].next = next
                 registry.makeBehind(slot, row)
             }
         }
         return true
+    }
+
+    private func firstPendingBroadcast(in room: HubRoomID) -> UInt64? {
+        guard registry.hasPendingBroadcast(in: room) else { return nil }
+        for case .broadcast(room, let publication) in context.directives { return publication.offset }
+        return nil
     }
 
     /// Like `reset`, but clients that resubscribe without a position miss none of the messages after `position`.
