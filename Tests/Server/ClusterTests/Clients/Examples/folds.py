@@ -160,8 +160,7 @@ def costs(starter):
         plain_memory, plain_read = measure(other, PLAIN)
     memory, read = measure(starter, EDITABLE, folded=True)
     result = f"memory: {memory >> 20} MiB, plain {plain_memory >> 20}; the last 50: {read} bytes, plain {plain_read}"
-    # The log is read in blocks of 64 KiB, so each changed message can cost one. About twice the plain read is usual.
-    assert memory - plain_memory <= 128 << 20 and read <= 3 * plain_read, result
+    assert memory - plain_memory <= 128 << 20 and read <= 2 * plain_read, result
     print(result)
 
 
