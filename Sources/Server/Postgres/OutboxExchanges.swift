@@ -60,7 +60,7 @@ package struct OutboxExchanges {
             func text(_ column: Int) -> String { String(cString: values[column]) }
             switch values.count {
             case 1: if let id = Int64(text(0)) { page.undeleted.insert(id) }
-            case 6: facts = values.indices.map(text)
+            case 7: facts = values.indices.map(text)
             case _ where !exchange(&hasHead, with: true): page.lowestID = Int64(text(0))
             default: page.rows.append(OutboxExchanges.row(values, connection))
             }
@@ -76,10 +76,14 @@ package struct OutboxExchanges {
         countsDeletions = countsDeletions || deleted > 0
         page.hasMissedRows = countsDeletions && !options.isolatesRows && deleted < wanted.count
         page.hasOtherReader = facts[1] == "t"
-        let numbers: [UInt64] = facts[3...].map(OutboxSQL.hash)
+        let numbers: [UInt64] = facts[4...].map(OutboxSQL.hash)
         var columns = OutboxColumns(table: numbers[0], types: numbers[1], revision: numbers[2])
+        if case let sequence = facts[3].split(separator: ":"), sequence.count == 2 {
+            columns.sequenceOptions = UInt32(truncatingIfNeeded: OutboxSQL.hash(String(sequence[0])))
+            columns.sequenceFile = UInt32(sequence[1]) ?? 0
+        }
         // Both lists begin with `created_at`: first its type, and then its revision.
-        let versions = facts[4...].flatMap { $0.split(separator: ",").prefix(1) }
+        let versions = facts[5...].flatMap { $0.split(separator: ",").prefix(1) }
         let ofType = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.prefix(1).joined()))
         let ofRevision = UInt32(truncatingIfNeeded: OutboxSQL.hash(versions.joined(separator: ",")))
         page.columns = columns

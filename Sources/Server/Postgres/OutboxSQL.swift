@@ -303,11 +303,28 @@ package struct OutboxSQL: Sendable {
             """
     }
 
-    /// Whether the server is in recovery, the table has another reader and the payload is jsonb, and the three parts of
+    /// The options and the file of the sequence that belongs to the table, or to a table behind the view.
+    private var sequence: String {
+        let relation = "\(OutboxSQL.literal(table))::regclass"
+        return """
+            SELECT min((
+                SELECT ROW(seqtypid, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle)
+                    || ':'::text || pg_relation_filenode(seqrelid)
+                FROM pg_sequence WHERE seqrelid = owned.objid))
+            FROM pg_depend AS owned
+            WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
+                AND refobjid = ANY (\(relation)::oid || ARRAY(
+                    SELECT refobjid FROM pg_depend WHERE classid = 'pg_rewrite'::regclass
+                        AND objid = (SELECT oid FROM pg_rewrite WHERE ev_class = \(relation) AND rulename = '_RETURN')))
+            """
+    }
+
+    /// Whether the server is in recovery, the table has another reader and the payload is jsonb, and then the parts of
     /// `OutboxColumns`. It follows the page, whose lock keeps the columns from changing.
     private func facts(hasOtherReader: String) -> String {
         """
         SELECT pg_is_in_recovery(), \(hasOtherReader), bool_or(attname = 'payload' AND atttypid = 'jsonb'::regtype),
+            coalesce((\(sequence)), ''),
             min(attrelid::bigint), string_agg(atttypid || ':' || atttypmod, ',' ORDER BY attname),
             string_agg(xmin::text, ',' ORDER BY attname)
         FROM pg_attribute WHERE attrelid = \(OutboxSQL.literal(table))::regclass

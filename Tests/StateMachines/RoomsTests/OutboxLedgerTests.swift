@@ -154,6 +154,25 @@ extension Partition {
         #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
     }
 
+    @Test func `after a restart of the IDs, a row that is a time zone away is new`() {
+        func isSameRow(fraction: Int64 = 0, _ change: (inout OutboxColumns) -> Void) -> Bool {
+            let columns = OutboxColumns(table: 1, types: 1, revision: 1)
+            let before = OutboxCreation(microseconds: 1_000_000 + fraction, columns: columns)
+            var after = before
+            after.microseconds += 3_600_000_000
+            after.columns.types = 2
+            after.columns.ofTime = 1
+            after.columns.sequenceFile = 1
+            change(&after.columns)
+            return after.isMigration(of: before)
+        }
+        #expect(!isSameRow { _ in })
+        #expect(!isSameRow(fraction: 1234) { _ in })
+        #expect(isSameRow { $0.sequenceOptions = 1 }, "ALTER SEQUENCE")
+        #expect(!isSameRow { $0.table = 2 }, "a restore")
+        #expect(isSameRow(fraction: 1234) { $0.table = 2 }, "a migrated copy of the table")
+    }
+
     @Test(arguments: [0, 1] as [UInt64])
     func `a refusal is final for a row's step, but not for its report`(step: UInt64) throws {
         var partition = try Partition()

@@ -9,11 +9,19 @@ package struct OutboxColumns: Equatable, Sendable {
     package var revision: UInt64
     /// The type and the revision of `created_at` alone.
     package var ofTime: UInt32 = 0
+    /// The options of the sequence that makes the IDs, such as its type, and its file. Both are 0 if there is none.
+    package var sequenceOptions: UInt32 = 0
+    package var sequenceFile: UInt32 = 0
 
     package init(table: UInt64, types: UInt64, revision: UInt64) {
         self.table = table
         self.types = types
         self.revision = revision
+    }
+
+    /// Whether IDs may be in use again. A restart or a restore gives the sequence a new file, as new options do.
+    func hasRestartedIDs(since earlier: OutboxColumns) -> Bool {
+        sequenceOptions == earlier.sequenceOptions && sequenceFile != earlier.sequenceFile
     }
 }
 
@@ -61,6 +69,11 @@ package struct OutboxCreation: Equatable, Sendable {
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
+        // An application that sets the time itself can give a new row one that is exactly a time zone away. Another
+        // table may be a migrated copy with a sequence of its own, which matching fractions of a second prove.
+        if new.hasRestartedIDs(since: old), old.table == new.table || precision == OutboxCreation.second {
+            return shift < precision
+        }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }
@@ -68,6 +81,7 @@ package struct OutboxCreation: Equatable, Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(step, UInt64(bitPattern: microseconds), columns.table, columns.types, columns.revision)
         writer.write(columns.ofTime)
+        writer.writeVarints(UInt64(columns.sequenceOptions), UInt64(columns.sequenceFile))
         writer.write(fingerprint ?? 0)
         writer.write(UInt8(isNew ? 1 : 0) | (hasOriginalTime ? 2 : 0))
     }
@@ -81,6 +95,8 @@ package struct OutboxCreation: Equatable, Sendable {
             revision: reader.readVarint()
         )
         columns.ofTime = try reader.read()
+        columns.sequenceOptions = UInt32(truncatingIfNeeded: try reader.readVarint())
+        columns.sequenceFile = UInt32(truncatingIfNeeded: try reader.readVarint())
         let number: UInt64 = try reader.read()
         fingerprint = number == 0 ? nil : number
         let flags = try reader.readByte()
