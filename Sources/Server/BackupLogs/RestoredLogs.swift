@@ -115,7 +115,7 @@ package struct RestoredLogs<D: Disk>: Sendable {
                 let wanted = scan.wanted(upTo: state.applied)
                 let entries = try store.read(group: group, each: wanted, maxBytes: readBytes)
                 guard !entries.isEmpty else { throw missingEntry(of: group, at: scan.index) }
-                for entry in entries { while !scan.isComplete, entry.index == scan.index { try scan.consume(entry) } }
+                try scan.consume(entries)
             }
             return scan.publications
         }

@@ -148,11 +148,7 @@ final class FoldKeeper {
                 guard isWanted else { return }
                 guard let entries, entries.first?.index == begun.index else { return finish(nil) }
                 var scan = begun
-                for entry in entries {
-                    while !scan.isComplete, entry.index == scan.index {
-                        do { try scan.consume(entry) } catch { return finish(nil) }
-                    }
-                }
+                do { try scan.consume(entries) } catch { return finish(nil) }
                 proceed(scan)
             }
         }

@@ -201,6 +201,11 @@ package struct LogScan: Sendable {
         return true
     }
 
+    /// Reads those of the entries that it needs, in their order.
+    package mutating func consume(_ entries: [Entry]) throws(DecodeError) {
+        for entry in entries { while !isComplete, entry.index == index { try consume(entry) } }
+    }
+
     /// Reads the entry at `index`.
     package mutating func consume(_ entry: Entry) throws(DecodeError) {
         guard entry.index == index else { throw .malformed("entry index in a log scan") }
