@@ -76,7 +76,7 @@ struct Partition {
         let number = sequence
         sequence += 1
         try entry {
-            if let loaded { $0.load(loaded) }
+            if let loaded = loaded?.fitting(beside: command[...]) { $0.load(loaded) }
             $0.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: number, command: command[...])
         }
         if case .published(_, _, _, let outcome, _)? = effects.last { return outcome } else { return nil }

@@ -26,8 +26,6 @@ final class CommandIntake {
 
     /// The usual bytes of an entry that describe a publish.
     private static let publishOverhead = 20
-    /// A change and its message share a log entry of at most 16 MiB with the commands before them.
-    private static let changeBytesMax = 16 << 20 - 256 << 10
     private static let replayWait = Interval.milliseconds(500)
     /// How many waiting commands are searched for bodies that can be read together.
     private static let lookAhead = 256
@@ -59,6 +57,12 @@ final class CommandIntake {
         }
         let waiting = Waiting(message: message, deadline: context.now + CommandIntake.replayWait)
         if let row = queues.firstIndex(where: { $0[0].message.relay == message.relay }) {
+            // A new attempt repeats all that is unanswered, so a queue holds about one window of its relay.
+            while queues[row].count > 1, let last = queues[row].last, last.message.attempt < message.attempt,
+                last.whenGathered == nil
+            {
+                queues[row].removeLast()
+            }
             queues[row].append(waiting)
         } else {
             queues.append([waiting])
@@ -109,8 +113,12 @@ final class CommandIntake {
         while end < message.commands.count {
             if let target = ChangedMessage(encoded: message.commands[end]) {
                 guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
-                if let loaded, loaded.body.count + message.commands[end].count <= CommandIntake.changeBytesMax {
+                if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
+                    // Together they may need a whole entry.
+                    if message.commands[end].count > context.settings.batchBytes, let entry = owner.takeOpenEntry() {
+                        owner.enqueue(entry)
+                    }
                     owner.folds.write(.load(target)) { [end] batch in
                         batch.load(loaded)
                         CommandIntake.add(end, of: message, to: &batch)

@@ -36,6 +36,11 @@ extension PartitionState {
             {
                 message.content = .resident(loaded.body)
             }
+            if let place = message.place, change.kind == .append,
+                !LoadedMessage.fits(messageBytes: place.size, beside: command)
+            {
+                return .changeRefused(.tooLarge, number: UInt64(rules.maxBytes))
+            }
             return message.refusal(
                 of: piece,
                 expected: terms.version,

@@ -96,13 +96,32 @@ package struct LoadedMessage: Sendable {
     let room: RoomName
     let offset: UInt64
     let version: UInt64
-    package let body: [UInt8]
+    package private(set) var body: [UInt8]
 
     package init(_ target: ChangedMessage, version: UInt64, body: [UInt8]) {
         room = target.room
         offset = target.offset
         self.version = version
         self.body = body
+    }
+
+    /// A change and its message share a log entry, which has at most 16 MiB.
+    static func fits(messageBytes: Int, beside change: PublishCommand) -> Bool {
+        messageBytes + change.body.count + 2 * change.room.count <= 16 << 20 - 1024
+    }
+
+    /// What of it goes into the log with a change. An edit replaces the payload, and so needs only the rest. Nil if the
+    /// message would become too large.
+    ///
+    /// - Parameter command: of a relay's stream.
+    package func fitting(beside command: ArraySlice<UInt8>) -> LoadedMessage? {
+        guard let change = PublishCommand(changeIn: command) else { return nil }
+        var loaded = self
+        if change.changeKind == .edit, var message = try? MessageBody(decoding: body[...]) {
+            message.payload = []
+            loaded.body = message.encoded()
+        }
+        return LoadedMessage.fits(messageBytes: loaded.body.count, beside: change) ? loaded : nil
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -134,10 +153,20 @@ package struct ChangedMessage: Hashable, Sendable {
 
     /// - Parameter command: of a relay's stream.
     package init?(encoded command: ArraySlice<UInt8>) {
+        guard let change = PublishCommand(changeIn: command) else { return nil }
+        self.init(change)
+    }
+}
+
+extension PublishCommand {
+    /// Nil unless the command of a relay's stream is a change.
+    fileprivate init?(changeIn command: ArraySlice<UInt8>) {
         let content = OutboxStamp.content(of: command) ?? command
         guard let flags = content.first, flags & ~31 == PublishCommand.changeFlag,
-            let publish = content.withUnsafeBytes({ try? PublishCommand(decoding: $0, of: content) })
+            let change = content.withUnsafeBytes({ try? PublishCommand(decoding: $0, of: content) })
         else { return nil }
-        self.init(publish)
+        self = change
     }
+
+    fileprivate var changeKind: MessageChange.Kind? { (try? MessageBody(decoding: body))?.change?.kind }
 }

@@ -39,6 +39,20 @@ import Testing
         #expect(try partition.folded() == ["1 null remove 1 v2"])
     }
 
+    @Test func `a spilled message takes an edit that would not fit into one entry with it, but no such append`() throws
+    {
+        var partition = try Partition.editing(rules: EditRules(maxBytes: 16 << 20))
+        try partition.adoptSpilling()
+        try partition.post(Partition.message(String(repeating: "a", count: 3 << 20), isJSON: false))
+        try partition.spill()
+        let large = String(repeating: "b", count: 14 << 20)
+        #expect(try partition.change(.append, 1, large, isJSON: false) == .changeRefused(.tooLarge, number: 16 << 20))
+        try partition.change(.edit, 1, large, isJSON: false)
+        #expect(partition.log.allSatisfy { $0.data.count < 16 << 20 })
+        let body = try MessageBody(decoding: try #require(partition.page().publications.first).body)
+        #expect(body.payload.count == 14 << 20)
+    }
+
     @Test("an answer whose first appends have left the history and the log stays whole, and can go on")
     func longAnswer() throws {
         var partition = try spilling(count: 2)
