@@ -22,6 +22,8 @@ package struct OutgoingPublication: Equatable, Sendable {
     /// `data` is a `FossilDelta` from the subscription's previous publication.
     package var isDelta = false
     package var change: OutgoingChange?
+    /// An append may continue its bytes, which a reader of JSON cannot tell from `data`.
+    package var repeatsBytes = false
     /// It is for an SDK, which only shows some fields to the application.
     private(set) var isTagged = false
 
@@ -49,7 +51,7 @@ package struct OutgoingPublication: Equatable, Sendable {
 
     /// The publication with its key, removal, attempt and change repeated as tags, which SDKs pass to the application.
     package var tagged: OutgoingPublication {
-        guard key != nil || attempt > 0 || change != nil else { return self }
+        guard key != nil || attempt > 0 || change != nil || repeatsBytes else { return self }
         let own: KeyValuePairs<String, [UInt8]?> = [
             "vencejo.key": key,
             "vencejo.removed": isRemoval ? Array("true".utf8) : nil,

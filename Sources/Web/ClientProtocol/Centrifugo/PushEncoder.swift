@@ -163,10 +163,12 @@ extension OutgoingPublication {
         if attempt > 0 { fields.number("attempt", 1002, attempt, &out) }
         if let change { fields.message("change", 1003, &out, change.write) }
         var tags = self.tags
-        if isTagged, change != nil, form == .binary, fields.format == .json {
-            // SDKs hide `b64data`, and a piece that ends inside a character would be missing from its text.
-            let member = Array(#","vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))
-            tags = tags.dropLast() + member + Array(#""}"#.utf8)
+        // SDKs hide `b64data`, so a piece that ends inside a character would be missing from its text.
+        if form == .binary ? isTagged && (change != nil || repeatsBytes) : repeatsBytes, fields.format == .json {
+            let hasMembers = tags.contains(UInt8(ascii: "\""))
+            let start: [UInt8] = hasMembers ? Array(tags.dropLast()) + [UInt8(ascii: ",")] : [UInt8(ascii: "{")]
+            let member = Array(#""vencejo.b64data":""#.utf8) + Base64.standard.encode(Array(data))
+            tags = (start + member + Array(#""}"#.utf8))[...]
         }
         if !tags.isEmpty { fields.strings("tags", 7, tags, &out) }
         if let info { fields.message("info", 5, &out, info.write) }

@@ -108,7 +108,12 @@ final class RoomQueries: CommandHandler {
             return true
         }
         answer(query, bytes: bytes) { out in
-            let publications = fitting.map { edge.dispatcher.outgoing($0, epoch: page.epoch).tagged }
+            let isEditable = edge.namespaces[edge.namespaces.row(of: RoomName(request.channel))].settings.isEditable
+            let publications = fitting.map { publication in
+                var outgoing = edge.dispatcher.outgoing(publication, epoch: page.epoch)
+                if isEditable { outgoing.keepBytesExact(of: publication) }
+                return outgoing.tagged
+            }
             let next = request.next(after: fitting, of: page, isCut: fitting.count < selected.count)
             if request.isCall {
                 var whole = ServerResult.history(publications, epoch: page.epoch, offset: page.offset)

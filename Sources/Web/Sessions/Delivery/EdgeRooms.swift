@@ -14,6 +14,7 @@ struct RoomRecord {
     /// Publications are compressed for clients that support it.
     var isDeflated: Bool
     var hasDeltas = false
+    var isEditable = false
     var countsDeliveries = false
     /// See `NamespaceLatencies`.
     var latencySlot: UInt8 = 0
@@ -177,6 +178,7 @@ struct EncodedPublication {
             epoch: record.epoch,
             publication: publication,
             isStored: isStored,
+            isEditable: record.isEditable,
             id: id,
             attempt: attempt,
             tagsAttempt: tagsAttempt

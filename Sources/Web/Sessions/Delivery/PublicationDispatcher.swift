@@ -135,6 +135,7 @@ final class PublicationDispatcher {
         if rules.hasDeltas, !record.hasDeltas { deltas.restart(room) }
         record.isDeflated = rules.isDeflated
         record.hasDeltas = rules.hasDeltas
+        record.isEditable = rules.settings.isEditable
         record.countsDeliveries = rules.countsDeliveries
         record.latencySlot = NamespaceLatencies.slot(of: row)
     }
@@ -300,7 +301,9 @@ final class PublicationDispatcher {
         var id: [UInt8] = []
         let origin = publication.origin(in: record.epoch)
         messageIDs.append(epoch: origin, offset: publication.offset, isStored: record.isStored, to: &id)
-        return EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
+        var outgoing = EncodedPublication.outgoing(publication, isStored: record.isStored, id: id)
+        if record.isEditable { outgoing.keepBytesExact(of: publication) }
+        return outgoing
     }
 
     /// Returns a publication for a history. Histories include expired messages.

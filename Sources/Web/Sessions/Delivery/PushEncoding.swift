@@ -26,6 +26,7 @@ struct RoomPublication {
     let epoch: UInt64
     let publication: Publication
     let isStored: Bool
+    let isEditable: Bool
     let id: [UInt8]
     /// Non-zero for a redelivery.
     let attempt: UInt64
@@ -36,6 +37,7 @@ struct RoomPublication {
     var outgoing: OutgoingPublication {
         var outgoing = EncodedPublication.outgoing(publication, isStored: isStored, id: id)
         outgoing.attempt = attempt
+        if isEditable { outgoing.keepBytesExact(of: publication) }
         return outgoing
     }
 }

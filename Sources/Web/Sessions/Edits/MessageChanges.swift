@@ -1,5 +1,6 @@
 import ClientProtocol
 import Hubs
+import JSON
 import Primitives
 import Rooms
 
@@ -35,6 +36,17 @@ extension OutgoingChange {
         self.init(kind: change.kind.name, message: change.message, version: change.version(at: offset))
         replacesTags = change.replacesTags
         if change.time > 0, let editor = change.editor { last = Last(time: change.time, editor: editor.name) }
+    }
+}
+
+extension OutgoingPublication {
+    /// For an editable room, where an append can continue a message's bytes. Readers of JSON get those bytes in a tag
+    /// if they are not text, or if parsing loses some of them: the quotes of a string that arrived in base64, for
+    /// example, or the newline after an object.
+    mutating func keepBytesExact(of publication: Publication) {
+        guard form == .json else { return repeatsBytes = form == .binary }
+        let hasWhiteSpace = [data.first, data.last].contains { $0 ?? .max <= UInt8(ascii: " ") }
+        repeatsBytes = hasWhiteSpace || Base64JSON.isScalar(tags: EncodedPublication.decode(publication).tags)
     }
 }
 

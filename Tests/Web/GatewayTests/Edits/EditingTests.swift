@@ -112,6 +112,7 @@ import Testing
             epoch: 1,
             publication: Publication(offset: 2, timestamp: 1, body: body.encoded()[...]),
             isStored: true,
+            isEditable: true,
             id: [],
             attempt: 0,
             tagsAttempt: false
@@ -131,6 +132,7 @@ import Testing
             epoch: 1,
             publication: Publication(offset: 1, timestamp: 1, body: body.encoded()[...]),
             isStored: true,
+            isEditable: true,
             id: [],
             attempt: 0,
             tagsAttempt: false

@@ -4,6 +4,7 @@ Usage: folds.py VENCEJO [TEST ...]. DRILL_MEGABYTES is how much the test `costs`
 """
 
 import base64
+import itertools
 import json
 import os
 import random
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import redis
 from starter import API_KEY, SECRET, Starter, main, until
+from websockets.sync.client import connect
 
 PLAIN = '[[namespace]]\nprefix = "chat:"\nanonymous_subscribe = true\n'
 EDITABLE = PLAIN + "editable = true\n"
@@ -128,6 +130,27 @@ def appended_bytes(starter):
         assert folded(starter, "chat:1") == ["é", "1é"][: offset + 1]
 
 
+def live_bytes(starter):
+    """An SDK that uses JSON can join the bytes of a message, however it began."""
+    serve(starter, EDITABLE)
+    link = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    link.send('{"id":1,"connect":{}}\n{"id":2,"subscribe":{"channel":"chat:1"}}')
+    replies = (json.loads(line) for _ in itertools.count() for line in link.recv(30).splitlines())
+    assert any("subscribe" in reply for reply in replies)
+    pushes = (reply["push"]["pub"] for reply in replies if "push" in reply)
+
+    def received():
+        push = next(pushes)
+        exact = push.get("tags", {}).get("vencejo.b64data")
+        return base64.b64decode(exact) if exact else push["data"].encode()
+
+    for first, rest in (b'"Hi"', b"!"), (b"Hi", b"!"), (b"1.0", b"0"), (b"{}\n", b"{}\n"), (b"a\xc3", b"\xa9"):
+        offset = api(starter, "publish", channel="chat:1", b64data=base64.b64encode(first).decode())["offset"]
+        api(starter, "message_append", channel="chat:1", offset=offset, b64data=base64.b64encode(rest).decode())
+        assert received() + received() == first + rest
+        assert folded(starter, "chat:1")[-1] == (first + rest).decode()
+
+
 def costs(starter):
     """Compares editable rooms with plain ones: 1,000 messages of 1 kB in each, of which a tenth is changed."""
     megabytes = int(os.environ.get("DRILL_MEGABYTES", "500"))
@@ -164,4 +187,4 @@ def costs(starter):
     print(result)
 
 
-main({test.__name__: (test, Starter) for test in (costs, dropped, spilled, earlier, filtered, appended_bytes)})
+main({test.__name__: (test, Starter) for test in (costs, dropped, spilled, earlier, filtered, appended_bytes, live_bytes)})
