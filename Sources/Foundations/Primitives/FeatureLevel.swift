@@ -151,6 +151,8 @@ package enum FeatureLevel {
     @inlinable package static var spilledFolds: UInt16 { 6 }
     /// The cluster erases the copies of erased messages by itself, and notes when that is finished.
     @inlinable package static var finishedErasures: UInt16 { 6 }
+    /// The copies that the cluster makes of messages say where they come from.
+    @inlinable package static var messageOrigins: UInt16 { 6 }
     /// The commands, options and RDB types of Redis 8.10.
     @inlinable package static var redis810Commands: UInt16 { 6 }
     /// Owners of keys tell other replicas how far they must have applied the log to answer reads.

@@ -507,6 +507,7 @@ package final class Hub {
     // MARK: Room operations
 
     package var acceptsOperations: Bool { supportsOperations && router.route == .cluster }
+    package var acceptsOrigins: Bool { featureLevel >= FeatureLevel.messageOrigins && acceptsOperations }
 
     /// Answered by `.published`.
     package func perform(_ token: RequestToken, _ operation: RoomOperation) {

@@ -34,6 +34,8 @@ package typealias OutboxAnswer = Result<PublishOutcome?, OutboxRefusal>
 package struct OutboxStep {
     /// The room that it writes to, or nil if it does something else.
     let room: RoomName?
+    /// The offset of the message that it changes, or 0.
+    let changedMessage: UInt64
     /// It starts only once all earlier steps are answered, and later ones wait for it.
     let runsAlone: Bool
     /// A partition accepts it although its disks are full.
@@ -43,11 +45,13 @@ package struct OutboxStep {
     /// - Parameter start: sends the request, or returns why not. If it is sent, it is answered once.
     package init(
         room: RoomName?,
+        changedMessage: UInt64 = 0,
         runsAlone: Bool = false,
         onlyRemoves: Bool = false,
         start: @escaping (RequestToken) -> OutboxRefusal?
     ) {
         self.room = room
+        self.changedMessage = changedMessage
         self.runsAlone = runsAlone || room == nil
         self.onlyRemoves = onlyRemoves
         self.start = start

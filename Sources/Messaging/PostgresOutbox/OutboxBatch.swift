@@ -19,6 +19,8 @@ final class OutboxBatch {
         fileprivate var openSteps = 0
         /// The first reason why a step can never be carried out.
         fileprivate(set) var failure: String?
+        /// By step: where its content has gone. The report of a failed row is a copy of all of these.
+        fileprivate var sources: [Int: MessageOrigin.Source] = [:]
         fileprivate var report = Step.open
         /// `failedRoom` has refused the report. Below feature level 6, its receipt would repeat that for ever.
         fileprivate var isReportRefused = false
@@ -121,9 +123,12 @@ final class OutboxBatch {
             if step.room == nil, problem != nil { return false }
             steps.removeFirst()
             let hasReceipt = step.room.map(partitions.hub.stores) ?? false
-            perform(step, number: index + 1, of: row) { [self] refusal in
-                if let refusal, row.progress.failure == nil {
+            perform(step, number: index + 1, of: row) { [self] answer in
+                if case .failure(let refusal) = answer, row.progress.failure == nil {
                     row.progress.failure = (step.room.map { "\($0): " } ?? "") + refusal.reason
+                }
+                if row.progress.failure != nil || row.progress.steps.count > 1 {
+                    row.progress.sources[index] = step.source(after: answer)
                 }
                 row.progress.steps[index] = .decided(hasReceipt: hasReceipt)
                 row.progress.openSteps -= 1
@@ -166,12 +171,12 @@ final class OutboxBatch {
         if !row.progress.isDone { failed.append(row) }
     }
 
-    /// Calls `decided` with nil or with a lasting refusal, unless the step has to be tried again.
+    /// Calls `decided` with a success or with a lasting refusal, unless the step has to be tried again.
     private func perform(
         _ step: OutboxStep,
         number: Int?,
         of row: Row,
-        decided: @escaping (OutboxRefusal?) -> Void
+        decided: @escaping (OutboxAnswer) -> Void
     ) {
         let (room, bytes) = (step.room, row.row.payload.count)
         if let room, heldRooms.contains(room) { return }
@@ -182,10 +187,14 @@ final class OutboxBatch {
         let receipt = number.map { OutboxReceipt(id: row.row.key.id, digest: digest, step: $0) }
         var creation = row.row.creation
         creation?.step = UInt64(number ?? 0)
-        partitions.perform(step, as: receipt, creation) { [self] refusal in
+        partitions.perform(step, as: receipt, creation) { [self] answer in
             inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
-            if let refusal, refusal.isTemporary { hold(room, because: refusal.reason) } else { decided(refusal) }
+            if case .failure(let refusal) = answer, refusal.isTemporary {
+                hold(room, because: refusal.reason)
+            } else {
+                decided(answer)
+            }
             advance()
         }
     }
@@ -210,19 +219,60 @@ final class OutboxBatch {
         JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
         let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
         json += #","truncated":\#(isTruncated)}"#.utf8
-        let (hub, room, body) = (partitions.hub, failedRoom, MessageBody(payload: json[...]).encoded())
+        let (hub, room) = (partitions.hub, failedRoom)
+        var message = MessageBody(payload: json[...])
+        if hub.acceptsOrigins { message.origin = OutboxBatch.origin(ofReporting: row) }
+        let body = message.encoded()
         let step = OutboxStep(room: room) { token in
             hub.publish(token, room: room, body: body[...])
             return nil
         }
         let hasReceipt = !row.progress.isReportRefused || hub.supportsOutboxCreations && row.row.creation != nil
-        perform(step, number: hasReceipt ? 0 : nil, of: row) { [self] refusal in
-            guard let refusal else {
+        perform(step, number: hasReceipt ? 0 : nil, of: row) { [self] answer in
+            guard case .failure(let refusal) = answer else {
                 row.progress.report = .decided(hasReceipt: hasReceipt && hub.stores(room))
                 return conclude(row)
             }
             row.progress.isReportRefused = true
             hold(room, because: "\(room) refuses failed row \(row.row.key.id): \(refusal.reason)")
         }
+    }
+
+    /// Nil if the row names no room.
+    private static func origin(ofReporting row: Row) -> MessageOrigin? {
+        var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
+        // A row that is not a valid call has no steps.
+        if sources.isEmpty, let room = OutboxBatch.channel(in: row.row.payload) {
+            sources = [MessageOrigin.Source(room: room, position: MessageOrigin.Source.notStored)]
+        }
+        return sources.isEmpty ? nil : MessageOrigin(sources: sources)
+    }
+
+    /// The payload may be cut off, or invalid after this member.
+    private static func channel(in payload: [UInt8]) -> RoomName? {
+        payload.withUnsafeBytes { raw in
+            var scanner = JSONScanner(raw)
+            guard (try? scanner.enterObject()) != nil else { return nil }
+            while let name = try? scanner.nextMember(), let value = try? scanner.value() {
+                if scanner.isText(name, "channel"), value.kind == .string {
+                    return RoomName(Array(scanner.text(value)))
+                }
+            }
+            return nil
+        }
+    }
+}
+
+extension OutboxStep {
+    /// Nil unless it writes to a room.
+    fileprivate func source(after answer: OutboxAnswer) -> MessageOrigin.Source? {
+        var position = MessageOrigin.Source.notStored
+        switch answer {
+        case .success(.appended(let stored)?), .success(.duplicate(let stored)?): position = stored
+        case .success(.scheduled?), .success(.duplicateUnknownOffset?): position = MessageOrigin.Source.unknown
+        case .success, .failure: break
+        }
+        if changedMessage > 0 { position.offset = changedMessage }
+        return room.map { MessageOrigin.Source(room: $0, position: position) }
     }
 }

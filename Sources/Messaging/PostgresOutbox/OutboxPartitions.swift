@@ -152,32 +152,31 @@ final class OutboxPartitions {
         _ step: OutboxStep,
         as receipt: OutboxReceipt?,
         _ creation: OutboxCreation? = nil,
-        _ done: @escaping (OutboxRefusal?) -> Void
+        _ done: @escaping (OutboxAnswer) -> Void
     ) {
+        func postpone(_ reason: String) { done(.failure(OutboxRefusal(reason, isTemporary: true))) }
         guard let receipt, let room = step.room, hub.stores(room) else {
-            let token = expect { answer in
-                if case .failure(let refusal) = answer { done(refusal) } else { done(nil) }
-            }
+            let token = expect(done)
             if let refusal = step.start(token) { receive(.failure(refusal), to: token.command) }
             return
         }
         let lane = Int(map.partition(of: room).rawValue)
-        guard isOpen(lane) else { return done(OutboxRefusal(lanes[lane].problem, isTemporary: true)) }
+        guard isOpen(lane) else { return postpone(lanes[lane].problem) }
         guard lanes[lane].steps < lanes[lane].stepLimit, step.onlyRemoves || lanes[lane].removalBatch != batch else {
-            return done(OutboxRefusal("", isTemporary: true))
+            return postpone("")
         }
         let claim = lanes[lane].claim
         let creation = hub.supportsOutboxCreations ? creation : nil
         let token = expect { [self] answer in
             lanes[lane].hasNews = true
             lanes[lane].stepLimit += 1
-            guard case .failure(let refusal) = answer else { return done(nil) }
+            guard case .failure(let refusal) = answer else { return done(answer) }
             if refusal.isTimeout { lanes[lane].stepLimit = 1 }
             if refusal.isDiskFull, !step.onlyRemoves { lanes[lane].removalBatch = batch + 1 }
             // Without the creation, the partition would repeat this refusal from its receipt.
-            if refusal.isErasureLimit, creation != nil { return done(OutboxRefusal(refusal.reason, isTemporary: true)) }
+            if refusal.isErasureLimit, creation != nil { return postpone(refusal.reason) }
             if refusal.isTemporary { note(refusal, in: lane, claim: claim) }
-            done(refusal)
+            done(answer)
         }
         var refusal: OutboxRefusal?
         var next = stamp(.step(number: lanes[lane].steps + 1, receipt), in: lane)
@@ -189,7 +188,7 @@ final class OutboxPartitions {
         }
         guard let refusal else { return }
         pending[token.command] = nil
-        done(refusal)
+        done(.failure(refusal))
     }
 
     // MARK: The standby

@@ -37,7 +37,8 @@ package struct Publication: Equatable, Sendable {
 /// The content of a message: the payload and the publisher's options.
 ///
 /// Format: flags u8, then if flagged the time to live as a varint, and the length-prefixed key, tags and parts of the
-/// sender, and the `MessageChange`, then the payload up to the end.
+/// sender, and the `MessageChange`, then the payload up to the end. Both flags of a sender together announce a
+/// `MessageOrigin`. It precedes the sender, and is followed by a byte with the sender's true flags.
 package struct MessageBody: Equatable, Sendable {
     /// The payload is one JSON value, which is sent unchanged. Otherwise it is opaque bytes.
     package var isJSON: Bool
@@ -53,6 +54,7 @@ package struct MessageBody: Equatable, Sendable {
     package var isRemoval = false
     /// Nil unless the publication changes an earlier message, or is a message that was changed.
     package var change: MessageChange?
+    package var origin: MessageOrigin?
 
     package struct Sender: Equatable, Sendable {
         package var user: ArraySlice<UInt8>
@@ -103,6 +105,7 @@ package struct MessageBody: Equatable, Sendable {
     private static let tagged: UInt8 = 4
     private static let signed: UInt8 = 8
     private static let signedForRoom: UInt8 = 16
+    private static let originated: UInt8 = signed | signedForRoom
     private static let keyed: UInt8 = 32
     private static let removal: UInt8 = 64
     private static let changing: UInt8 = 128
@@ -115,10 +118,14 @@ package struct MessageBody: Equatable, Sendable {
         if let sender { flags |= sender.roomInfo.isEmpty ? MessageBody.signed : MessageBody.signedForRoom }
         if key != nil { flags |= isRemoval ? MessageBody.keyed | MessageBody.removal : MessageBody.keyed }
         if change != nil { flags |= MessageBody.changing }
-        writer.write(flags)
+        writer.write(origin == nil ? flags : flags | MessageBody.originated)
         if timeToLive > 0 { writer.writeVarint(timeToLive) }
         if let key { writer.writeBytes(key) }
         if !tags.isEmpty { writer.writeBytes(tags) }
+        if let origin {
+            origin.encode(into: &writer)
+            writer.write(flags & MessageBody.originated)
+        }
         if let sender {
             for part in [sender.user, sender.client, sender.info] { writer.writeBytes(part) }
             if !sender.roomInfo.isEmpty { writer.writeBytes(sender.roomInfo) }
@@ -147,7 +154,7 @@ package struct MessageBody: Equatable, Sendable {
         let result = body.withUnsafeBytes { raw -> Result<MessageBody, DecodeError> in
             var reader = ByteReader(raw)
             do throws(DecodeError) {
-                let flags = try reader.readByte()
+                var flags = try reader.readByte()
                 let ttl = flags & MessageBody.ttl != 0 ? try reader.readVarint() : 0
                 func part(_ name: StaticStringName) throws(DecodeError) -> ArraySlice<UInt8> {
                     let count = try reader.readCount(limit: reader.remaining, name)
@@ -157,6 +164,11 @@ package struct MessageBody: Equatable, Sendable {
                 }
                 let key = flags & MessageBody.keyed != 0 ? Array(try part("key")) : nil
                 let tags = flags & MessageBody.tagged != 0 ? try part("tags") : []
+                var origin: MessageOrigin?
+                if flags & MessageBody.originated == MessageBody.originated {
+                    origin = try MessageOrigin(from: &reader)
+                    flags = flags & ~MessageBody.originated | (try reader.readByte()) & MessageBody.originated
+                }
                 var sender: Sender?
                 if flags & (MessageBody.signed | MessageBody.signedForRoom) != 0 {
                     let (user, client) = (try part("sender"), try part("sender"))
@@ -173,6 +185,7 @@ package struct MessageBody: Equatable, Sendable {
                 )
                 (message.key, message.isRemoval) = (key, flags & MessageBody.removal != 0)
                 message.change = change
+                message.origin = origin
                 return .success(message)
             } catch {
                 return .failure(error)
@@ -201,6 +214,12 @@ package struct MessageBody: Equatable, Sendable {
         body.first == json ? body.dropFirst() : nil
     }
 
+    package static func origin(of body: ArraySlice<UInt8>) -> MessageOrigin? {
+        hasOrigin(body) ? (try? MessageBody(decoding: body))?.origin : nil
+    }
+
+    @inline(__always)
+    static func hasOrigin(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & originated == originated }
     package static func isChange(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & changing != 0 }
     static func isJSON(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & json != 0 }
     static func isKeyed(_ body: ArraySlice<UInt8>) -> Bool { (body.first ?? 0) & keyed != 0 }

@@ -59,7 +59,10 @@ package struct ErasureJob {
         summary.dryRun = isDryRun
         summary.notChecked = ErasureJob.unchecked(for: subject)
         for outbox in configuration.postgresOutboxes {
-            summary.notChecked.append("PostgreSQL outbox \(outbox.name): its table, and \(outbox.failedRoom)")
+            summary.notChecked.append(
+                "PostgreSQL outbox \(outbox.name): its table, and the failed rows in \(outbox.failedRoom) "
+                    + "that name no room or are from below feature level 6"
+            )
         }
         var sweep = ErasureSweep(partitions: partitions, isDryRun: isDryRun) { partition, found in
             Output.error("searching partition \(partition + 1) of \(partitions): found \(found)")
@@ -117,8 +120,15 @@ package struct ErasureJob {
     /// Where the nodes may have copies that the command neither finds nor waits for.
     static func unchecked(for subject: Subject?) -> [String] {
         var places = ["the logs of key partitions, for what Redis scripts published below feature level 5"]
-        places.append("dead letters of a former webhook or dead_letter_room that have expired or follow other messages")
-        if case .user? = subject { places.append("messages from /ws whose user a publish hook has changed or removed") }
+        places.append(
+            "from below feature level 6: dead letters of a former webhook or dead_letter_room that have expired or "
+                + "follow other messages"
+        )
+        if case .user? = subject {
+            places.append(
+                "from below feature level 6: messages from /ws whose user a publish hook has changed or removed"
+            )
+        }
         return places
     }
 

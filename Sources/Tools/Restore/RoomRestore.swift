@@ -59,6 +59,8 @@ struct RoomRestore: Sendable {
     private let erased: ErasedMessages
     /// The erasures of all partitions, if the room gets dead letters.
     private let letters: ErasureFilter?
+    /// The same for copies that have an origin, in any room.
+    private let origins: ErasedOrigins
     private let logs: RestoredLogs<PosixDisk>
     private let began = WallClock.now()
     private var outcome = Outcome()
@@ -69,7 +71,7 @@ struct RoomRestore: Sendable {
     static func run(_ job: Job, _ pattern: Glob, from restore: NodeRestore) async throws -> Outcome {
         var outcome = Outcome()
         let letterRooms = DeadLetterRooms(job.configuration)
-        var everywhere: ErasureFilter?
+        var everywhere: (letters: ErasureFilter, origins: ErasedOrigins)?
         try await restore.forEachPartitionOfRooms { state, logs in
             var state = state
             let names = Set(state.roomNames + state.scheduledRooms).filter {
@@ -84,14 +86,18 @@ struct RoomRestore: Sendable {
                 )
             }
             let filter = ErasureFilter(ledger?.records(after: state) ?? [])
-            if everywhere == nil, names.contains(where: { letterRooms.contains($0) }) {
-                everywhere = try await allErasures(job, since: state.now)
+            let hasCopies =
+                !names.isDisjoint(with: state.roomsWithCopies) || names.contains { letterRooms.contains($0) }
+            if everywhere == nil, hasCopies {
+                let records = try await allErasures(job, since: state.now)
+                everywhere = (ErasureFilter(records), ErasedOrigins(records))
             }
-            let letters: ErasureFilter? = everywhere
+            let origins = everywhere?.origins ?? ErasedOrigins([])
             try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for (number, room) in names.enumerated() {
                     if number >= concurrency, let done = try await group.next() { outcome.add(done) }
-                    let one = RoomRestore(job, room, &state, filter, letterRooms.contains(room) ? letters : nil, logs)
+                    let letters = letterRooms.contains(room) ? everywhere?.letters : nil
+                    let one = RoomRestore(job, room, &state, filter, letters, origins, logs)
                     group.addTask {
                         var one = one
                         return try await one.run()
@@ -104,7 +110,7 @@ struct RoomRestore: Sendable {
     }
 
     /// A dead letter may be a copy of a message in any partition.
-    private static func allErasures(_ job: Job, since time: Timestamp) async throws -> ErasureFilter {
+    private static func allErasures(_ job: Job, since time: Timestamp) async throws -> [ErasureRecord] {
         var records: [ErasureRecord] = []
         for number in 0..<job.configuration.cluster.partitions {
             let partition = PartitionID(UInt32(number))
@@ -116,7 +122,7 @@ struct RoomRestore: Sendable {
                     + "their dead letters may come back"
             )
         }
-        return ErasureFilter(records)
+        return records
     }
 
     private init(
@@ -125,6 +131,7 @@ struct RoomRestore: Sendable {
         _ state: inout PartitionState,
         _ filter: ErasureFilter,
         _ letters: ErasureFilter?,
+        _ origins: ErasedOrigins,
         _ logs: RestoredLogs<PosixDisk>
     ) {
         let gone = filter.messages(of: room, in: state)
@@ -132,6 +139,7 @@ struct RoomRestore: Sendable {
         rows.erase(gone)
         (table, erased) = (rows, gone)
         self.letters = letters
+        self.origins = origins
         (self.job, self.room, self.state, self.logs) = (job, room, state, logs)
     }
 
@@ -157,7 +165,9 @@ struct RoomRestore: Sendable {
         return outcome
     }
 
-    private func isErasedLetter(_ publication: Publication) -> Bool { letters?.covers(letter: publication) == true }
+    private func isErasedLetter(_ publication: Publication) -> Bool {
+        origins.covers(publication) || letters?.covers(letter: publication) == true
+    }
 
     // MARK: Messages
 
@@ -375,7 +385,7 @@ struct RoomRestore: Sendable {
                     at: now
                 )
                 let rows: [Publication] = page.publications.filter { !isErasedLetter($0) }
-                let commands = rows.map { row in
+                let commands = try rows.map { row in
                     let key = MessageBody.key(of: row.body) ?? []
                     let rest = table.deadline(of: key).map { max($0, now + 1) - now } ?? 0
                     let terms = TableTerms(
@@ -383,7 +393,8 @@ struct RoomRestore: Sendable {
                         timeToLive: rest,
                         keysMax: keysMax
                     )
-                    return PublishCommand(room: room, body: row.body, terms: terms)
+                    let body = job.target.carried(try MessageBody(decoding: row.body))?.encoded()[...] ?? row.body
+                    return PublishCommand(room: room, body: body, terms: terms)
                 }
                 try await write(commands, size: \.body.count, as: RestoreCall.publish, counting: \.tableKeys)
                 next = page.next

@@ -25,6 +25,8 @@ struct AdminRooms: RoomTarget {
     private let clients: [AdminClient]
     /// How long to retry a call that no node can currently serve.
     private var retryTimeout = Interval.seconds(60)
+    /// The cluster may be at a lower feature level than the backup.
+    private var acceptsOrigins = true
 
     init(_ clients: [AdminClient]) { self.clients = clients }
 
@@ -46,9 +48,16 @@ struct AdminRooms: RoomTarget {
         if let failure, usable.isEmpty { throw failure }
         guard !usable.isEmpty else { throw await BackupNodes.silence(of: cluster) }
         clients = usable
+        acceptsOrigins = cluster.endpoints.contains {
+            $0.report.featureLevel ?? 0 >= Int(FeatureLevel.messageOrigins)
+        }
     }
 
-    func carried(_ message: MessageBody) -> MessageBody? { message }
+    func carried(_ message: MessageBody) -> MessageBody? {
+        var message = message
+        if !acceptsOrigins { message.origin = nil }
+        return message
+    }
 
     func call(_ call: RestoreCall) async throws -> RestoreAnswer {
         let (body, deadline) = (call.encoded(), MonotonicClock.now() + retryTimeout)

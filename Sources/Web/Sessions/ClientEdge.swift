@@ -52,6 +52,7 @@ package final class ClientEdge {
     let rosterMaps: RosterMaps
     let pusherPresence: PusherPresence
     let pusherCounts: PusherCounts
+    var clientEventCopies = ClientEventCopies()
     let streams: StreamFeeds
     let throttle: ClientThrottle
     private let drain: ClientDrain
@@ -347,6 +348,7 @@ package final class ClientEdge {
             metrics.replayed &+= UInt64(publications.count)
             dispatcher.deliver(batch: publications, room: room, to: session)
         case .published(let token, let result):
+            if let copy = clientEventCopies.take(token) { copy.write(after: result) }
             if case .failure(let error) = result { diagnostics.publishFailed(error, of: sessions[token.session]) }
             if let session = sessions[token.session] {
                 if case .failure(.busy) = result { drainNotices.noteRefusal(of: session.id) }

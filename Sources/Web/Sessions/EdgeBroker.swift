@@ -24,6 +24,8 @@ package protocol SessionBroker: AnyObject {
     var shedder: LoadShedder { get }
     /// False in Redis mode, during a takeover from Redis, and below feature level 5.
     var acceptsEdits: Bool { get }
+    /// Whether a message may have a `MessageOrigin`. The same, but from feature level 6.
+    var acceptsOrigins: Bool { get }
 
     /// Adds an event to the lifecycle room.
     func report(_ visit: VisitChange, in room: RoomName)

@@ -143,8 +143,10 @@ extension PublishRequest {
         ClientError(code: 108, message: "not supported: " + unsupported.joined(separator: ", "))
     }
 
-    func encodedBody(from sender: MessageBody.Sender? = nil) -> ArraySlice<UInt8> {
-        MessageBody(payload: data, isJSON: !isBinary, timeToLive: timeToLive, tags: tags, sender: sender).encoded()[...]
+    func encodedBody(from sender: MessageBody.Sender? = nil, origin: MessageOrigin? = nil) -> ArraySlice<UInt8> {
+        var body = MessageBody(payload: data, isJSON: !isBinary, timeToLive: timeToLive, tags: tags, sender: sender)
+        body.origin = origin
+        return body.encoded()[...]
     }
 
     var producerStamp: ProducerStamp? {

@@ -22,6 +22,7 @@ final class FakeBroker: EdgeBroker, @unchecked Sendable {
     var rooms: [Room] = []
     var isBackedUp = false
     var acceptsEdits = true
+    var acceptsOrigins = false
     let shedder = LoadShedder()
     var generations: [UInt32] = []
     var isOpen: [Bool] = []

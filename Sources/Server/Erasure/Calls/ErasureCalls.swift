@@ -104,7 +104,8 @@ package struct ErasureCalls: Sendable {
             guard var page = await search.page(of: &state, after: parameters["after"] ?? "") else {
                 return .unavailable("the log of partition \(number) has changed, or cannot be read")
             }
-            page.hasLetterRoom = rooms.written.contains { map.partition(of: $0) == partition }
+            page.hasLetterRoom =
+                !state.roomsWithCopies.isEmpty || rooms.written.contains { map.partition(of: $0) == partition }
             return .done(page.json())
         }
         guard operation == "ledger" else { return .invalid("no such path") }

@@ -1,6 +1,7 @@
 import Admin
 import Broker
 import Primitives
+import Rooms
 
 /// The answer to `/erasure/status`: what one node still has of erased messages.
 package struct ErasureStatus: Codable, Sendable {
@@ -34,15 +35,43 @@ package struct ErasureAnswer: Codable, Sendable {
         package var letters: [Letter] = []
     }
 
+    /// A copy of a message: a dead letter, a client event for a Pusher webhook, or a failed row of an outbox.
     package struct Letter: Codable, Sendable {
         package let offset: UInt64
         package let timestamp: Timestamp
         /// Its JSON, with only the members that tell which message it has a copy of.
         package let outline: String
         package var event: ClientEvent?
+        /// In Base64.
+        private var encodedOrigin: String?
+
+        init(offset: UInt64, timestamp: Timestamp, outline: String, event: ClientEvent? = nil) {
+            self.offset = offset
+            self.timestamp = timestamp
+            self.outline = outline
+            self.event = event
+        }
+
+        /// Nil for a copy from below feature level 6.
+        var origin: MessageOrigin? {
+            get {
+                guard let encodedOrigin, let bytes = Base64.standard.decode(encodedOrigin.utf8) else { return nil }
+                return try? bytes.decoded { (reader) throws(DecodeError) in try MessageOrigin(from: &reader) }
+            }
+            set {
+                var writer = ByteWriter()
+                newValue?.encode(into: &writer)
+                encodedOrigin = newValue.map { _ in
+                    String(decoding: Base64.standard.encode(writer.bytes), as: UTF8.self)
+                }
+            }
+        }
+
+        /// About how many bytes it adds to an answer.
+        var size: Int { 64 + outline.utf8.count + (encodedOrigin?.utf8.count ?? 0) }
     }
 
-    /// A copy of a Pusher client event for the app's webhook. It is made before the event has an offset.
+    /// A copy of a Pusher client event for the app's webhook, from below feature level 6. It has no offset.
     package struct ClientEvent: Codable, Sendable {
         /// The room of its channel.
         package let room: String
@@ -58,7 +87,7 @@ package struct ErasureAnswer: Codable, Sendable {
     /// For `search` and `letters`: what it has found, and `after` for the next request. Nil at the end.
     package var findings: [Finding] = []
     package var next: String?
-    /// For `letters`: the partition has a configured room for dead letters.
+    /// For `letters`: the partition has, or has had, a room for copies.
     package var hasLetterRoom = false
     /// For `ledger`: the encoded `ErasureLedger` in Base64.
     package var ledger = ""

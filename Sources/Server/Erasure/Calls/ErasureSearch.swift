@@ -1,65 +1,6 @@
-import ClusterConfiguration
 import EventLoops
-import JSON
 import Primitives
 import Rooms
-
-/// The rooms that get dead letters, and those in which Pusher client events wait for a webhook.
-package struct DeadLetterRooms: Sendable {
-    private static let webhookPrefix = "$webhook:"
-
-    private let configured: Set<RoomName>
-    /// By the room of a Pusher app's webhook: the app's `roomPrefix`.
-    private let prefixes: [RoomName: [UInt8]]
-    /// The rooms of both kinds that the configuration has written to.
-    let written: Set<RoomName>
-
-    package init(_ configuration: ClusterConfiguration) {
-        var names: [String] = configuration.namespaces.map { $0.deadLetterRoom }.filter { !$0.isEmpty }
-        for webhook in configuration.allWebhooks { names.append(DeadLetterRooms.webhookPrefix + webhook.name) }
-        configured = Set(names.map { (name: String) -> RoomName in RoomName(name) })
-        var found: [RoomName: [UInt8]] = [:]
-        var all: Set<RoomName> = configured
-        for app in configuration.pusherApps {
-            found[RoomName(app.webhookRoom)] = Array(app.roomPrefix.utf8)
-            if !app.webhookURL.isEmpty { all.insert(RoomName(app.webhookRoom)) }
-        }
-        prefixes = found
-        written = all
-    }
-
-    /// Also true for the rooms of former webhooks.
-    package func contains(_ room: RoomName) -> Bool {
-        configured.contains(room) || room.bytes.starts(with: DeadLetterRooms.webhookPrefix.utf8)
-    }
-
-    fileprivate func mayHaveCopies(_ room: RoomName) -> Bool { contains(room) || prefixes[room] != nil }
-
-    /// Nil unless the publication has a copy of a message.
-    func letter(_ publication: Publication, in room: RoomName) -> ErasureAnswer.Letter? {
-        guard let body = try? MessageBody(decoding: publication.body),
-            let members = try? JSONMembers(Array(body.payload))
-        else { return nil }
-        if let prefix = prefixes[room] {
-            let (sender, time) = (body.sender.map { Array($0.user) }, publication.timestamp)
-            guard let event = ErasureAnswer.ClientEvent(members, from: sender, prefix: prefix, at: time) else {
-                return nil
-            }
-            return ErasureAnswer.Letter(offset: publication.offset, timestamp: time, outline: "{}", event: event)
-        }
-        guard var letter = ErasureAnswer.Letter(publication, isInLetterRoom: contains(room)) else { return nil }
-        if let origin = members.text("channel"), let prefix = prefixes[RoomName(origin)],
-            let data = members.object("data")
-        {
-            // The row key of a webhook's dead letter begins with the time of its message.
-            let digits: [UInt8] = Array((body.key ?? []).prefix(while: { $0 != UInt8(ascii: "-") }))
-            let time: Timestamp = Timestamp(String(decoding: digits, as: UTF8.self)) ?? publication.timestamp
-            let sender: [UInt8]? = members.object("info")?.text("user")
-            letter.event = ErasureAnswer.ClientEvent(data, from: sender, prefix: prefix, at: time)
-        }
-        return letter
-    }
-}
 
 /// Searches a copy of a partition's state and its log for what an erasure's command cannot name.
 struct ErasureSearch: Sendable {
@@ -224,7 +165,9 @@ struct ErasureSearch: Sendable {
             }
             return page.publications
         }
-        if place.offset == 0, case .letters(let rooms) = goal, !rooms.mayHaveCopies(room) {
+        if place.offset == 0, case .letters(let rooms) = goal, !rooms.mayHaveCopies(room),
+            !state.roomsWithCopies.contains(room)
+        {
             guard let oldest = await read(room, from: 1, limit: ErasureSearch.sample, in: state) else { return nil }
             guard oldest.contains(where: ErasureSearch.mayHaveBeenLetter) else {
                 place.part = .end
@@ -256,11 +199,7 @@ struct ErasureSearch: Sendable {
         while !scan.isComplete {
             let found = await entries(scan.wanted(upTo: state.applied))
             guard !found.isEmpty else { return nil }
-            for entry in found {
-                while !scan.isComplete, entry.index == scan.index {
-                    do { try scan.consume(entry) } catch { return nil }
-                }
-            }
+            do { try scan.consume(found) } catch { return nil }
         }
         return scan.publications
     }
@@ -271,51 +210,6 @@ extension ErasureAnswer {
     fileprivate mutating func add(_ found: Finding) -> Int {
         guard !found.offsets.isEmpty || !found.letters.isEmpty else { return 0 }
         findings.append(found)
-        return found.letters.reduce(found.room.utf8.count + 16 * found.offsets.count) { $0 + $1.outline.utf8.count }
-    }
-}
-
-extension ErasureAnswer.ClientEvent {
-    /// Nil for the other events of a Pusher webhook.
-    fileprivate init?(_ event: JSONMembers, from sender: [UInt8]?, prefix: [UInt8], at time: Timestamp) {
-        guard event.string("name") == "client_event", let channel = event.text("channel") else { return nil }
-        var name: [UInt8] = sender ?? []
-        if name.isEmpty, let member = event.text("user_id") { name = prefix + member }
-        self.init(room: String(decoding: prefix + channel, as: UTF8.self), user: name, timestamp: time)
-    }
-}
-
-extension ErasureAnswer.Letter {
-    /// Nil unless it is a dead letter with something to erase.
-    ///
-    /// - Parameter isInLetterRoom: if not, only the full form of a consumer's dead letter counts.
-    init?(_ publication: Publication, isInLetterRoom: Bool) {
-        guard let body = try? MessageBody(decoding: publication.body),
-            let letter = try? JSONMembers(Array(body.payload)), letter.has("channel")
-        else { return nil }
-        let hasForm: Bool = ["attempts", "cause", "pub"].allSatisfy { (name: String) -> Bool in letter.has(name) }
-        guard isInLetterRoom || hasForm && body.sender == nil else { return nil }
-        // A receiver has yet to learn of this removal, which may be the marker of an erasure.
-        let copy: JSONMembers = letter.object("pub") ?? letter
-        let isRemoval: Bool = copy.isTrue("removed") || copy.object("change")?.string("kind") == "remove"
-        let hasContent: Bool = ["data", "b64data", "info"].contains { (name: String) -> Bool in copy.has(name) }
-        guard hasContent || !isRemoval else { return nil }
-        let outline = ErasureAnswer.Letter.outline(of: letter, depth: 8)
-        self.init(offset: publication.messageOffset, timestamp: publication.timestamp, outline: outline)
-    }
-
-    /// Keeps what `ErasureRecord.covers(letter:)` reads. A whole dead letter may be too large for an answer.
-    private static func outline(of object: JSONMembers, depth: Int) -> String {
-        var members: [String] = []
-        for name in ["channel", "id", "offset", "message", "type", "user"] {
-            guard let value = object.valueText(name), value.count <= 8192 else { continue }
-            members.append("\"\(name)\":" + String(decoding: value, as: UTF8.self))
-        }
-        let nested: String = object.object("pub") == nil ? "data" : "pub"
-        for name in ["change", "info", nested] where depth > 0 {
-            guard let inner = object.object(name) else { continue }
-            members.append("\"\(name)\":" + outline(of: inner, depth: name == nested ? depth - 1 : 0))
-        }
-        return "{" + members.joined(separator: ",") + "}"
+        return found.letters.reduce(found.room.utf8.count + 16 * found.offsets.count) { $0 + $1.size }
     }
 }

@@ -6,6 +6,8 @@ import Rooms
 /// have expired ones.
 struct ErasedLetters: Sendable {
     private let ledgers: [ErasureLedger?]
+    private let origins: ErasedOrigins
+    /// This and the next three are for copies from below feature level 6.
     private let filter: ErasureFilter
     /// For Pusher client events: by room, the time of the last erasure that was asked for by offset.
     private let singles: [RoomName: Timestamp]
@@ -54,6 +56,7 @@ struct ErasedLetters: Sendable {
         others = ErasureFilter(every.filter { ErasedLetters.offsetCount(of: $0) == nil })
         empty = state
         self.ledgers = ledgers
+        origins = ErasedOrigins(every)
         filter = ErasureFilter(records)
         version = sum
     }
@@ -77,6 +80,7 @@ struct ErasedLetters: Sendable {
     }
 
     func covers(_ letter: ErasureAnswer.Letter) -> Bool {
+        if let origin = letter.origin, origins.covers(origin, copiedAt: letter.timestamp) { return true }
         if let event = letter.event, covers(event: event) { return true }
         let body: [UInt8] = MessageBody(payload: ArraySlice(letter.outline.utf8)).encoded()
         return filter.covers(letter: Publication(offset: letter.offset, timestamp: letter.timestamp, body: body[...]))

@@ -1,4 +1,5 @@
 import EventLoops
+import Hubs
 import Primitives
 import Rooms
 
@@ -26,7 +27,15 @@ package struct ErasureSweep {
     ///
     /// - Parameter query: `&user=` and the escaped name.
     package func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
-        try await search("search", query, &client) { $0.offsets }.count
+        let found = try await search("search", query, &client) { $0.offsets }
+        // A message may have expired between the rewrite for the user's erasure and the search. Another rewrite
+        // removes it. Partitions with findings get one anyway.
+        let map = PartitionMap(partitions: partitions)
+        for partition in 0..<partitions where !isDryRun && !found.erasedIn.contains(partition) {
+            let room = map.someRoom(in: PartitionID(UInt32(partition)), prefix: "searched-\(client.time)-")
+            try await erase([0], in: Hex.text(Array(room.bytes)), of: partition, &client)
+        }
+        return found.count
     }
 
     /// Erases the dead letters of `record`, and of all erasures that the partitions remember.
@@ -52,16 +61,22 @@ package struct ErasureSweep {
         }
     }
 
-    /// Erases the messages that `select` picks from the findings in all partitions. Returns their number, and the
-    /// partitions that get or have dead letters.
+    private struct Findings {
+        var count = 0
+        /// The partitions in which something was picked.
+        var erasedIn: Set<Int> = []
+        /// The partitions that get or have copies.
+        var withLetters: Set<Int> = []
+    }
+
+    /// Erases the messages that `select` picks from the findings in all partitions.
     private func search(
         _ operation: String,
         _ query: String,
         _ client: inout ErasureClient,
         select: (ErasureAnswer.Finding) -> [UInt64]
-    ) async throws -> (count: Int, withLetters: Set<Int>) {
-        var count = 0
-        var withLetters: Set<Int> = []
+    ) async throws -> Findings {
+        var all = Findings()
         var nextProgress = MonotonicClock.now() + .seconds(2)
         for partition in 0..<partitions {
             var cursor: String? = ""
@@ -71,23 +86,24 @@ package struct ErasureSweep {
                 try Task.checkCancellation()
                 let page = try await client.ask(operation, "\(query)&after=\(after)", of: partition)
                 cursor = page.next
-                if page.hasLetterRoom { withLetters.insert(partition) }
+                if page.hasLetterRoom { all.withLetters.insert(partition) }
                 for finding in page.findings {
-                    if !finding.letters.isEmpty { withLetters.insert(partition) }
+                    if !finding.letters.isEmpty { all.withLetters.insert(partition) }
                     for offset in select(finding) where found[finding.room, default: []].insert(offset).inserted {
-                        count += 1
+                        all.count += 1
+                        all.erasedIn.insert(partition)
                     }
                 }
                 guard MonotonicClock.now() >= nextProgress else { continue }
                 nextProgress = MonotonicClock.now() + .seconds(2)
-                progress(partition, count)
+                progress(partition, all.count)
             }
             // An earlier erasure would have the log rewritten under the search.
             for (room, offsets) in found where !isDryRun {
                 try await erase(offsets.sorted(), in: room, of: partition, &client)
             }
         }
-        return (count, withLetters)
+        return all
     }
 
     /// - Parameter room: in hexadecimal.

@@ -145,8 +145,9 @@ struct FoldedMessage: Sendable {
         if piece.change?.kind != .remove {
             FoldedMessage.apply(piece, to: &body)
             content = .resident(body)
-        } else if editor != nil, let user = (try? MessageBody(decoding: body[...]))?.senderName {
-            content = .removed(sender: UserKey(user: user))
+        } else if editor != nil, let message = try? MessageBody(decoding: body[...]) {
+            let user = message.unnamedSender ?? message.senderName.map { UserKey(user: $0) }
+            content = .removed(sender: user ?? .unknown)
         }
     }
 

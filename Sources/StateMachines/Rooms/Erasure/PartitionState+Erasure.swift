@@ -83,6 +83,16 @@ extension PartitionState {
 
     // MARK: Finding messages
 
+    /// Takes a message with an origin that is about to be appended.
+    @inline(never)
+    mutating func noteOrigin(of body: ArraySlice<UInt8>, in slot: Int) {
+        guard !roomsWithCopies.contains(rooms[slot].name), MessageBody.origin(of: body)?.isOfCopy == true else {
+            return
+        }
+        adopt(PartitionState.originFormat)
+        roomsWithCopies.insert(rooms[slot].name)
+    }
+
     /// The offsets at which this state has, or had, the messages that a later record names.
     package func offsets(erasedBy record: ErasureRecord) -> [UInt64] {
         let current = head(of: record.room)

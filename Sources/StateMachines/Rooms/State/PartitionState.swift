@@ -45,7 +45,9 @@ package struct PartitionState: Sendable {
     static let finishFormat: UInt8 = 13
     /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
     package static let spillFormat: UInt8 = 14
-    package static let newestFormat = spillFormat
+    /// From this format on, the state has `roomsWithCopies`. A partition adopts it with its first copy.
+    static let originFormat: UInt8 = 15
+    package static let newestFormat = originFormat
 
     /// The format that partitions adopt at a feature level.
     package static func format(at featureLevel: UInt16) -> UInt8 {
@@ -88,6 +90,8 @@ package struct PartitionState: Sendable {
     var tables = KeyedRoomTables()
     var folds = FoldedRooms()
     package internal(set) var erasures = ErasureLedger()
+    /// The rooms that have ever got a copy (see `MessageOrigin`). Only the configuration can name such a room.
+    package internal(set) var roomsWithCopies: Set<RoomName> = []
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
 
@@ -538,6 +542,7 @@ package struct PartitionState: Sendable {
         ordinal: UInt32,
         due: Timestamp = .max
     ) -> Publication {
+        if MessageBody.hasOrigin(body) { noteOrigin(of: body, in: slot) }
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         let publication = Publication(offset: rooms[slot].next, timestamp: now, body: body)

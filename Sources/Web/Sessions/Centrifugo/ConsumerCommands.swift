@@ -194,10 +194,14 @@ final class ConsumerCommands: CommandHandler {
         let digest = (Array(membership.name.bytes) + [0] + consumer).reduce(publication.origin(in: epoch)) {
             SplitMix64.mix($0 &+ UInt64($1))
         }
+        var body = MessageBody(payload: letter.json[...])
+        if edge.broker.acceptsOrigins {
+            body.origin = MessageOrigin(copying: publication, of: membership.name, epoch: epoch)
+        }
         edge.rooms.publish(
             ask(about: membership.room),
             RoomPass(exempt: .deadLetter, RoomName(known.rules.deadLetterRoom)),
-            body: MessageBody(payload: letter.json[...]).encoded()[...],
+            body: body.encoded()[...],
             producer: nil,
             idempotencyKey: Array("dead-\(String(digest, radix: 16))-\(publication.offset)".utf8)[...],
             author: .unknown

@@ -473,7 +473,10 @@ package final class RoomForwarder {
             guard let failure else { return settle(events: events.count) }
             let givesUp = plan.fail(failure.kind, count: events.count, at: edge.now)
             storeCursor(of: open[0].source, FailedAttempts(plan.failures, at: events[0].offset))
-            if givesUp { writeDeadLetter(open[0].event ?? events[0], because: failure.reason, in: session) }
+            guard givesUp else { return }
+            let (source, publication, event) = open[0]
+            let origin = MessageOrigin(copying: publication, of: source.name, epoch: source.epoch)
+            writeDeadLetter(event ?? events[0], from: origin, because: failure.reason, in: session)
         }
     }
 
@@ -510,7 +513,12 @@ package final class RoomForwarder {
 
     // MARK: Dead letters
 
-    private func writeDeadLetter(_ event: ForwardedEvent, because reason: String, in session: SessionID) {
+    private func writeDeadLetter(
+        _ event: ForwardedEvent,
+        from origin: MessageOrigin?,
+        because reason: String,
+        in session: SessionID
+    ) {
         var tags = Array(#"{"attempts":"\#(plan.failures)","reason":"#.utf8)
         JSONWriter.append(text: reason, to: &tags)
         var letter = MessageBody(payload: event.json[...], tags: (tags + [UInt8(ascii: "}")])[...])
@@ -520,6 +528,7 @@ package final class RoomForwarder {
         // The rooms of a prefix can have messages with the same time and offset.
         if settings.room == nil { key += [UInt8(ascii: "-")] + event.id }
         letter.key = key
+        if edge.broker.acceptsOrigins { letter.origin = origin }
         isBusy = true
         let terms = TableTerms([.absent(key)], keysMax: RoomForwarder.deadLettersMax)
         let pass = RoomPass(exempt: .deadLetter, deadLetterRoom)

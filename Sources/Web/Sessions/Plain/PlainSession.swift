@@ -125,16 +125,21 @@ final class PlainSession: ClientSession, SessionProtocol {
         var sender = identity.isGuest ? nil : gate.sender(of: request)
         // With a sender, clients of `/ws` get the payload with its user and room replaced. A broadcast has no room, and
         // a guest or the publish hook may have chosen the name, so these go without.
+        var origin: MessageOrigin?
         if let user = sender?.user, !isComplete,
             PlainAttribution.correct(request.data, user: user, room: request.channel) != request.data
         {
             sender = nil
+            // Erasing the user has to find the message, whatever the hook has made of the name.
+            if gate.mayAskHook, !user.isEmpty, edge.broker.acceptsOrigins {
+                origin = MessageOrigin(users: [UserKey(user: Array(user))])
+            }
         }
         if sender == nil { gate.attribution.tagSender(of: &request) }
         edge.rooms.publish(
             RequestToken(session: self.id, command: number(for: id)),
             pass,
-            body: request.encodedBody(from: sender),
+            body: request.encodedBody(from: sender, origin: origin),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)

@@ -207,19 +207,22 @@ final class PusherSession: ClientSession, SessionProtocol {
     {
         var request = request
         request.tags = event.tags(adding: request.tags)[...]
-        let origin: MessageBody.Sender? = sender(of: request)
+        let sender: MessageBody.Sender? = sender(of: request)
+        let token = RequestToken(session: id, command: edge.nextRequestNumber())
         edge.rooms.publish(
-            RequestToken(session: id, command: edge.nextRequestNumber()),
+            token,
             pass,
-            body: request.encodedBody(from: origin),
+            body: request.encodedBody(from: sender),
             producer: nil,
             idempotencyKey: request.idempotencyKey,
             author: edge.policy.author(identity, of: request)
         )
         asked()
-        // Not after the broker's answer, which a client could evade by closing its connection.
-        let copy = PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel)
-        webhook?.write(copy, from: origin)
+        guard let webhook, webhook.wants(.clientEvent) else { return }
+        let event = PusherWebhookEvent(clientEvent: event, data: PayloadForm.asJSON(request.data), in: channel)
+        guard edge.broker.acceptsOrigins else { return webhook.write(event, from: sender) }
+        let copy = ClientEventCopies.Copy(feed: webhook, event: event, sender: sender, room: pass.room, time: edge.wall)
+        edge.clientEventCopies.add(copy, until: token)
     }
 
     /// Pusher clients learn the sender from the tags. Rooms that are not shared only need the name, for erasure.

@@ -19,10 +19,13 @@ struct PusherWebhookFeed {
         self.context = context
     }
 
-    /// - Parameter sender: that of a client event, so that erasing the user reaches this copy.
-    func write(_ event: PusherWebhookEvent, from sender: MessageBody.Sender? = nil) {
-        guard app.settings.webhookEvents.contains(event.name) else { return }
+    func wants(_ name: PusherWebhookEvent.Name) -> Bool { app.settings.webhookEvents.contains(name) }
+
+    /// The copy of a client event has a sender and an origin, so that erasure reaches it.
+    func write(_ event: PusherWebhookEvent, from sender: MessageBody.Sender? = nil, origin: MessageOrigin? = nil) {
+        guard wants(event.name) else { return }
         var body = MessageBody(payload: event.json[...])
+        body.origin = origin
         if let sender, !sender.user.isEmpty {
             body.sender = MessageBody.Sender(user: sender.user, client: sender.client, info: [])
         }

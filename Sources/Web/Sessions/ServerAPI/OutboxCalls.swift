@@ -50,9 +50,14 @@ package final class OutboxCalls: OutboxAPI, APICaller {
             // In an editable room, an erasure first sends a removal, which has no stamp to keep it in order. It may
             // also be refused for a while, and must not be overtaken then.
             let isErasure: Bool = if case .erase = step { true } else { false }
-            return OutboxStep(room: step.writtenRoom, runsAlone: isErasure, onlyRemoves: step.onlyRemoves) {
-                self.start(step, $0)
-            }
+            let changed: UInt64? = if case .publish(let request) = step { request.target?.offset } else { nil }
+            return OutboxStep(
+                room: step.writtenRoom,
+                changedMessage: changed ?? 0,
+                runsAlone: isErasure,
+                onlyRemoves: step.onlyRemoves,
+                start: { self.start(step, $0) }
+            )
         }
         return .success(steps)
     }

@@ -322,7 +322,9 @@ private final class OutboxScene: OutboxAPI, OutboxSource {
         }
         var isTemporary: Bool?
         let creation = OutboxCreation(microseconds: 1, columns: OutboxColumns(table: 1, types: 1, revision: 1))
-        lanes.perform(step, as: OutboxReceipt(id: 1, digest: [], step: 1), creation) { isTemporary = $0?.isTemporary }
+        lanes.perform(step, as: OutboxReceipt(id: 1, digest: [], step: 1), creation) {
+            if case .failure(let refusal) = $0 { isTemporary = refusal.isTemporary }
+        }
         let refusal = OutboxRefusal("", isTemporary: true, cause: .refused(.changeRefused(.tooManyErasures)))
         lanes.receive(.failure(refusal), to: 2)
         #expect(isTemporary == (level == FeatureLevel.outboxCreations))

@@ -38,8 +38,12 @@ extension RealProcesses {
             try await run("moderation.py")
         }
 
+        @Test func `the copies of an erased message are found by their origin`() async throws {
+            try await run("copies.py")
+        }
+
         @Test func `no retained message is missing from a folded read`() async throws {
-            let quick = ["spilled", "earlier", "filtered", "appended_bytes"]
+            let quick = ["spilled", "earlier", "filtered", "appended_bytes", "live_bytes"]
             try await run("folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
         }
 

@@ -28,9 +28,12 @@ extension RealProcesses {
                 "restarted_identity_in_a_migration",
                 "failed_rows_in_a_migration",
                 "view",
+                "restarted_identity_behind_a_view",
                 "unlogged_partition"
             )
         }
+
+        @Test func `erasure reaches the records of failed rows`() async throws { try await run("erased_failed_rows") }
 
         @Test("migrations under traffic repeat no row, and a reader that lacks the outbox is reported", .thorough)
         func migrations() async throws { try await run("migrations_under_traffic", "reader_without_outbox") }

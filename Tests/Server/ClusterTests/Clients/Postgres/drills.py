@@ -306,6 +306,42 @@ def view(shop: Shop) -> None:
     same(messages(shop, "orders"), [1, 2])
 
 
+def restarted_identity_behind_a_view(shop: Shop) -> None:
+    """Only the sequence shows that the row is new. A later migration, with new options for it, repeats nothing."""
+    insert = """INSERT INTO vencejo_outbox VALUES (DEFAULT, 'publish', '{"channel":"orders","data":1}', 0, '%s')"""
+    restart = "TRUNCATE vencejo_outbox RESTART IDENTITY"
+    create_view = "CREATE VIEW waiting AS SELECT * FROM vencejo_outbox; GRANT SELECT, DELETE ON waiting TO vencejo"
+    shop.create_table()
+    shop.sql(create_view)
+    shop.add_outbox(table="waiting")
+    shop.start()
+    allow_deletes = shop.refuse_deletes()
+    shop.sql(f"{restart}; {insert % '2026-01-01 10:00'}")
+    shop.await_messages("orders", [1])
+    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[0]}; {create_view}; {restart}; {insert % '2026-01-01 11:00'}")
+    shop.await_messages("orders", [1, 1])
+    shop.sql(f"DROP VIEW waiting; {MIGRATIONS[1]}; {create_view}; ALTER SEQUENCE vencejo_outbox_id_seq AS integer")
+    allow_deletes()
+    shop.await_empty()
+    same(messages(shop, "orders"), [1, 1])
+
+
+def erased_failed_rows(shop: Shop) -> None:
+    """The record of a failed row goes with the message that another room has of it, or with its room."""
+    shop.open()
+    broadcasts = [("broadcast", {"channels": ["orders", "table"], "data": text}) for text in ("private", "public")]
+    shop.insert(*broadcasts, ("publish", {"channel": "desk", "data": "invalid", "colour": "red"}))
+    until(lambda: len(messages(shop, FAILED)) == 3, "the failed rows")
+    shop.await_empty()
+
+    def left_after(*subject: str) -> list[str]:
+        shop.run("vencejo", "erase", *subject)
+        return [json.loads(row["payload"])["data"] for row in messages(shop, FAILED) if row]
+
+    same(sorted(left_after("--room", "orders", "--offset", "1")), ["invalid", "public"])
+    same(left_after("--room", "desk", "--all"), ["public"])
+
+
 def unanswered_statement(shop: Shop) -> None:
     """The trigger stands in for work that outlasts the server's own timeout, unless rows are tried one by one."""
     shop.open()
@@ -628,7 +664,7 @@ if __name__ == "__main__":
     drills += [without_trigger, migrated_rows, migrations_under_traffic, reader_without_outbox, oversized_row]
     drills += [renamed_columns, migrated_rows_at_level_5, migrated_rows_after_an_upgrade, reused_id_after_a_migration]
     drills += [restarted_identity_in_a_migration, failed_rows_in_a_migration, view, unanswered_statement]
-    drills += [unlogged_partition]
+    drills += [unlogged_partition, restarted_identity_behind_a_view, erased_failed_rows]
     main(
         {"manual": (manual, lambda: Page("web/postgres-outbox.md"))}
         | {drill.__name__: (drill, Region) for drill in (redis_mode, no_library)}

@@ -1,0 +1,77 @@
+import Primitives
+
+/// Where the content of a message comes from, so that erasure finds it without reading the payload. No reader sees
+/// it. Since feature level 6.
+///
+/// A *copy* is a message that the cluster has made from another, such as a dead letter. It has sources. A message from
+/// a client has an origin only if it does not name its user in any other way.
+package struct MessageOrigin: Equatable, Sendable {
+    package struct Source: Equatable, Sendable {
+        /// The content was meant for the room, but is not stored there.
+        package static let notStored = Position(epoch: 0, offset: 0)
+        /// The content may have been stored at any offset.
+        package static let unknown = Position(epoch: 0, offset: .max)
+
+        package let room: RoomName
+        /// That of the message, even if the content is from one of its changes. The epoch is 0 if it is not known.
+        package let position: Position
+        /// When the content was published. Nil if that is when the copy was made.
+        var time: Timestamp?
+
+        package init(room: RoomName, position: Position, time: Timestamp? = nil) {
+            self.room = room
+            self.position = position
+            self.time = time
+        }
+    }
+
+    package private(set) var sources: [Source]
+    private(set) var users: [UserKey]
+
+    package init(sources: [Source] = [], users: [UserKey] = []) {
+        self.sources = sources
+        self.users = users
+    }
+
+    /// The origin for a copy of a publication. It includes that of the publication, which may be a copy itself.
+    ///
+    /// Nil for a removal without content: it may be the marker of an erasure, which its receiver has yet to get.
+    ///
+    /// - Parameter epoch: the room's current one.
+    package init?(copying publication: Publication, of room: RoomName, epoch: UInt64) {
+        guard let body = try? MessageBody(decoding: publication.body) else { return nil }
+        if publication.mayBeMarker, body.sender == nil, body.payload.elementsEqual("null".utf8) { return nil }
+        self = body.origin ?? MessageOrigin()
+        for row in sources.indices where sources[row].time == nil { sources[row].time = publication.timestamp }
+        let position = Position(epoch: publication.origin(in: epoch), offset: publication.messageOffset)
+        sources.append(Source(room: room, position: position, time: publication.timestamp))
+        if let user = body.senderName.map({ UserKey(user: $0) }), !users.contains(user) { users.append(user) }
+    }
+
+    package var isOfCopy: Bool { !sources.isEmpty }
+
+    // MARK: Encoding
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(sources.count))
+        for source in sources {
+            writer.writeBytes(source.room.bytes)
+            writer.writeVarints(source.position.epoch, source.position.offset, source.time ?? 0)
+        }
+        writer.writeVarint(UInt64(users.count))
+        for user in users { writer.write(user.rawValue) }
+    }
+
+    package init(from reader: inout ByteReader) throws(DecodeError) {
+        self.init()
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "sources of a copy")) {
+            let room = RoomName(try reader.readBytes(limit: reader.remaining, "room"))
+            let position = try Position(epoch: reader.readVarint(), offset: reader.readVarint())
+            let time = try reader.readVarint()
+            sources.append(Source(room: room, position: position, time: time == 0 ? nil : time))
+        }
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "users of a copy")) {
+            users.append(UserKey(rawValue: try reader.read()))
+        }
+    }
+}

@@ -1,0 +1,40 @@
+import ClientProtocol
+import Hubs
+import Primitives
+import Rooms
+
+/// The copies of client events for Pusher webhooks, while they wait to learn where their events were stored.
+///
+/// They belong to the edge and not to a session, because a client could otherwise evade the webhook by closing its
+/// connection. The broker answers each publish, and limits how many are unanswered.
+struct ClientEventCopies {
+    struct Copy {
+        let feed: PusherWebhookFeed
+        let event: PusherWebhookEvent
+        let sender: MessageBody.Sender?
+        /// The room of the event's channel, and when the event was sent there.
+        let room: RoomName
+        let time: Timestamp
+
+        func write(after result: Result<PublishOutcome, RequestError>) {
+            let source = MessageOrigin.Source(room: room, position: position(in: result), time: time)
+            let users = sender.map { [UserKey(user: Array($0.user))] } ?? []
+            feed.write(event, from: sender, origin: MessageOrigin(sources: [source], users: users))
+        }
+
+        private func position(in result: Result<PublishOutcome, RequestError>) -> Position {
+            switch result {
+            case .success(.appended(let position)), .success(.duplicate(let position)): position
+            case .failure(.refused): MessageOrigin.Source.notStored
+            case .success, .failure: MessageOrigin.Source.unknown
+            }
+        }
+    }
+
+    private var waiting: [RequestToken: Copy] = [:]
+
+    mutating func add(_ copy: Copy, until token: RequestToken) { waiting[token] = copy }
+
+    @inline(__always)
+    mutating func take(_ token: RequestToken) -> Copy? { waiting.isEmpty ? nil : waiting.removeValue(forKey: token) }
+}
