@@ -20,6 +20,7 @@ package enum Sometimes: String, CaseIterable, Sendable {
     case snapshotInstalled = "snapshot installed"
     case restartedFromSnapshot = "restarted from a snapshot"
     case erasedFromDisks = "erased messages found on no disk"
+    case erasedCopies = "copies of erased messages found by their origin"
     case logDropped = "log dropped by retention"
     case roomEnded = "room ended"
     case moved = "messages moved to the log's end"

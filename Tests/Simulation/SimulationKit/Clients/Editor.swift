@@ -62,7 +62,7 @@ final class Editor: Client {
         write.body.change?.editor = .backend
         if kind != .remove, pieces % 7 == 0 {
             write.body.change?.replacesTags = true
-            write.body.tags = ArraySlice(#"{"piece":"\#(name)"}"#.utf8)
+            write.body.tags = ArraySlice(#"{"piece":"\#(name)","even":"\#(pieces.isMultiple(of: 2))"}"#.utf8)
         }
         if draw() % 3 == 0 { write.terms = target.terms }
         return write

@@ -8,6 +8,8 @@ import Rooms
 /// A page with a folded subscription. It reconnects, reloads and reads slowly now and then, and must always have the
 /// messages that have not changed since its position.
 final class FoldingBrowser: CentrifugoClient {
+    /// It only wants the messages with a certain tag, and their changes. Editors add and remove that tag.
+    private let isFiltered: Bool
     private var isSubscribed = false
     private var hasLeft = false
     private var position: Position?
@@ -16,6 +18,11 @@ final class FoldingBrowser: CentrifugoClient {
     private var hasReadFolded = false
     private var slowUntil = Instant.zero
     private var nextDial = Instant.zero
+
+    init(_ simulation: Simulation, isFiltered: Bool) {
+        self.isFiltered = isFiltered
+        super.init(simulation)
+    }
 
     override func begin() { step() }
     override var isEstablished: Bool { isSubscribed }
@@ -55,6 +62,11 @@ final class FoldingBrowser: CentrifugoClient {
         guard cluster.isUpgraded, isAgreed || !mayLackMajority else { return }
         simulation.wait(.seconds(60), "browser \(number) has all folded messages") {
             guard isSubscribed, let head = cluster.head(of: EditModel.room) else { return false }
+            if isFiltered {
+                let model = simulation.edits.history(of: head.epoch)
+                return head.next == 1
+                    || position?.epoch == head.epoch && missingVersion(in: model, upTo: model.end) == nil
+            }
             return head.next == 1 || position == Position(epoch: head.epoch, offset: head.next - 1)
         }
         if hasReadFolded { simulation.sometimes.note(.foldedExact) }
@@ -81,7 +93,9 @@ final class FoldingBrowser: CentrifugoClient {
         isSubscribed = false
         let from = position.map { #","recover":true,"offset":\#($0.offset),"epoch":"\#(String($0.epoch, radix: 16))""# }
         let room = EditModel.room
-        say(#"{"id":2,"subscribe":{"channel":"\#(room)","data":{"vencejo.folded":true}\#(from ?? "")}}"#)
+        let data = #"{"vencejo.folded":true,"vencejo.filter_changes":\#(isFiltered)}"#
+        let filter = isFiltered ? #","tf":{"key":"even","cmp":"eq","val":"true"}"# : ""
+        say(#"{"id":2,"subscribe":{"channel":"\#(room)","data":\#(data)\#(filter)\#(from ?? "")}}"#)
     }
 
     private func subscribed(_ reply: ServerMessage.Reply) {
@@ -114,8 +128,10 @@ final class FoldingBrowser: CentrifugoClient {
         if kind == "remove" { text = nil }
         if kind == "folded" { hasReadFolded = true }
         let model = simulation.edits.history(of: last.epoch)
-        // Feature level 6 brings back earlier messages, which a page that was already open does not have.
-        if kind == "append", messages[message] == nil, message <= model.floor {
+        // Feature level 6 brings back earlier messages, which a page that was already open does not have. After a
+        // reconnect, a filter lets the changes to all earlier messages pass.
+        let isForeign = isFiltered && kind != nil && kind != "folded"
+        if messages[message] == nil, isForeign || kind == "append" && message <= model.floor {
             position = Position(epoch: last.epoch, offset: version)
             return
         }
@@ -127,13 +143,20 @@ final class FoldingBrowser: CentrifugoClient {
         compare(with: model)
     }
 
+    /// A current version up to this offset that the page should have, and lacks.
+    private func missingVersion(in model: EditHistory, upTo end: UInt64) -> UInt64? {
+        model.versions(at: model.end).first { version in
+            guard version <= end, let step = model[version], step.message > model.floor else { return false }
+            let matches = step.text != nil && step.tags.contains(Array(#""even":"true""#.utf8))
+            let isWanted = !isFiltered || matches || messages[step.message] != nil
+            return isWanted && messages[step.message]?.version != version
+        }
+    }
+
     private func compare(with model: EditHistory) {
         let end = position?.offset ?? 0
-        for version in model.versions(at: model.end) where version <= end {
-            guard let message = model[version]?.message, message > model.floor else { continue }
-            guard messages[message]?.version == version else {
-                return simulation.fail("browser \(number) at \(end) lacks version \(version) of message \(message)")
-            }
+        if let version = missingVersion(in: model, upTo: end) {
+            return simulation.fail("browser \(number) at \(end) lacks version \(version)")
         }
         for (message, held) in messages.sorted(by: { $0.key < $1.key }) {
             var latest = held.version

@@ -39,7 +39,9 @@ enum Workload {
                 + times(2) { Subscriber(simulation, room: Swarm.bestEffortRoom, isConsumer: false) }
         case .presence: return ["be:hall", room()].flatMap { name in times(4) { Visitor(simulation, room: name) } }
         case .tables: return times(3) { TableUser(simulation) }
-        case .edits: return times(3) { Editor(simulation) } + times(2) { FoldingBrowser(simulation) }
+        case .edits:
+            return times(3) { Editor(simulation) }
+                + [false, false, true].map { FoldingBrowser(simulation, isFiltered: $0) }
         case .lifecycle:
             let browsers = [Browser(simulation, room: room()), Browser(simulation, room: "room-0", isStuck: true)]
             return browsers + [LifecycleCheck(simulation)]
@@ -59,7 +61,9 @@ enum Workload {
             return [.slow, .holder, .holder, .watcher].map { LockClient(simulation, $0) } + [ReadinessProbe(simulation)]
         case .backups: return [BackupOperator(simulation)]
         case .standby, .upgrade, .idle: return []
-        case .erasure: return [Eraser(simulation)]
+        case .erasure:
+            let scripts = simulation.scenario.has(.scripts) ? SecretScripts(simulation) : nil
+            return [Eraser(simulation, scripts: scripts)] + (scripts.map { [$0] } ?? [])
         case .outbox: return [OutboxWriter(simulation)]
         case .reloads:
             return [Reloader(simulation)] + (simulation.scenario.has(.lifecycle) ? [PusherBackend(simulation)] : [])
