@@ -1,4 +1,4 @@
-# The work is done by the scripts in .ci, which any other CI system can call too (docs/internals/building.md#releases).
+# The work is done in scripts/, which any other CI system can call too (docs/internals/building.md#releases).
 name: CI
 
 on:
@@ -35,7 +35,7 @@ jobs:
         with: {node-version: 22}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
-      - run: .ci/run
+      - run: scripts/gate
 
   package:
     strategy:
@@ -50,7 +50,7 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - name: Update the system libraries, whose versions the scan judges
         run: apt-get update && DEBIAN_FRONTEND=noninteractive apt-get upgrade -y
-      - run: .ci/release dist
+      - run: scripts/release dist
         env:
           RELEASE_TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
       - uses: actions/upload-artifact@v4
@@ -68,12 +68,12 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/download-artifact@v5
         with: {name: "release-${{ matrix.architecture }}", path: dist}
-      - run: .ci/image dist/vencejo-*-linux-*.tar.gz
+      - run: scripts/image dist/vencejo-*-linux-*.tar.gz
       - uses: actions/upload-artifact@v4
         with: {name: "image-${{ matrix.architecture }}", path: dist/vencejo-image_*, if-no-files-found: error}
       - name: Check the Containerfile's build stage
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: .ci/image
+        run: scripts/image
 
   scan:
     needs: package
@@ -85,7 +85,7 @@ jobs:
       - uses: actions/download-artifact@v5
         with: {pattern: release-*, path: dist}
       - uses: mamba-org/setup-micromamba@v2
-      - run: for sbom in dist/*/*.cdx.json; do .ci/scan "$sbom"; done
+      - run: for sbom in dist/*/*.cdx.json; do scripts/scan "$sbom"; done
 
   # docs/internals/testing.md
   search:
@@ -158,9 +158,9 @@ jobs:
           source scripts/setup.sh
           prepare_build
           compile_release --package-path ../baseline --product vencejo
-          .ci/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
+          scripts/stage "$STAGE" --vencejo ../baseline/.build/release/vencejo --output report/baseline
       - run: >-
-          .ci/stage "$STAGE" ${BASELINE:+--baseline report/baseline/report.json}
+          scripts/stage "$STAGE" ${BASELINE:+--baseline report/baseline/report.json}
           --sbom .build/packages/*.cdx.json --output report
       - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4

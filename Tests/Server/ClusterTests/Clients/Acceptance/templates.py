@@ -15,7 +15,7 @@ import aiohttp
 from aiohttp import web
 
 ROOT = Path(__file__).resolve().parents[5]
-sys.path.insert(0, str(ROOT / ".ci/stages"))
+sys.path.insert(0, str(ROOT / "scripts/stages"))
 from local_node import OPEN_ROOMS, local_node  # noqa: E402
 
 VENCEJO, TOOL = sys.argv[1:]

@@ -1,4 +1,4 @@
-"""Tests how .ci/stage judges evidence, with stand-ins for the programs that it runs."""
+"""Tests how scripts/stage judges evidence, with stand-ins for the programs that it runs."""
 
 import json
 import re
@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 ROOT = Path(__file__).resolve().parents[5]
-sys.path.insert(0, str(ROOT / ".ci/stages"))
+sys.path.insert(0, str(ROOT / "scripts/stages"))
 import checks  # noqa: E402
 from checks import FAILED, PASSED, UNCHECKED  # noqa: E402
 from criteria import PHASES, STAGES, STEADY  # noqa: E402
@@ -119,7 +119,7 @@ class Checks(unittest.TestCase):
                 Path(folder, name).write_text(f"#!/bin/sh\n{script}\n")
                 Path(folder, name).chmod(0o755)
                 options += (f"--{name}", name)
-            command = [sys.executable, ROOT / ".ci/stages/main.py", "smoke", "--output", ".", *options]
+            command = [sys.executable, ROOT / "scripts/stages/main.py", "smoke", "--output", ".", *options]
             return subprocess.run(command, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode
 
         with tempfile.TemporaryDirectory() as folder:

@@ -1,7 +1,7 @@
-"""Checks the output of .ci/release, the workflow, and .ci/scan against a local database with invented advisories.
+"""Checks the output of scripts/release, the workflow, and scripts/scan against a local database of invented advisories.
 
 Usage: release.py PROGRAM STORE
-STORE is the directory that .ci/test-images has prepared.
+STORE is the directory that scripts/test-images has prepared.
 """
 
 import json
@@ -17,7 +17,7 @@ NIO = "github.com/apple/swift-nio"
 
 
 def release(program, folder):
-    subprocess.run([ROOT / ".ci/release", "--program", program, folder], check=True)
+    subprocess.run([ROOT / "scripts/release", "--program", program, folder], check=True)
     subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=folder, check=True)
     checksums = (folder / "SHA256SUMS").read_text()
     assert {"SHA256SUMS", *checksums.split()[1::2]} == set(os.listdir(folder))
@@ -35,7 +35,7 @@ def scan(sbom: Path, database: Path, *advisories: tuple[str, str, str | None]) -
         with zipfile.ZipFile(database / "osv-scanner" / ecosystem.split(":")[0] / "all.zip", "a") as archive:
             archive.writestr(f"TEST-{number}.json", json.dumps({"id": f"TEST-{number}", "affected": [affected]}))
     os.environ["OSV_SCANNER_LOCAL_DB_CACHE_DIRECTORY"] = str(database)
-    return subprocess.run([ROOT / ".ci/scan", sbom, "--offline"], capture_output=True).returncode
+    return subprocess.run([ROOT / "scripts/scan", sbom, "--offline"], capture_output=True).returncode
 
 
 def check_scan(sbom: Path, work: Path) -> None:

@@ -1,4 +1,4 @@
-"""Runs OSV-Scanner on the components of an SBOM. See .ci/scan."""
+"""Runs OSV-Scanner on the components of an SBOM. See scripts/scan."""
 
 import json
 import subprocess
@@ -71,7 +71,7 @@ def main(sbom: str, options: list[str]) -> int:
     with tempfile.TemporaryDirectory() as work:
         status = scan(swift, Path(work), options)
         if not system:
-            sys.exit(f"{sbom} names no source packages of system libraries: run .ci/release on Debian or Ubuntu")
+            sys.exit(f"{sbom} names no source packages of system libraries: run scripts/release on Debian or Ubuntu")
         return max(status, scan_system(system, Path(work), options))
 
 
