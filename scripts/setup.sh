@@ -55,12 +55,30 @@ prepare_build() {
     try_packages libjemalloc2
 }
 
+# Passes on a build's output, without the harmless remark that the compiler makes for each whole module. On a terminal,
+# each step replaces the previous one, so that only warnings and errors stay.
+show_progress() {
+    local line erase=""
+    while IFS= read -r line || [[ -n $line ]]; do
+        [[ $line != "remark: Incremental compilation has been disabled"* ]] || continue
+        if [[ -t 1 && ${TERM:-dumb} != dumb && $line =~ ^\[[0-9]+/[0-9]+\] ]]; then
+            erase=$'\r\e[K'
+            printf '%s%.79s' "$erase" "$line"
+        else
+            printf '%s%s\n' "$erase" "$line"
+            erase=""
+        fi
+    done
+    printf %s "$erase"
+}
+
 # Plain `swift build`, whose products it shares. With jemalloc and huge pages, the compiler spends less time on
 # allocations and page faults.
 compile() {
     local allocator=()
     ! is_installed libjemalloc2 || allocator=(LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
-    env "${allocator[@]}" swift build "$@"
+    env "${allocator[@]}" swift build "$@" 2>&1 | show_progress
+    return "${PIPESTATUS[0]}"
 }
 
 # Debug information would take a quarter of the time, and the packages are stripped.
