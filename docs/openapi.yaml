@@ -131,7 +131,7 @@ paths:
               properties:
                 commands:
                   type: array
-                  items: {type: object, description: 'A method name with its request body.'}
+                  items: {type: object, additionalProperties: true, description: 'A method name with its request body.'}
                   maxItems: 1000
                 parallel: {type: boolean}
       responses:
@@ -144,7 +144,8 @@ paths:
                 properties:
                   replies:
                     type: array
-                    items: {type: object, description: 'The method''s name with its result, or an error.'}
+                    items: {type: object, additionalProperties: true,
+                      description: 'The method''s name with its result, or an error.'}
                   error: {$ref: '#/components/schemas/Error'}
         default: {$ref: '#/components/responses/Refusal'}
   /api/history:
@@ -164,7 +165,7 @@ paths:
                 limit: {type: integer, description: -1 selects the maximum page size., minimum: -1}
                 since: {$ref: '#/components/schemas/Position'}
                 reverse: {type: boolean}
-                tf: {type: object, description: A filter on the messages' tags.}
+                tf: {type: object, additionalProperties: true, description: A filter on the messages' tags.}
                 folded: {type: boolean, description: 'Return each message once, with its changes applied.'}
                 offset: {type: integer, description: Return only the message with this offset., minimum: 0}
       responses:
