@@ -154,7 +154,7 @@ extension Partition {
         #expect(try partition.read("a", from: 1).count == (shift == 0 ? 1 : 2))
     }
 
-    @Test func `after a restart of the IDs, a row that is a time zone away is new`() {
+    @Test func `after a restart of the IDs, a whole second that is a time zone away is a new row`() {
         func isSameRow(fraction: Int64 = 0, _ change: (inout OutboxColumns) -> Void) -> Bool {
             let columns = OutboxColumns(table: 1, types: 1, revision: 1)
             let before = OutboxCreation(microseconds: 1_000_000 + fraction, columns: columns)
@@ -167,10 +167,9 @@ extension Partition {
             return after.isMigration(of: before)
         }
         #expect(!isSameRow { _ in })
-        #expect(!isSameRow(fraction: 1234) { _ in })
+        #expect(isSameRow(fraction: 1234) { _ in }, "SET LOGGED gives the sequence a new file too")
         #expect(isSameRow { $0.sequenceOptions = 1 }, "ALTER SEQUENCE")
         #expect(!isSameRow { $0.table = 2 }, "a restore")
-        #expect(isSameRow(fraction: 1234) { $0.table = 2 }, "a migrated copy of the table")
     }
 
     @Test(arguments: [0, 1] as [UInt64])

@@ -69,11 +69,9 @@ package struct OutboxCreation: Equatable, Sendable {
         var precision = OutboxCreation.second
         while !microseconds.magnitude.isMultiple(of: precision) { precision /= 10 }
         let shift = (microseconds &- earlier.microseconds).magnitude
-        // An application that sets the time itself can give a new row one that is exactly a time zone away. Another
-        // table may be a migrated copy with a sequence of its own, which matching fractions of a second prove.
-        if new.hasRestartedIDs(since: old), old.table == new.table || precision == OutboxCreation.second {
-            return shift < precision
-        }
+        // Matching fractions of a second identify a row. Whole seconds can be a time zone apart by chance, so where
+        // the ID may have been reused, a repeat is better than a loss.
+        if precision == OutboxCreation.second, new.hasRestartedIDs(since: old) { return shift < precision }
         let rest = shift % OutboxCreation.zoneStep
         return shift < OutboxCreation.zoneSpan + precision && min(rest, OutboxCreation.zoneStep - rest) < precision
     }
