@@ -69,7 +69,7 @@ package struct ErasureJob {
         }
         if let subject {
             try ErasureJob.expectSupport(in: client.reports)
-            let record = try await erase(subject, partitions: partitions, sweep, &client, &summary)
+            let record = try await erase(subject, partitions: partitions, &sweep, &client, &summary)
             try await sweep.eraseLetters(with: record, &client)
             tell(result(of: subject, messages: summary.messages, deadLetters: sweep.deadLetters))
         } else if client.isStandby {
@@ -140,7 +140,7 @@ package struct ErasureJob {
     private func erase(
         _ subject: Subject,
         partitions: Int,
-        _ sweep: ErasureSweep,
+        _ sweep: inout ErasureSweep,
         _ client: inout ErasureClient,
         _ summary: inout Summary
     )

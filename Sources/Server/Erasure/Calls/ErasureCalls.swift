@@ -104,6 +104,9 @@ package struct ErasureCalls: Sendable {
             guard var page = await search.page(of: &state, after: parameters["after"] ?? "") else {
                 return .unavailable("the log of partition \(number) has changed, or cannot be read")
             }
+            for row in page.findings.indices where !page.findings[row].offsets.isEmpty {
+                page.findings[row].epochs = state.epochs(of: page.findings[row].name)
+            }
             page.hasLetterRoom =
                 !state.roomsWithCopies.isEmpty || rooms.written.contains { map.partition(of: $0) == partition }
             return .done(page.json())

@@ -32,7 +32,11 @@ package struct ErasureAnswer: Codable, Sendable {
     package struct Finding: Codable, Sendable {
         package let room: String
         package var offsets: [UInt64] = []
+        /// With offsets: the room's epoch and its former ones. Nil from a node below version 0.6.0.
+        package var epochs: [UInt64]?
         package var letters: [Letter] = []
+
+        var name: RoomName { RoomName(Hex.decode(Array(room.utf8)) ?? []) }
     }
 
     /// A copy of a message: a dead letter, a client event for a Pusher webhook, or a failed row of an outbox.

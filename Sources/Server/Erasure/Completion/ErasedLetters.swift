@@ -20,7 +20,8 @@ struct ErasedLetters: Sendable {
     /// - Parameters:
     ///   - ledgers: one for each partition.
     ///   - subject: an erasure that need not be in them.
-    init(_ ledgers: [ErasureLedger?], subject: ErasureRecord?) {
+    ///   - found: further such erasures, of what a search has found.
+    init(_ ledgers: [ErasureLedger?], subject: ErasureRecord?, found: [ErasureRecord] = []) {
         var records: [ErasureRecord] = subject.map { [$0] } ?? []
         var offsets: [RoomName: [[UInt64]: [UInt64]]] = [:]
         var sum: UInt64 = 0
@@ -56,8 +57,8 @@ struct ErasedLetters: Sendable {
         others = ErasureFilter(every.filter { ErasedLetters.offsetCount(of: $0) == nil })
         empty = state
         self.ledgers = ledgers
-        origins = ErasedOrigins(every)
-        filter = ErasureFilter(records)
+        origins = ErasedOrigins(every + found)
+        filter = ErasureFilter(records + found)
         version = sum
     }
 

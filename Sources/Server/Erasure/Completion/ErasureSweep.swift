@@ -13,6 +13,8 @@ package struct ErasureSweep {
     private let isDryRun: Bool
     /// Is told every two seconds which partition is being searched, and how much has been found.
     private let progress: (_ partition: Int, _ found: Int) -> Void
+    /// In a dry run: the erasures that the search for a user would have made.
+    private var previewed: [ErasureRecord] = []
     package private(set) var deadLetters = 0
     /// Some erasures have made way for newer ones, so their dead letters cannot be recognized.
     package private(set) var lacksRecords = false
@@ -26,8 +28,15 @@ package struct ErasureSweep {
     /// Returns their number.
     ///
     /// - Parameter query: `&user=` and the escaped name.
-    package func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
-        let found = try await search("search", query, &client) { $0.offsets }
+    package mutating func eraseMessages(ofUser query: String, _ client: inout ErasureClient) async throws -> Int {
+        var records: [ErasureRecord] = []
+        let found = try await search("search", query, &client) { [isDryRun] finding in
+            if isDryRun, let epochs = finding.epochs {
+                records.append(ErasureRecord(room: finding.name, scope: .messages(finding.offsets), epochs: epochs))
+            }
+            return finding.offsets
+        }
+        previewed = records
         // A message may have expired between the rewrite for the user's erasure and the search. Another rewrite
         // removes it. Partitions with findings get one anyway.
         let map = PartitionMap(partitions: partitions)
@@ -43,7 +52,8 @@ package struct ErasureSweep {
         var rewritten: Set<Int> = []
         // Erasing dead letters changes the ledgers, which the marks refer to.
         for isLast in [isDryRun, true] {
-            let erased = ErasedLetters(try await client.ledgers(partitions: partitions), subject: record)
+            let ledgers = try await client.ledgers(partitions: partitions)
+            let erased = ErasedLetters(ledgers, subject: record, found: previewed)
             guard record != nil || erased.version > 0 else { return }
             let found = try await search("letters", "", &client) { finding in
                 finding.letters.filter { erased.covers($0) }.map { $0.offset }

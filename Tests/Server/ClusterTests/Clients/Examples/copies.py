@@ -112,7 +112,7 @@ def renamed_user(starter):
     starter.callback(server.shutdown)
     webhook = f'[[webhook]]\nname = "w"\nurl = "{BACKEND}/gone"\nroom = "chat"\nsecret = "{SECRET}"\ngive_up_on = [410]'
     origins = '[auth]\norigins = ["http://localhost"]'
-    serve(starter, f'[[namespace]]\nprefix = "chat"\npublish_url = "{BACKEND}/publish"', webhook, origins)
+    serve(starter, f'[[namespace]]\nprefix = "chat"\neditable = true\npublish_url = "{BACKEND}/publish"', webhook, origins)
     for user in "ann", "bob":
         link = starter.enter_context(connect(f"ws://{starter.host}:8000/ws?token={jwt.encode({'sub': user}, SECRET)}"))
         link.send(json.dumps({"id": 1, "room": "chat", "user": user, "content": "by " + user}))
@@ -121,10 +121,12 @@ def renamed_user(starter):
     def letters():
         return json.dumps(api(starter, "map_read_state", channel="$webhook:w"))
 
-    until(lambda: "by bob" in letters(), "the dead letters")
+    api(starter, "message_edit", channel="chat", offset=1, data="by ann, edited")
+    until(lambda: "edited" in letters(), "the dead letters")
     assert '"ann"' not in history(starter, "chat") + letters()
-    report = json.JSONDecoder().raw_decode(starter.run("vencejo", "erase", "--user", "ann", "--json"))[0]
-    assert (report["messages"], report["dead_letters"], report["complete"]) == (1, 1, True), report
+    for options in ["--dry-run"], []:
+        report = json.JSONDecoder().raw_decode(starter.run("vencejo", "erase", "--user", "ann", "--json", *options))[0]
+        assert (report["messages"], report["dead_letters"], report["complete"]) == (1, 2, not options), report
     assert not files_with(starter, "by ann")
     assert "by bob" in history(starter, "chat")
     assert "by bob" in letters()
