@@ -68,7 +68,9 @@ private final class Triangle: Sendable {
         }
         for (x, y) in [(0, 1), (0, 2), (1, 2)] { #expect(try await bothUp(nodes[x], nodes[y])) }
         for node in nodes { try await node.onLoop { $0.watchPaths() } }
+        // An end watches a link only once it has heard a keepalive there, and a path can fail in one direction.
         #expect(try await eventually { try await link().messagesIn > 0 })
+        #expect(try await eventually { try await c.onLoop { $0.linkStatistics[0].messagesIn > 0 } })
     }
 
     /// The link to `c`, as `a` sees it.

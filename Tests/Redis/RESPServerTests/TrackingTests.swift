@@ -14,7 +14,8 @@ struct TrackingTests {
     }
 
     /// A dialogue between clients and the server: `a> GET k` sends a command and reads the reply, and `a<` reads a
-    /// message. `#c` stands for the id of client c.
+    /// message. `#c` stands for the id of client c. No step depends on timing: `y` is read in the transaction that lets
+    /// it expire, and c waits for the end of its connection.
     private static let script = """
         a> CLIENT TRACKINGINFO
         a> CLIENT GETREDIR
@@ -52,9 +53,12 @@ struct TrackingTests {
         b> EXPIRE y 100
         a<
         a> GET y
-        b> SET y 1 PX 200
+        b> SET y 1
         a<
+        a> MULTI
+        a> PEXPIRE y 200
         a> TYPE y
+        a> EXEC
         a<
         a> GET k
         b> FLUSHDB
@@ -128,6 +132,7 @@ struct TrackingTests {
         c<
         a> GET k
         c> QUIT
+        c<
         b> SET k 2
         a<
         a> CLIENT TRACKINGINFO

@@ -18,6 +18,8 @@ struct TroubleTests {
                 $0.backplane.waitReplicas = 1
                 $0.backplane.probeInterval = .seconds(600)
                 $0.poolMinimum = 2
+                // The pool closes none of the connections that the start has opened.
+                $0.poolSize = .max
             } _: { node in
                 try await node.awaitUp()
                 #expect(try await eventually { try await node.status.connections["pool"] ?? 0 >= 2 })
@@ -30,10 +32,8 @@ struct TroubleTests {
                         }
                     )
                 }
-                // Startup opens more pooled connections than are kept.
-                try await Task.sleep(for: .seconds(1))
+                #expect(try await eventually { try clients().count >= 6 })
                 let before = try clients()
-                #expect(before.count >= 6, "\(before)")
                 try await Task.sleep(for: .seconds(5))
                 let lost = try before.subtracting(clients())
                 #expect(lost.isEmpty, "\(lost)")

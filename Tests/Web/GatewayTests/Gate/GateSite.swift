@@ -91,6 +91,8 @@ final class GateSite: Sendable {
 
     // MARK: Hooks
 
+    func isHookAsked() async -> Bool { await node.onLoop { [backend] _, _ in !backend.calls.isEmpty } }
+
     func waitForHook() async throws {
         let isAsked = await node.eventually { [backend] _, _ in !backend.calls.isEmpty }
         try #require(isAsked)

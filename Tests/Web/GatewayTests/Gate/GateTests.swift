@@ -1,5 +1,6 @@
 import Access
 import ClientProtocol
+import EventLoops
 import Gateway
 import Primitives
 import Rooms
@@ -69,12 +70,18 @@ struct GateTests {
     @Test("credentials that expire while a hook decides are refused", arguments: GateTests.reads + ["POST /streams/a"])
     func expiry(_ line: String) async throws {
         let site = try await hookedSite { $0.hasAuthorizer = true }
-        let client = try site.request(line, body: line.hasPrefix("POST") ? "1" : "")
-        try await site.answerLogin(as: "ann", lasting: 500)
-        try await site.waitForHook()
-        try await Task.sleep(for: .milliseconds(510))
-        try await site.answerHook()
-        #expect(client.response().status == 401)
+        var wasAsked = false
+        // On a busy machine, short credentials can expire before the hook is asked, which would test nothing.
+        for lifetime: Timestamp in [500, 4000, 16_000] where !wasAsked {
+            let client = try site.request(line, body: line.hasPrefix("POST") ? "1" : "")
+            try await site.answerLogin(as: "ann", lasting: lifetime)
+            let end = WallClock.now() + lifetime
+            try #require(try await eventually { WallClock.now() > end })
+            wasAsked = await site.isHookAsked()
+            if wasAsked { try await site.answerHook() }
+            #expect(client.response().status == 401)
+        }
+        #expect(wasAsked)
         await site.node.stop()
     }
 
