@@ -4,17 +4,18 @@ import Rooms
 /// Notices that something outside this cluster reads the same table, such as a staging copy. Each row then reaches
 /// only one of the two.
 ///
-/// The signs also appear for a moment when the cluster's own reader changes, so they count only if they keep coming.
+/// There are two signs: the database shows another reader, or rows vanish before this reader deletes them. Both also
+/// appear for a moment when the cluster's own reader changes, so they count only if they keep coming.
 struct OtherReaderWatch {
     private static let signsNeeded = 3
     /// Signs that are closer together count as one.
     private static let spacing = Interval.seconds(4)
-    /// Longer than the longest `poll_interval`.
+    /// How long the last sign is remembered. Longer than the longest `poll_interval`.
     private static let memory = Interval.seconds(90)
 
     private var signs = 0
     private var lastSign = Instant.zero
-    /// Those of the last exchange, unless that has failed.
+    /// The table's columns in the last exchange. Nil if that exchange has failed.
     private var columns: OutboxColumns?
 
     func hasOtherReader(at now: Instant) -> Bool { signs >= OtherReaderWatch.signsNeeded && isRemembered(at: now) }

@@ -2,8 +2,8 @@ import Rooms
 
 /// How far a reader has got with the rows that may still be in the table.
 ///
-/// A migration changes the digests of rows. The partitions recognize such rows only from feature level 6, so the reader
-/// does too.
+/// A migration of the table changes the digests of rows. The partitions recognize a migrated row only from feature
+/// level 6, so the reader recognizes it too, by its `OutboxCreation`, and does not repeat its decided steps.
 struct RowsInProgress {
     private struct Entry {
         let key: OutboxRowKey
@@ -30,8 +30,9 @@ struct RowsInProgress {
     mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey]) {
         for key in keys where !page.undeleted.contains(key.id) {
             guard let known = entries[key.id], known.key == key else { continue }
-            let (old, new) = (known.creation?.columns, page.columns)
-            // `ofTime` depends on the row.
+            let old = known.creation?.columns
+            let new = page.columns
+            // The columns are not compared as a whole, because their `ofTime` depends on the row.
             if old?.table == new?.table, old?.types == new?.types, old?.revision == new?.revision {
                 entries[key.id] = nil
             }
