@@ -7,6 +7,9 @@ package struct OutboxRefusal: Error, Sendable {
     package let reason: String
     /// A later attempt may succeed.
     package let isTemporary: Bool
+    /// What a temporary refusal means for the rows that wait because of it.
+    private(set) var delay: OutboxDelay
+    /// Another reader has claimed the partition.
     let isFenced: Bool
     let isTimeout: Bool
     let isDiskFull: Bool
@@ -14,6 +17,7 @@ package struct OutboxRefusal: Error, Sendable {
 
     package init(_ reason: String, isTemporary: Bool, cause: RequestError? = nil) {
         self.reason = reason
+        delay = OutboxDelay(reason: reason)
         switch cause {
         case .refused(.deferred)?: self.isTemporary = true
         // The partition has a receipt of this outcome, and would repeat it.
@@ -24,6 +28,12 @@ package struct OutboxRefusal: Error, Sendable {
         isTimeout = cause == .timeout
         isDiskFull = cause == .diskFull
         isErasureLimit = cause == .refused(.changeRefused(.tooManyErasures))
+    }
+
+    /// The reader's own refusal of a step that a later batch will try again.
+    init(postponedBy delay: OutboxDelay) {
+        self.init("postponed", isTemporary: true)
+        self.delay = delay
     }
 }
 

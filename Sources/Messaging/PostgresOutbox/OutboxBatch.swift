@@ -4,10 +4,17 @@ import JSON
 import Primitives
 import Rooms
 
-/// Carries out the rows of one read, in order and many at a time. A step that cannot be decided now holds back the
-/// later ones for its room, and a later batch tries them again.
+/// Carries out the rows of one read of an outbox's table, in order and many at a time. Each row is an API call of one
+/// or more steps. A step is *decided* once it has succeeded, or has been refused for good.
+///
+/// Complications:
+/// - A step that is refused for now holds back the later steps for its room, and a later batch tries them again.
+/// - A step without a room, such as a disconnect, may depend on any earlier row. It waits for all of them, and if it is
+///   held back, so are all later rows.
+/// - A row that is invalid or has a step that is refused for good has failed. It is done only once it has been reported
+///   in `failedRoom`.
 final class OutboxBatch {
-    /// What has been decided about a row. It outlives the batch, so that no step is repeated for the sake of another.
+    /// What has been decided about a row. It outlives the batch, so that a retry sends only the row's open steps.
     final class Progress {
         fileprivate enum Step: Equatable {
             case open
@@ -19,18 +26,21 @@ final class OutboxBatch {
         fileprivate var openSteps = 0
         /// The first reason why a step can never be carried out.
         fileprivate(set) var failure: String?
-        /// By step: where its content has gone. The report of a failed row is a copy of all of these.
+        /// By step: where its content was stored. A failed row's report quotes that content and names these places as
+        /// its origin, so that an erasure finds the report too.
         fileprivate var sources: [Int: MessageOrigin.Source] = [:]
         fileprivate var report = Step.open
-        /// `failedRoom` has refused the report. Below feature level 6, its receipt would repeat that for ever.
+        /// `failedRoom` has refused the report. Below feature level 6, the partition would answer every retry with that
+        /// refusal from its receipt, so retries are sent without one.
         fileprivate var isReportRefused = false
         /// The row may be deleted.
         fileprivate(set) var isDone = false
         private var isCounted = false
-        /// The row's digest when its first step was sent. Its receipts keep it through a migration.
+        /// The row's digest when its first step was sent. All its receipts use this one, even if a migration of the
+        /// table changes the row's bytes.
         fileprivate var digest: [UInt8]?
 
-        /// Has the steps sent again that a partition would recognize. The others would take effect twice.
+        /// Reopens the steps that have receipts, so that they are sent again. Those without would take effect twice.
         func repeatReceipts() {
             for index in steps.indices where steps[index] == .decided(hasReceipt: true) {
                 steps[index] = .open
@@ -51,8 +61,8 @@ final class OutboxBatch {
     private static let excerptBytes = 16 << 10
 
     let rows: [Row]
-    /// Nil unless a step was held back. Empty if it only waits for a claim, or exceeds its partition's step limit.
-    private(set) var problem: String?
+    /// Why steps were held back: the first error, if there was one. Nil if no step was held back.
+    private(set) var delay: OutboxDelay?
     private(set) var heldRooms: Set<RoomName> = []
 
     private let partitions: OutboxPartitions
@@ -61,19 +71,20 @@ final class OutboxBatch {
     private var onEnd: ((OutboxBatch) -> Void)?
     /// The number of rows that have been decoded.
     private var decoded = 0
-    /// The steps of the last of them that have not started. Their indices are those of `Progress.steps`.
+    /// The steps of the last decoded row that have not started. Their indices are those of `Progress.steps`.
     private var steps: ArraySlice<OutboxStep> = []
     /// Failed rows that have yet to be reported.
     private var failed: Deque<Row> = []
-    /// A step for no room was held back, and with it all later ones.
+    /// A step without a room was held back, and with it all later steps.
     private var isBlocked = false
     private var inFlight = Backlog.Amount()
     /// The step in flight runs alone.
     private var isExclusive = false
+    /// A step may be answered before `perform` returns, which calls `advance` from within itself.
     private var isAdvancing = false
 
     /// - Parameters:
-    ///   - earlier: the last batch, if this one has skipped the rows that it held back.
+    ///   - earlier: the previous batch of a `LookAhead` pass. The rooms that it has held back stay held.
     ///   - onEnd: called once, when nothing more can be done.
     init(
         _ rows: [Row],
@@ -88,7 +99,8 @@ final class OutboxBatch {
         self.api = api
         self.failedRoom = failedRoom
         self.onEnd = onEnd
-        if let earlier { (problem, heldRooms) = (earlier.problem, earlier.heldRooms) }
+        delay = earlier?.delay
+        heldRooms = earlier?.heldRooms ?? []
     }
 
     /// Whether every step that is not decided belongs to one of `heldRooms`.
@@ -116,11 +128,12 @@ final class OutboxBatch {
             return true
         }
         guard let step = steps.first else { return decodeNext() }
-        let (row, index) = (rows[decoded - 1], steps.startIndex)
+        let row = rows[decoded - 1]
+        let index = steps.startIndex
         if row.progress.steps[index] == .open {
             if step.runsAlone, inFlight.commands > 0 { return false }
-            // It may depend on any earlier row, as when a client is disconnected after a last message.
-            if step.room == nil, problem != nil { return false }
+            // A step without a room may depend on any earlier row, as a disconnect does on a last message.
+            if step.room == nil, delay != nil { return false }
             steps.removeFirst()
             let hasReceipt = step.room.map(partitions.hub.stores) ?? false
             perform(step, number: index + 1, of: row) { [self] answer in
@@ -178,7 +191,8 @@ final class OutboxBatch {
         of row: Row,
         decided: @escaping (OutboxAnswer) -> Void
     ) {
-        let (room, bytes) = (step.room, row.row.payload.count)
+        let room = step.room
+        let bytes = row.row.payload.count
         if let room, heldRooms.contains(room) { return }
         inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
         isExclusive = step.runsAlone
@@ -191,7 +205,7 @@ final class OutboxBatch {
             inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
             if case .failure(let refusal) = answer, refusal.isTemporary {
-                hold(room, because: refusal.reason)
+                hold(room, because: refusal.delay)
             } else {
                 decided(answer)
             }
@@ -199,12 +213,13 @@ final class OutboxBatch {
         }
     }
 
-    private func hold(_ room: RoomName?, because reason: String) {
-        if problem?.isEmpty != false { problem = reason }
+    private func hold(_ room: RoomName?, because cause: OutboxDelay) {
+        if delay == nil || delay == .routine { delay = cause }
         if let room {
             heldRooms.insert(room)
         } else {
-            (isBlocked, steps) = (true, [])
+            isBlocked = true
+            steps = []
         }
     }
 
@@ -219,7 +234,8 @@ final class OutboxBatch {
         JSONWriter.append(text: String(decoding: excerpt, as: UTF8.self), to: &json)
         let isTruncated = row.row.isTruncated || excerpt.count < row.row.payload.count
         json += #","truncated":\#(isTruncated)}"#.utf8
-        let (hub, room) = (partitions.hub, failedRoom)
+        let hub = partitions.hub
+        let room = failedRoom
         var message = MessageBody(payload: json[...])
         if hub.acceptsOrigins { message.origin = OutboxBatch.origin(ofReporting: row) }
         let body = message.encoded()
@@ -234,11 +250,11 @@ final class OutboxBatch {
                 return conclude(row)
             }
             row.progress.isReportRefused = true
-            hold(room, because: "\(room) refuses failed row \(row.row.key.id): \(refusal.reason)")
+            hold(room, because: .error("\(room) refuses failed row \(row.row.key.id): \(refusal.reason)"))
         }
     }
 
-    /// Nil if the row names no room.
+    /// The places that a failed row's report copies content from. Nil if the row names no room.
     private static func origin(ofReporting row: Row) -> MessageOrigin? {
         var sources = row.progress.sources.sorted { $0.key < $1.key }.map(\.value)
         // A row that is not a valid call has no steps.
@@ -248,7 +264,7 @@ final class OutboxBatch {
         return sources.isEmpty ? nil : MessageOrigin(sources: sources)
     }
 
-    /// The payload may be cut off, or invalid after this member.
+    /// Finds the member `channel`, even in a payload that is cut off or invalid after it.
     private static func channel(in payload: [UInt8]) -> RoomName? {
         payload.withUnsafeBytes { raw in
             var scanner = JSONScanner(raw)
@@ -264,7 +280,7 @@ final class OutboxBatch {
 }
 
 extension OutboxStep {
-    /// Nil unless it writes to a room.
+    /// Where the step's content was stored. Nil unless the step writes to a room.
     fileprivate func source(after answer: OutboxAnswer) -> MessageOrigin.Source? {
         var position = MessageOrigin.Source.notStored
         switch answer {

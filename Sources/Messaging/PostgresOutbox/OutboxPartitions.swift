@@ -4,38 +4,16 @@ import Rooms
 
 /// A reader's dealings with the partitions of rooms: it claims them, stamps the steps that go to them, lets them forget
 /// deleted rows, and asks what the standby has copied. A partition that does not answer holds up only its own steps.
+///
+/// This type sends the requests and paces them. Each partition's state is in its `OutboxLane`.
 final class OutboxPartitions {
-    private struct Lane {
-        var claim: UInt64 = 0
-        var isClaiming = false
-        /// The first batch whose steps may be sent. Nil without a claim.
-        var firstBatch: UInt64?
-        /// Why they may not. Empty while the first claim is under way.
-        var problem = ""
-        /// The number of the current batch's steps.
-        var steps: UInt64 = 0
-        /// A timeout lowers it to one, and each other answer raises it by one. Steps that have timed out are still
-        /// queued, so repeating all of them would keep a slow partition overloaded forever.
-        var stepLimit = UInt64(UInt32.max)
-        /// The batch after one that has met full disks. It sends only removals, which would otherwise never get past
-        /// the first refusal.
-        var removalBatch: UInt64?
-        /// No receipt has a higher ID. Nil if there are none.
-        var highestID: Int64? = Lane.unknownID
-        /// A step was decided since `awaitStandby`.
-        var hasNews = false
-        /// The entry that the standby must reach, which is `.max` until the owner has named it.
-        var awaited: LogIndex?
-        var isProbing = false
-
-        /// Only the floor of an empty table is higher.
-        static let unknownID = Int64.max - 1
-    }
-
     private static let claimPause = Interval.milliseconds(250)
     /// Steps carry the floor too, so only a partition that has gone quiet needs a command of its own.
     private static let forgetPause = Interval.seconds(1)
     private static let probePauses = Backoff(first: .milliseconds(50), longest: .seconds(2))
+    private static let probesPerDoubling = 4
+    /// Bounds the counter. The pause between probes has reached its longest well before.
+    private static let maxProbes = 40
 
     let hub: Hub
     /// Called when a partition has been claimed.
@@ -45,14 +23,18 @@ final class OutboxPartitions {
     private let map: PartitionMap
     private let session: SessionID
     private var random: Xoshiro256
-    private var lanes: [Lane]
+    private var lanes: [OutboxLane]
+    /// Numbers the reads of the table.
     private var batch: UInt64 = 0
+    /// The table had no row with a lower ID in the last read. In the form of `OutboxStamp.floor`, which is `.min`
+    /// before the first read, and `.max` for an empty table.
     private var floor = Int64.min
     private var lastCommand: UInt64 = 0
     private var pending: [UInt64: (OutboxAnswer) -> Void] = [:]
     private var nextClaim = Instant.zero
     private var nextForget = Instant.zero
     private var nextProbe = Instant.zero
+    /// The rounds of probes in the current wait for the standby.
     private var probes = 0
 
     init(name: String, hub: Hub, session: SessionID, seed: UInt64) {
@@ -62,7 +44,7 @@ final class OutboxPartitions {
         self.session = session
         outbox = name.utf8.reduce(UInt64(1)) { SplitMix64.mix($0 ^ UInt64($1)) }
         random = Xoshiro256(seed: seed)
-        lanes = Array(repeating: Lane(), count: map.partitions)
+        lanes = Array(repeating: OutboxLane(), count: map.partitions)
     }
 
     // MARK: Requests
@@ -82,7 +64,7 @@ final class OutboxPartitions {
     }
 
     private func stamp(_ action: OutboxStamp.Action, in lane: Int) -> OutboxStamp {
-        OutboxStamp(outbox: outbox, claim: lanes[lane].claim, batch: batch, floor: floor, action)
+        OutboxStamp(outbox: outbox, claim: lanes[lane].claimID, batch: batch, floor: floor, action)
     }
 
     private func send(_ action: OutboxStamp.Action, to lane: Int, _ done: @escaping (OutboxAnswer) -> Void) {
@@ -95,31 +77,14 @@ final class OutboxPartitions {
     func claim(at now: Instant) {
         guard now >= nextClaim else { return }
         nextClaim = now + OutboxPartitions.claimPause
-        for lane in lanes.indices where lanes[lane].firstBatch == nil && !lanes[lane].isClaiming {
-            lanes[lane].claim = random.next()
-            lanes[lane].isClaiming = true
+        for lane in lanes.indices where lanes[lane].needsClaim {
+            lanes[lane].requestClaim(id: random.next())
             send(.claim, to: lane) { [self] answer in
-                lanes[lane].isClaiming = false
-                if case .failure(let refusal) = answer {
-                    lanes[lane].problem = refusal.reason
-                    return
-                }
-                // The current batch may have rows that a former reader has deleted, and the partition has forgotten.
-                lanes[lane].firstBatch = batch + 1
-                lanes[lane].highestID = Lane.unknownID
-                lanes[lane].problem = ""
+                if case .failure(let refusal) = answer { return lanes[lane].noteClaimRefused(refusal) }
+                lanes[lane].noteClaimGranted(in: batch)
                 onClaim()
             }
         }
-    }
-
-    private func isOpen(_ lane: Int) -> Bool { batch >= lanes[lane].firstBatch ?? .max }
-
-    /// Closes the lane for the rest of the batch, or until it is claimed again.
-    private func note(_ refusal: OutboxRefusal, in lane: Int, claim: UInt64) {
-        guard lanes[lane].claim == claim, lanes[lane].firstBatch != nil else { return }
-        if isOpen(lane) { lanes[lane].problem = refusal.reason }
-        lanes[lane].firstBatch = refusal.isFenced ? nil : batch + 1
     }
 
     // MARK: Batches
@@ -127,21 +92,21 @@ final class OutboxPartitions {
     /// Call it before the table is read.
     func beginBatch() {
         batch += 1
-        for lane in lanes.indices { lanes[lane].steps = 0 }
+        for lane in lanes.indices { lanes[lane].beginBatch() }
     }
 
-    /// Takes the lowest ID that the batch's read has found.
+    /// Takes the table's lowest ID, or nil if it is empty, and lets partitions forget the receipts of deleted rows.
     func noteFloor(_ lowestID: Int64?, at now: Instant) {
         floor = lowestID ?? .max
         guard now >= nextForget else { return }
         nextForget = now + OutboxPartitions.forgetPause
-        for lane in lanes.indices where isOpen(lane) && lanes[lane].highestID ?? .max < floor {
-            let claim = lanes[lane].claim
-            lanes[lane].highestID = nil
+        for lane in lanes.indices {
+            guard lanes[lane].beginForgetting(below: floor, in: batch) else { continue }
+            let claimID = lanes[lane].claimID
             send(.forget, to: lane) { [self] answer in
                 guard case .failure(let refusal) = answer else { return }
-                lanes[lane].highestID = Lane.unknownID
-                if refusal.isFenced { note(refusal, in: lane, claim: claim) }
+                lanes[lane].noteForgettingRefused()
+                if refusal.isFenced { lanes[lane].close(after: refusal, claimID: claimID, in: batch) }
             }
         }
     }
@@ -154,37 +119,31 @@ final class OutboxPartitions {
         _ creation: OutboxCreation? = nil,
         _ done: @escaping (OutboxAnswer) -> Void
     ) {
-        func postpone(_ reason: String) { done(.failure(OutboxRefusal(reason, isTemporary: true))) }
+        func postpone(_ delay: OutboxDelay) { done(.failure(OutboxRefusal(postponedBy: delay))) }
         guard let receipt, let room = step.room, hub.stores(room) else {
             let token = expect(done)
             if let refusal = step.start(token) { receive(.failure(refusal), to: token.command) }
             return
         }
         let lane = Int(map.partition(of: room).rawValue)
-        guard isOpen(lane) else { return postpone(lanes[lane].problem) }
-        guard lanes[lane].steps < lanes[lane].stepLimit, step.onlyRemoves || lanes[lane].removalBatch != batch else {
-            return postpone("")
-        }
-        let claim = lanes[lane].claim
+        guard lanes[lane].isOpen(in: batch) else { return postpone(lanes[lane].delay) }
+        guard lanes[lane].admits(step, in: batch) else { return postpone(.routine) }
+        let claimID = lanes[lane].claimID
         let creation = hub.supportsOutboxCreations ? creation : nil
         let token = expect { [self] answer in
-            lanes[lane].hasNews = true
-            lanes[lane].stepLimit += 1
+            lanes[lane].note(answer, to: step, in: batch)
             guard case .failure(let refusal) = answer else { return done(answer) }
-            if refusal.isTimeout { lanes[lane].stepLimit = 1 }
-            if refusal.isDiskFull, !step.onlyRemoves { lanes[lane].removalBatch = batch + 1 }
-            // Without the creation, the partition would repeat this refusal from its receipt.
-            if refusal.isErasureLimit, creation != nil { return postpone(refusal.reason) }
-            if refusal.isTemporary { note(refusal, in: lane, claim: claim) }
+            // An erasure that finds too many others under way can succeed later. It is retried only if it carries a
+            // creation, because the partition would otherwise repeat the refusal from its receipt.
+            if refusal.isErasureLimit, creation != nil { return postpone(refusal.delay) }
+            if refusal.isTemporary { lanes[lane].close(after: refusal, claimID: claimID, in: batch) }
             done(answer)
         }
         var refusal: OutboxRefusal?
         var next = stamp(.step(number: lanes[lane].steps + 1, receipt), in: lane)
         next.creation = creation
         if hub.stamp(token, with: next, during: { refusal = step.start(token) }) {
-            let highest = max(lanes[lane].highestID ?? .min, receipt.id)
-            lanes[lane].steps += 1
-            lanes[lane].highestID = highest
+            lanes[lane].noteStepSent(ofRow: receipt.id)
         }
         guard let refusal else { return }
         pending[token.command] = nil
@@ -194,29 +153,23 @@ final class OutboxPartitions {
     // MARK: The standby
 
     /// Whether the standby has all steps that were decided before the last call to `awaitStandby`.
-    var isCopied: Bool { lanes.allSatisfy { $0.awaited == nil } }
+    var isCopied: Bool { lanes.allSatisfy(\.isCopied) }
 
     func awaitStandby() {
         assert(isCopied, "one wait at a time")
-        (nextProbe, probes) = (.zero, 0)
-        for lane in lanes.indices where lanes[lane].hasNews {
-            lanes[lane].hasNews = false
-            lanes[lane].awaited = LogIndex.max
-        }
+        nextProbe = .zero
+        probes = 0
+        for lane in lanes.indices { lanes[lane].awaitStandby() }
     }
 
+    /// Asks the partitions that the standby has yet to copy how far it has got, less often the longer the wait lasts.
     func probe(at now: Instant) {
         guard now >= nextProbe else { return }
-        nextProbe = now + OutboxPartitions.probePauses.pause(doubled: probes / 4)
-        probes = min(probes + 1, 40)
-        for lane in lanes.indices where lanes[lane].awaited != nil && !lanes[lane].isProbing {
-            lanes[lane].isProbing = true
-            send(.probe, to: lane) { [self] answer in
-                lanes[lane].isProbing = false
-                guard case .success(.copied(let applied, let copied)?) = answer else { return }
-                let awaited = min(lanes[lane].awaited ?? 0, applied)
-                lanes[lane].awaited = copied >= awaited ? nil : awaited
-            }
+        nextProbe = now + OutboxPartitions.probePauses.pause(doubled: probes / OutboxPartitions.probesPerDoubling)
+        probes = min(probes + 1, OutboxPartitions.maxProbes)
+        for lane in lanes.indices {
+            guard lanes[lane].beginProbe() else { continue }
+            send(.probe, to: lane) { [self] answer in lanes[lane].endProbe(with: answer) }
         }
     }
 }

@@ -4,8 +4,15 @@ import Rooms
 
 /// Reads the table of a PostgreSQL outbox, has its rows carried out, and deletes them.
 ///
-/// Every node has a reader, but only the one on the owner of `failedRoom` is active. That merely avoids needless work:
-/// the partitions fence all readers but one, and recognize the rows that they have seen (`OutboxStamp`).
+/// The reader repeats one cycle. An exchange with the database deletes the rows that are done (`PendingDeletions`) and
+/// reads the first rows that remain. An `OutboxBatch` carries those out, and `ReadSchedule` times the next exchange.
+///
+/// Complications:
+/// - Every node has a reader, but only the one on the owner of `failedRoom` is active. That merely avoids needless
+///   work: the partitions fence all readers but one, and recognize the rows that they have seen (`OutboxStamp`).
+/// - Rows that a room holds back stay at the start of the table, so the reader has to read past them (`LookAhead`).
+/// - A migration of the table changes the bytes of a row that may be published already. From feature level 6, each step
+///   therefore carries an `OutboxCreation`, by which its partition still recognizes the row.
 ///
 /// Confined to its hub's thread.
 package final class OutboxReader {
@@ -38,71 +45,49 @@ package final class OutboxReader {
         package var errors: UInt64 = 0
         /// The age of the oldest waiting row. While the table cannot be read, any row since the last read may wait.
         package var lag = Interval.zero
-        /// See `OtherReaderWatch`.
+        /// Something outside this cluster reads the same table. See `OtherReaderWatch`.
         package var hasOtherReader = false
     }
 
-    /// A series of reads beyond rows that are held back, so that these do not fill every page.
-    private struct LookAhead {
-        var last: OutboxBatch
-        var skipped: [Int64] = []
-        var rowsRead = 0
+    /// What the reader has seen of the table since it last claimed a partition. Until that claim, another reader may
+    /// have published and deleted rows.
+    private enum SinceClaim {
+        /// No read of the table's first rows has begun, so the IDs that were read may belong to other rows by now.
+        case unread
+        /// The table may still have rows that another reader has published.
+        case read
+        /// The table has been empty, so this reader knows every row that is published.
+        case seenEmpty
     }
 
-    /// The state of one period of activity.
-    private final class Tenure {
+    /// The state from one start of the reader to its stop.
+    private final class Run {
         let source: any OutboxSource
         let partitions: OutboxPartitions
+        var schedule: ReadSchedule
         var pageSize: OutboxPageSize
-        var pace: PollPace
-        var otherReaders = OtherReaderWatch()
-        /// An exchange or a batch is under way.
-        var isBusy = false
-        var isNotified = false
-        var nextRead = Instant.zero
-        /// The earliest time at which a notification leads to a read.
-        var earliestRead = Instant.zero
-        var setbacks = 0
-        var lookAhead: LookAhead?
-        /// Nil while no row is held back.
-        var nextLookAhead: Instant?
-        /// A claim has come since the table's first rows were read, so their IDs may belong to other rows by now.
-        var hasNewClaim = false
-        /// The table has been empty since the last claim, so this reader knows every row that is published.
-        var hasSeenEmptyTable = false
+        var lag: OutboxLag
+        var lookAhead = LookAhead()
         var rows = RowsInProgress()
+        var deletions = PendingDeletions()
+        var otherReaders = OtherReaderWatch()
+        var sinceClaim = SinceClaim.read
         /// False while the steps are sent without their `OutboxCreation`s, below feature level 6.
         var sendsCreations = false
-        /// Done, but the standby may lack them. It is being asked about the first `awaited`.
-        var kept: [OutboxRowKey] = []
-        var awaited = 0
-        var deleting: [OutboxRowKey] = []
-        /// Done, but a deletion has left them in the table. They join `deleting` again at `nextDeletion`.
-        var undeleted: [OutboxRowKey] = []
-        var nextDeletion = Instant.zero
-        var lastRead: Instant
-        /// The age of the oldest waiting row at `lastRead`. Nil if no row can be waiting.
-        var age: Interval?
-        var firstRow: OutboxRowKey?
 
         init(_ source: any OutboxSource, _ partitions: OutboxPartitions, _ settings: Settings, at now: Instant) {
             self.source = source
             self.partitions = partitions
+            schedule = ReadSchedule(pollInterval: settings.pollInterval)
             pageSize = OutboxPageSize(maximum: settings.batchSize)
-            pace = PollPace(pollInterval: settings.pollInterval)
-            lastRead = now
+            lag = OutboxLag(at: now)
         }
     }
 
     private static let pageBytes = 4 << 20
-    /// Each read names the rows that are kept for the standby, cannot be deleted, or were skipped by a look-ahead.
-    private static let keptLimit = 50_000
-    private static let lookAheadLimit = 50_000
-    private static let lookAheadPause = Interval.seconds(1)
-    private static let deletionPause = Interval.seconds(1)
-    private static let pauses = Backoff(first: .milliseconds(10), longest: .seconds(1))
-    /// A row that is held back must not delay new ones for other rooms by the full pause.
-    private static let notifiedPause = Interval.milliseconds(50)
+    /// Reading stops when this many rows wait for the standby, or this many for their deletion, because each read has
+    /// to name all rows that it skips.
+    private static let skipLimit = 50_000
 
     package let settings: Settings
     private let hub: Hub
@@ -111,7 +96,8 @@ package final class OutboxReader {
     private let report: (Event) -> Void
     private var random: Xoshiro256
     private var counts = Figures()
-    private var tenure: Tenure?
+    /// Nil while the reader is not active.
+    private var run: Run?
 
     /// The caller settles the hub's broker after each call to the reader, and after each answer of the source.
     ///
@@ -134,9 +120,9 @@ package final class OutboxReader {
 
     package var figures: Figures {
         var figures = counts
-        figures.isReading = tenure != nil
-        figures.hasOtherReader = tenure?.otherReaders.hasOtherReader(at: api.now) ?? false
-        if let tenure, let age = tenure.age { figures.lag = age + (api.now - tenure.lastRead) }
+        figures.isReading = run != nil
+        figures.hasOtherReader = run?.otherReaders.hasOtherReader(at: api.now) ?? false
+        figures.lag = run?.lag.value(at: api.now) ?? .zero
         return figures
     }
 
@@ -147,124 +133,115 @@ package final class OutboxReader {
     /// - Parameter isOwner: this shard owns `failedRoom`, and may write to it.
     package func tick(isOwner: Bool) {
         guard isOwner, hub.acceptsOutboxes else { return stop() }
-        guard let tenure = self.tenure ?? start() else { return }
-        tenure.partitions.claim(at: api.now)
-        if !tenure.kept.isEmpty { followStandby(tenure) }
-        readIfDue(tenure)
+        guard let run = self.run ?? start() else { return }
+        run.partitions.claim(at: api.now)
+        if run.deletions.keptForStandby > 0 { followStandby(run) }
+        readIfDue(run)
     }
 
     /// The table may have new rows.
     package func notify() {
-        guard let tenure else { return }
-        tenure.isNotified = true
-        tenure.pace.noteNotification(at: api.now)
-        readIfDue(tenure)
+        guard let run else { return }
+        run.schedule.noteNotification(at: api.now)
+        readIfDue(run)
     }
 
-    /// The next reader finds the rows that are not deleted yet.
+    /// Stops without waiting for anything. The next reader finds the rows that are not deleted yet.
     package func stop() {
-        guard let ended = tenure.take() else { return }
+        guard let ended = run.take() else { return }
         ended.partitions.abandon()
         ended.source.close()
         api.close()
         report(.stopped)
     }
 
-    private func start() -> Tenure? {
-        let opened = api.open { [weak self] command, answer in self?.tenure?.partitions.receive(answer, to: command) }
+    private func start() -> Run? {
+        let opened = api.open { [weak self] command, answer in self?.run?.partitions.receive(answer, to: command) }
         guard let session = opened else { return nil }
         let partitions = OutboxPartitions(name: settings.name, hub: hub, session: session, seed: random.next())
         partitions.onClaim = { [weak self] in
-            self?.tenure?.isNotified = true
-            self?.tenure?.hasNewClaim = true
-            self?.tenure?.hasSeenEmptyTable = false
+            self?.run?.schedule.wake()
+            self?.run?.sinceClaim = .unread
         }
-        tenure = Tenure(connect(), partitions, settings, at: api.now)
+        run = Run(connect(), partitions, settings, at: api.now)
         report(.started)
-        return tenure
+        return run
     }
 
     // MARK: Reading
 
-    private func readIfDue(_ tenure: Tenure) {
-        guard !tenure.isBusy, api.now >= (tenure.isNotified ? tenure.earliestRead : tenure.nextRead) else { return }
-        tenure.isNotified = false
-        if hub.supportsOutboxCreations, !tenure.sendsCreations { beginCreations(tenure) }
-        guard tenure.kept.count < OutboxReader.keptLimit else {
-            return pause(tenure, because: "\(tenure.kept.count) rows wait for the standby (wait_for_standby)")
+    private func readIfDue(_ run: Run) {
+        guard run.schedule.beginRead(at: api.now) else { return }
+        if hub.supportsOutboxCreations, !run.sendsCreations { beginCreations(run) }
+        let kept = run.deletions.keptForStandby
+        guard kept < OutboxReader.skipLimit else {
+            return backOff(run, because: .error("\(kept) rows wait for the standby (wait_for_standby)"))
         }
-        tenure.isBusy = true
-        if tenure.lookAhead == nil { tenure.hasNewClaim = false }
-        tenure.partitions.beginBatch()
-        if api.now >= tenure.nextDeletion { tenure.deleting += exchange(&tenure.undeleted, with: []) }
-        // The standby may release more rows at once than a statement can delete in time.
-        let waiting: [OutboxRowKey] = tenure.undeleted + tenure.deleting.dropFirst(settings.batchSize)
-        let remaining: [OutboxRowKey] = tenure.kept + waiting
+        if !run.lookAhead.isPassing, run.sinceClaim == .unread { run.sinceClaim = .read }
+        run.partitions.beginBatch()
+        let plan = run.deletions.plan(limit: settings.batchSize, at: api.now)
         let request = OutboxRequest(
-            deleting: Array(tenure.deleting.prefix(settings.batchSize)),
-            skipping: remaining.map(\.id) + (tenure.lookAhead?.skipped ?? []),
-            limit: waiting.count < OutboxReader.keptLimit ? tenure.pageSize.rows : 0,
+            deleting: plan.deleting,
+            skipping: plan.skipping + run.lookAhead.skipped,
+            limit: plan.overdue < OutboxReader.skipLimit ? run.pageSize.rows : 0,
             bytes: OutboxReader.pageBytes,
             payloadLimit: settings.payloadLimit
         )
-        tenure.source.exchange(request) { [weak self, weak tenure] result in
-            guard let self, let tenure, tenure === self.tenure else { return }
+        run.source.exchange(request) { [weak self, weak run] result in
+            guard let self, let run, run === self.run else { return }
             switch result {
-            case .success(let page): take(page, after: request, tenure)
+            case .success(let page): take(page, after: request, run)
             case .failure(let failure):
-                tenure.pageSize.shrink(below: request.limit)
-                tenure.otherReaders.noteFailure()
-                pause(tenure, because: failure.reason)
+                run.pageSize.shrink(below: request.limit)
+                run.otherReaders.noteFailure()
+                backOff(run, because: OutboxDelay(reason: failure.reason))
             }
         }
     }
 
-    /// Presents the rows that are still in the table once more, so that the partitions learn their creations.
-    private func beginCreations(_ tenure: Tenure) {
-        tenure.sendsCreations = true
-        tenure.rows.repeatReceipts()
-        (tenure.kept, tenure.deleting, tenure.undeleted) = ([], [], [])
-        (tenure.awaited, tenure.lookAhead) = (0, nil)
+    /// The cluster has reached feature level 6. The rows that are still in the table are read and sent once more, so
+    /// that the partitions add each row's `OutboxCreation` to its receipts.
+    private func beginCreations(_ run: Run) {
+        run.sendsCreations = true
+        run.rows.repeatReceipts()
+        run.deletions = PendingDeletions()
+        run.lookAhead.cancelPass()
     }
 
-    private func take(_ page: OutboxPage, after request: OutboxRequest, _ tenure: Tenure) {
-        tenure.deleting.removeFirst(request.deleting.count)
-        tenure.otherReaders.note(page, at: api.now)
-        tenure.rows.note(page, afterDeleting: request.deleting)
+    private func take(_ page: OutboxPage, after request: OutboxRequest, _ run: Run) {
+        run.deletions.note(page, afterDeleting: request.deleting, at: api.now)
+        run.otherReaders.note(page, at: api.now)
+        run.rows.note(page, afterDeleting: request.deleting)
         if let id = page.undeleted.min() {
-            tenure.undeleted += request.deleting.filter { page.undeleted.contains($0.id) }
-            tenure.nextDeletion = api.now + OutboxReader.deletionPause
             report(.delayed("row \(id) is published, but a lock, a rule or a trigger keeps it in the table"))
         }
-        guard request.limit > 0 else { return pause(tenure, because: "too many rows cannot be deleted") }
-        if !page.rows.isEmpty { tenure.pace.noteRows(at: api.now) }
-        if tenure.lookAhead == nil { noteAge(of: page, tenure) }
-        tenure.partitions.noteFloor(page.lowestID, at: api.now)
-        if page.lowestID == nil, !tenure.hasNewClaim { tenure.hasSeenEmptyTable = true }
+        guard request.limit > 0 else { return backOff(run, because: .error("too many rows cannot be deleted")) }
+        if !page.rows.isEmpty { run.schedule.noteRows(at: api.now) }
+        if !run.lookAhead.isPassing { run.lag.note(page.rows, at: api.now) }
+        run.partitions.noteFloor(page.lowestID, at: api.now)
+        if page.lowestID == nil, run.sinceClaim == .read { run.sinceClaim = .seenEmpty }
         let rows: [OutboxBatch.Row] = page.rows.map { row in
             var row = row
-            row.creation?.isNew = tenure.hasSeenEmptyTable
-            return (row, tenure.rows.progress(of: row))
+            row.creation?.isNew = run.sinceClaim == .seenEmpty
+            return (row, run.rows.progress(of: row))
         }
-        let (earlier, room, start) = (tenure.lookAhead?.last, settings.failedRoom, api.now)
-        let batch = OutboxBatch(rows, after: earlier, tenure.partitions, api, failedRoom: room) { [weak self] batch in
-            self?.finish(batch, startedAt: start, limit: request.limit)
-        }
+        let start = api.now
+        let batch = OutboxBatch(
+            rows,
+            after: run.lookAhead.lastBatch,
+            run.partitions,
+            api,
+            failedRoom: settings.failedRoom,
+            onEnd: { [weak self] batch in self?.finish(batch, startedAt: start, limit: request.limit) }
+        )
         batch.advance()
     }
 
-    private func noteAge(of page: OutboxPage, _ tenure: Tenure) {
-        // A `created_at` in the future must not hide a row that stays. The limit keeps an absurd one from overflowing.
-        let seen: Interval = tenure.firstRow == page.rows.first?.key ? figures.lag : .zero
-        tenure.age = page.rows.map(\.ageMilliseconds).max().map { max(seen, Interval.milliseconds(min($0, 1 << 40))) }
-        (tenure.firstRow, tenure.lastRead) = (page.rows.first?.key, api.now)
-    }
-
     private func finish(_ batch: OutboxBatch, startedAt start: Instant, limit: Int) {
-        guard let tenure else { return }
+        guard let run else { return }
         for (row, progress) in batch.rows where progress.isDone {
-            tenure.setbacks = 0
-            if settings.waitsForStandby { tenure.kept.append(row.key) } else { tenure.deleting.append(row.key) }
+            run.schedule.noteFinishedRow()
+            run.deletions.add(row.key, waitsForStandby: settings.waitsForStandby)
             guard progress.count() else { continue }
             if let reason = progress.failure {
                 counts.failedRows += 1
@@ -274,60 +251,47 @@ package final class OutboxReader {
             }
         }
         // A page that only waits for a claim or a step limit is read again, and says nothing about the cluster's speed.
-        if batch.problem != "" || tenure.lookAhead != nil {
-            tenure.pageSize.notePage(of: batch.rows.count, took: api.now - start)
+        if batch.delay != .routine || run.lookAhead.isPassing {
+            run.pageSize.notePage(of: batch.rows.count, took: api.now - start)
         }
-        if let problem = batch.problem {
-            guard looksAhead(of: batch, limit: limit, tenure) else { return pause(tenure, because: problem) }
+        if let delay = batch.delay {
+            let maySkip = isFull(batch, limit: limit) && batch.holdsOnlyRooms && run.sinceClaim != .unread
+            guard run.lookAhead.advance(past: batch, maySkip: maySkip, at: api.now) else {
+                return backOff(run, because: delay)
+            }
         } else {
-            tenure.nextLookAhead = nil
+            run.lookAhead.reset()
         }
-        tenure.isBusy = false
-        tenure.setbacks = 0
-        tenure.earliestRead = .zero
-        tenure.nextRead =
-            batch.rows.isEmpty && tenure.deleting.isEmpty ? api.now + tenure.pace.pause(at: api.now) : .zero
-        readIfDue(tenure)
+        run.schedule.endRead(isIdle: batch.rows.isEmpty && !run.deletions.hasReadyRows, at: api.now)
+        readIfDue(run)
     }
 
-    /// Decides whether the next read skips the rows that a batch has held back.
-    private func looksAhead(of batch: OutboxBatch, limit: Int, _ tenure: Tenure) -> Bool {
-        let due = tenure.nextLookAhead ?? api.now + OutboxReader.lookAheadPause
-        tenure.nextLookAhead = due
-        // The database counts the spaces that it puts into jsonb, which can add half.
+    /// Whether the read may have stopped at its limit of rows or of bytes, so that the table may have more rows.
+    private func isFull(_ batch: OutboxBatch, limit: Int) -> Bool {
+        // The next row may be as large as `payloadLimit`. The database also counts the spaces that it puts into jsonb,
+        // which can add half.
         let bytes: Int = batch.rows.reduce(settings.payloadLimit) { $0 + $1.row.payload.count } * 3 / 2
-        let isFull = batch.rows.count >= limit || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
-        guard isFull, api.now >= due, batch.holdsOnlyRooms, !tenure.hasNewClaim else { return false }
-        var ahead = tenure.lookAhead ?? LookAhead(last: batch)
-        ahead.last = batch
-        ahead.skipped += batch.rows.filter { !$0.progress.isDone }.map { $0.row.key.id }
-        ahead.rowsRead += batch.rows.count
-        tenure.lookAhead = ahead
-        return ahead.rowsRead < OutboxReader.lookAheadLimit
+        return batch.rows.count >= limit || !batch.rows.isEmpty && bytes > OutboxReader.pageBytes
     }
 
-    private func pause(_ tenure: Tenure, because reason: String) {
-        let (now, delay) = (api.now, OutboxReader.pauses.pause(doubled: tenure.setbacks))
-        tenure.isBusy = false
-        if tenure.lookAhead.take() != nil { tenure.nextLookAhead = now + OutboxReader.lookAheadPause }
-        tenure.setbacks = min(tenure.setbacks + 1, 16)
-        tenure.nextRead = now + delay
-        tenure.earliestRead = now + min(delay, OutboxReader.notifiedPause)
-        if tenure.age == nil { tenure.age = Interval.zero }
-        guard !reason.isEmpty else { return }
+    /// Ends the current read. After a pause, the next one begins at the table's first rows.
+    private func backOff(_ run: Run, because delay: OutboxDelay) {
+        let now = api.now
+        run.schedule.backOff(at: now)
+        run.lookAhead.endPass(at: now)
+        run.lag.noteDelay()
+        guard case .error(let reason) = delay else { return }
         counts.errors += 1
         report(.delayed(reason))
     }
 
-    private func followStandby(_ tenure: Tenure) {
-        if tenure.partitions.isCopied {
-            if tenure.awaited > 0 { tenure.isNotified = true }
-            tenure.deleting += tenure.kept.prefix(tenure.awaited)
-            tenure.kept.removeFirst(tenure.awaited)
-            tenure.awaited = tenure.kept.count
-            guard tenure.awaited > 0 else { return }
-            tenure.partitions.awaitStandby()
+    /// Releases the rows that the standby has copied for deletion, and asks about those that are still kept.
+    private func followStandby(_ run: Run) {
+        if run.partitions.isCopied {
+            if run.deletions.releaseAwaited() { run.schedule.wake() }
+            guard run.deletions.keptForStandby > 0 else { return }
+            run.partitions.awaitStandby()
         }
-        tenure.partitions.probe(at: api.now)
+        run.partitions.probe(at: api.now)
     }
 }

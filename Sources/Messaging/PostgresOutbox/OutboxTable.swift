@@ -36,7 +36,7 @@ package struct OutboxRow: Sendable {
 /// One exchange with the table: delete some rows durably, and then read the first ones by ID.
 package struct OutboxRequest: Sendable {
     package var deleting: [OutboxRowKey]
-    /// The IDs of rows that are published, and kept until the standby has them.
+    /// The IDs of rows that are not to be read: they await deletion, or a `LookAhead` pass has held them back.
     package var skipping: [Int64]
     /// The most rows to read.
     package var limit: Int
@@ -56,7 +56,8 @@ package struct OutboxRequest: Sendable {
 package struct OutboxPage: Sendable {
     /// In the order of their IDs.
     package var rows: [OutboxRow]
-    /// Of the whole table in the snapshot of `rows`, skipped rows included. The deletions were durable before it.
+    /// The lowest ID of the whole table, skipped rows included, or nil if the table is empty. It comes from the same
+    /// snapshot as `rows`, which was taken after the deletions were durable.
     package var lowestID: Int64?
     package var columns: OutboxColumns?
     /// The rows that were to be deleted and are still there, usually because of a lock. They are not among `rows`.

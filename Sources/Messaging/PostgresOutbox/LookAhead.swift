@@ -1,0 +1,75 @@
+import Primitives
+
+/// Lets an outbox's reader get past rows that a room holds back. Every read begins at the table's first rows, so such
+/// rows would otherwise fill every page and stop all other rooms.
+///
+/// Once rows have been held back for a second, a *pass* begins: a series of reads, each of which skips the rows that
+/// the earlier ones have held back. A room that is held stays held for the whole pass, which keeps its rows in order.
+/// After the pass, the reader returns to the first rows for another second.
+struct LookAhead {
+    private struct Pass {
+        let due: Instant
+        var lastBatch: OutboxBatch
+        var skipped: [Int64] = []
+        var rowsRead = 0
+    }
+
+    private enum State {
+        /// No row is held back.
+        case idle
+        /// Rows are held back, and a pass may begin at `due`.
+        case scheduled(due: Instant)
+        case passing(Pass)
+    }
+
+    private static let pause = Interval.seconds(1)
+    /// A pass ends after this many rows, because each read has to name all that it skips.
+    private static let rowLimit = 50_000
+
+    private var state = State.idle
+
+    var isPassing: Bool { pass != nil }
+    /// The IDs of the rows that the next read skips.
+    var skipped: [Int64] { pass?.skipped ?? [] }
+    /// The batch whose held rooms the next one inherits. Nil outside a pass.
+    var lastBatch: OutboxBatch? { pass?.lastBatch }
+
+    /// Takes a batch that has held rows back. Returns true if the next read skips them; otherwise, call `endPass`.
+    ///
+    /// - Parameter maySkip: more rows may follow the batch's, and may overtake those that it has held back.
+    mutating func advance(past batch: OutboxBatch, maySkip: Bool, at now: Instant) -> Bool {
+        assert(batch.delay != nil, "only rows that are held back are skipped")
+        var pass: Pass
+        switch state {
+        case .idle:
+            state = .scheduled(due: now + LookAhead.pause)
+            return false
+        case .scheduled(let due): pass = Pass(due: due, lastBatch: batch)
+        case .passing(let current): pass = current
+        }
+        guard maySkip, now >= pass.due else { return false }
+        pass.lastBatch = batch
+        pass.skipped += batch.rows.filter { !$0.progress.isDone }.map { $0.row.key.id }
+        pass.rowsRead += batch.rows.count
+        state = .passing(pass)
+        return pass.rowsRead < LookAhead.rowLimit
+    }
+
+    /// A batch has held nothing back.
+    mutating func reset() {
+        assert(!isPassing, "each batch of a pass inherits the delay of the one before")
+        state = .idle
+    }
+
+    /// Ends the pass, if there is one. The next may begin after the pause.
+    mutating func endPass(at now: Instant) {
+        if isPassing { state = .scheduled(due: now + LookAhead.pause) }
+    }
+
+    /// Ends the pass, if there is one. The next may begin at once.
+    mutating func cancelPass() {
+        if let pass { state = .scheduled(due: pass.due) }
+    }
+
+    private var pass: Pass? { if case .passing(let pass) = state { pass } else { nil } }
+}

@@ -1,0 +1,141 @@
+import Primitives
+import Rooms
+
+/// What an outbox's reader knows about one partition, and which steps it may send there. `OutboxPartitions` does the
+/// sending.
+///
+/// Steps need a claim, which fences other readers, and must come from a batch that was read after the claim was
+/// granted. A temporary refusal closes the lane for the rest of the batch, so that no step overtakes the refused one.
+struct OutboxLane {
+    private enum Claim: Equatable {
+        case missing
+        case requested
+        /// The lane is open for the steps of `firstBatch` and of later batches.
+        case held(firstBatch: UInt64)
+    }
+
+    /// The receipts that the partition may have. It can forget them once their rows have left the table.
+    private enum Receipts {
+        case forgotten
+        case upTo(id: Int64)
+
+        /// A former reader may have left receipts of any row. Only the floor of an empty table, `.max`, is higher.
+        static let unknown = Receipts.upTo(id: .max - 1)
+    }
+
+    private enum StandbyWait: Equatable {
+        case copied
+        /// The first answer to a probe will name the log entry that the standby must reach.
+        case needsIndex
+        case awaiting(LogIndex)
+    }
+
+    /// The random number of the latest claim, whether it is held or not. Every stamp carries it.
+    private(set) var claimID: UInt64 = 0
+    /// Why steps wait while the lane is closed.
+    private(set) var delay = OutboxDelay.routine
+    /// How many steps the current batch has sent.
+    private(set) var steps: UInt64 = 0
+
+    private var claim = Claim.missing
+    /// The most steps of one batch. A timeout lowers it to one, and each other answer raises it by one. Steps that have
+    /// timed out are still queued, so repeating all of them would keep a slow partition overloaded forever.
+    private var stepLimit = UInt64(UInt32.max)
+    /// The batch after one that has met full disks. It sends only removals, which would otherwise never get past the
+    /// first refusal.
+    private var removalBatch: UInt64?
+    private var receipts = Receipts.unknown
+    private var standby = StandbyWait.copied
+    /// A step was answered since the last wait for the standby began, so the next wait includes this partition.
+    private var hasNewAnswers = false
+    private var isProbing = false
+
+    // MARK: Claims
+
+    var needsClaim: Bool { claim == .missing }
+
+    func isOpen(in batch: UInt64) -> Bool { if case .held(let first) = claim { batch >= first } else { false } }
+
+    mutating func requestClaim(id: UInt64) {
+        assert(needsClaim, "one claim at a time")
+        claim = .requested
+        claimID = id
+    }
+
+    /// The lane opens only for the next batch: `batch` may have rows that a former reader has deleted since, and whose
+    /// receipts the partition has forgotten.
+    mutating func noteClaimGranted(in batch: UInt64) {
+        assert(claim == .requested, "only its answer ends a request")
+        claim = .held(firstBatch: batch + 1)
+        receipts = .unknown
+        delay = .routine
+    }
+
+    mutating func noteClaimRefused(_ refusal: OutboxRefusal) {
+        assert(claim == .requested, "only its answer ends a request")
+        claim = .missing
+        delay = refusal.delay
+    }
+
+    /// Closes the lane for the rest of `batch`, or until it is claimed again if another reader has fenced this one.
+    ///
+    /// - Parameter claimID: that of the refused request. A refusal under an earlier claim is ignored.
+    mutating func close(after refusal: OutboxRefusal, claimID: UInt64, in batch: UInt64) {
+        guard claimID == self.claimID, case .held = claim else { return }
+        if isOpen(in: batch) { delay = refusal.delay }
+        claim = refusal.isFenced ? .missing : .held(firstBatch: batch + 1)
+    }
+
+    // MARK: Steps
+
+    mutating func beginBatch() { steps = 0 }
+
+    /// Whether an open lane has room for the step in this batch.
+    func admits(_ step: OutboxStep, in batch: UInt64) -> Bool {
+        steps < stepLimit && (step.onlyRemoves || removalBatch != batch)
+    }
+
+    mutating func noteStepSent(ofRow id: Int64) {
+        steps += 1
+        if case .upTo(let highest) = receipts, highest >= id { return }
+        receipts = .upTo(id: id)
+    }
+
+    mutating func note(_ answer: OutboxAnswer, to step: OutboxStep, in batch: UInt64) {
+        hasNewAnswers = true
+        stepLimit += 1
+        guard case .failure(let refusal) = answer else { return }
+        if refusal.isTimeout { stepLimit = 1 }
+        if refusal.isDiskFull, !step.onlyRemoves { removalBatch = batch + 1 }
+    }
+
+    // MARK: Receipts
+
+    /// Returns true if the partition is to be told to forget its receipts, because all their rows are below `floor`.
+    mutating func beginForgetting(below floor: Int64, in batch: UInt64) -> Bool {
+        guard isOpen(in: batch), case .upTo(let highest) = receipts, highest < floor else { return false }
+        receipts = .forgotten
+        return true
+    }
+
+    mutating func noteForgettingRefused() { receipts = .unknown }
+
+    // MARK: The standby
+
+    var isCopied: Bool { standby == .copied }
+
+    mutating func awaitStandby() {
+        if exchange(&hasNewAnswers, with: false) { standby = .needsIndex }
+    }
+
+    /// Returns true if the partition is to be asked how far the standby has got.
+    mutating func beginProbe() -> Bool { !isCopied && !exchange(&isProbing, with: true) }
+
+    mutating func endProbe(with answer: OutboxAnswer) {
+        assert(isProbing && !isCopied, "only the answer to a probe ends a wait")
+        isProbing = false
+        guard case .success(.copied(let applied, let copied)?) = answer else { return }
+        let index = if case .awaiting(let known) = standby { min(known, applied) } else { applied }
+        standby = copied >= index ? .copied : .awaiting(index)
+    }
+}

@@ -1,0 +1,58 @@
+import Primitives
+
+/// The rows of an outbox that have been carried out and are still in the table. Each read first deletes some of them,
+/// and skips the others.
+///
+/// Complications:
+/// - With `wait_for_standby`, a row is kept until the standby has its messages. The standby is asked about all kept
+///   rows at once, and rows that finish meanwhile wait for the next round.
+/// - The standby may release more rows at once than a statement can delete in time, so a read deletes only some.
+/// - A lock, a rule or a trigger can leave a row in the table. Its deletion is repeated after a pause.
+struct PendingDeletions {
+    private static let retryPause = Interval.seconds(1)
+
+    /// Rows whose messages the standby may lack, oldest first.
+    private var kept: [OutboxRowKey] = []
+    /// How many of the first rows of `kept` the standby is being asked about.
+    private var awaited = 0
+    /// Rows that the next reads delete, in this order.
+    private var ready: [OutboxRowKey] = []
+    /// Rows that a deletion has left in the table. They are ready again at `nextRetry`.
+    private var undeleted: [OutboxRowKey] = []
+    private var nextRetry = Instant.zero
+
+    var keptForStandby: Int { kept.count }
+    var hasReadyRows: Bool { !ready.isEmpty }
+
+    mutating func add(_ key: OutboxRowKey, waitsForStandby: Bool) {
+        if waitsForStandby { kept.append(key) } else { ready.append(key) }
+    }
+
+    /// Call it when the standby has caught up. Releases the rows that it was asked about, and begins a round for the
+    /// remaining ones. Returns true if any row was released.
+    mutating func releaseAwaited() -> Bool {
+        assert(awaited <= kept.count, "a row stays kept while the standby is asked about it")
+        let released = awaited
+        ready += kept.prefix(released)
+        kept.removeFirst(released)
+        awaited = kept.count
+        return released > 0
+    }
+
+    /// Divides the rows into at most `limit` that the next read deletes, and those that it skips. `overdue` counts the
+    /// skipped rows that do not wait for the standby.
+    mutating func plan(limit: Int, at now: Instant) -> (deleting: [OutboxRowKey], skipping: [Int64], overdue: Int) {
+        if now >= nextRetry { ready += exchange(&undeleted, with: []) }
+        let overdue: [OutboxRowKey] = undeleted + ready.dropFirst(limit)
+        return (Array(ready.prefix(limit)), (kept + overdue).map(\.id), overdue.count)
+    }
+
+    /// Takes the result of deleting `keys`, which the last `plan` has returned.
+    mutating func note(_ page: OutboxPage, afterDeleting keys: [OutboxRowKey], at now: Instant) {
+        assert(ready.starts(with: keys), "during a read, rows only join the end of the queue")
+        ready.removeFirst(keys.count)
+        guard !page.undeleted.isEmpty else { return }
+        undeleted += keys.filter { page.undeleted.contains($0.id) }
+        nextRetry = now + PendingDeletions.retryPause
+    }
+}

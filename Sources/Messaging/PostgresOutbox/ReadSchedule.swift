@@ -1,0 +1,62 @@
+import Primitives
+
+/// Decides when an outbox's reader reads its table next. Only one read is under way at a time.
+///
+/// A read follows the last one at once while there is work, and after `PollPace`'s pause otherwise. A notification cuts
+/// that pause short. When rows cannot be read or carried out, the retries back off exponentially.
+struct ReadSchedule {
+    private enum State: Equatable {
+        case waiting(until: Instant, ifWoken: Instant)
+        /// The table is being read, or the rows of that read are being carried out.
+        case reading
+    }
+
+    private static let backoff = Backoff(first: .milliseconds(10), longest: .seconds(1))
+    /// Bounds the counter. The back-off has reached its longest pause well before.
+    private static let maxRetries = 16
+    /// The longest back-off once new rows are announced: they may be for other rooms than the row that is held back.
+    private static let wokenBackoff = Interval.milliseconds(50)
+
+    private var state = State.waiting(until: .zero, ifWoken: .zero)
+    /// Something has happened since the last read began that may give the next one work.
+    private var isWoken = false
+    /// The reads in a row that have ended in a back-off without finishing a row.
+    private var retries = 0
+    private var pace: PollPace
+
+    init(pollInterval: Interval) { pace = PollPace(pollInterval: pollInterval) }
+
+    /// Brings the next read forward.
+    mutating func wake() { isWoken = true }
+
+    mutating func noteNotification(at now: Instant) {
+        wake()
+        pace.noteNotification(at: now)
+    }
+
+    mutating func noteRows(at now: Instant) { pace.noteRows(at: now) }
+    mutating func noteFinishedRow() { retries = 0 }
+
+    /// Returns true if a read is due. The caller must end that read with `endRead` or `backOff`.
+    mutating func beginRead(at now: Instant) -> Bool {
+        guard case .waiting(let until, let ifWoken) = state, now >= (isWoken ? ifWoken : until) else { return false }
+        state = .reading
+        isWoken = false
+        return true
+    }
+
+    /// - Parameter isIdle: the read has found no rows, and none are ready to be deleted.
+    mutating func endRead(isIdle: Bool, at now: Instant) {
+        assert(state == .reading, "each read ends once")
+        state = .waiting(until: isIdle ? now + pace.pause(at: now) : .zero, ifWoken: .zero)
+        retries = 0
+    }
+
+    /// Ends a read that has to be repeated.
+    mutating func backOff(at now: Instant) {
+        assert(state == .reading, "each read ends once")
+        let pause = ReadSchedule.backoff.pause(doubled: retries)
+        state = .waiting(until: now + pause, ifWoken: now + min(pause, ReadSchedule.wokenBackoff))
+        retries = min(retries + 1, ReadSchedule.maxRetries)
+    }
+}
