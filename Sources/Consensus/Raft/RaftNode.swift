@@ -57,7 +57,7 @@ package struct RaftNode: Sendable {
     private var proposals: Proposals
     private var replicator: Replicator
     private var reads: LeaderReads
-    private var outbox: RaftOutbox
+    private var output: RaftOutput
     private var emittedSoftState: SoftState
 
     /// - Parameters:
@@ -90,7 +90,7 @@ package struct RaftNode: Sendable {
         proposals = Proposals(settings: settings)
         replicator = Replicator(id: id, settings: settings)
         reads = LeaderReads(promiseLength: settings.leasePromise)
-        outbox = RaftOutbox(sender: id)
+        output = RaftOutput(sender: id)
         emittedSoftState = SoftState(role: .follower, leader: nil, term: term)
         // Promises are not persisted, so the replica may have given one just before it restarted.
         if term > 0 || isFaulty { voter.givePromise() }
@@ -152,7 +152,7 @@ package struct RaftNode: Sendable {
             transfer.abort()
         }
         if due.heartbeat {
-            replicator.broadcastHeartbeat(commit: log.commit, context: reads.heartbeatContext, outbox: &outbox)
+            replicator.broadcastHeartbeat(commit: log.commit, context: reads.heartbeatContext, output: &output)
         }
         leaveJointIfDue()
     }
@@ -176,7 +176,7 @@ package struct RaftNode: Sendable {
         if message.term > term {
             guard acceptsHigherTerm(message) else { return }
         } else if message.term < term {
-            if let reply = message.body.replyIfStale { outbox.send(reply, to: message.from, term: term) }
+            if let reply = message.body.replyIfStale { output.send(reply, to: message.from, term: term) }
             return
         }
         switch message.body {
@@ -228,7 +228,7 @@ package struct RaftNode: Sendable {
         proposals.reset()
         replicator.reset()
         reads.reset()
-        outbox.dropRequests()
+        output.dropRequests()
     }
 
     private mutating func stepDown() { if role != .follower { become(.follower, term: term) } }
@@ -298,13 +298,13 @@ package struct RaftNode: Sendable {
         leader = nil
         tally.reset()
         let request = VoteRequest(lastIndex: log.lastIndex, lastTerm: log.lastTerm)
-        for peer in membership.electorate where peer != id { outbox.send(.preVote(request), to: peer, term: term + 1) }
+        for peer in membership.electorate where peer != id { output.send(.preVote(request), to: peer, term: term + 1) }
         count(mayLackEnd ? .doubtful : .granted, from: id)
     }
 
     private mutating func startElection(isTransfer: Bool) {
         become(.candidate, term: term + 1 + exchange(&termsToSkip, with: 0))
-        voter.campaign(as: id, term: term, in: membership, log: log, isTransfer: isTransfer, outbox: &outbox)
+        voter.campaign(as: id, term: term, in: membership, log: log, isTransfer: isTransfer, output: &output)
     }
 
     private mutating func handleBallot(_ ballot: Ballot, isPreVote: Bool, in message: RaftMessage) {
@@ -340,13 +340,13 @@ package struct RaftNode: Sendable {
             // Two campaigns would split the vote, so yield to the more complete log.
             role = .follower
         }
-        outbox.send(ballot.reply(isPreVote: true), to: message.from, term: ballot == .rejected ? term : message.term)
+        output.send(ballot.reply(isPreVote: true), to: message.from, term: ballot == .rejected ? term : message.term)
     }
 
     private mutating func handleVote(_ request: VoteRequest, in message: RaftMessage) {
         let ballot = ballot(for: request, in: message)
         if ballot != .rejected { timers.restartElectionTimer() }
-        voter.answer(message, with: ballot, outbox: &outbox)
+        voter.answer(message, with: ballot, output: &output)
     }
 
     /// Hands the leadership to a voter as soon as its log is complete. Gives up after one election timeout. Proposals
@@ -356,7 +356,7 @@ package struct RaftNode: Sendable {
         transfer.start(to: target)
         timers.restartElectionTimer()
         replicator.scheduleAll()
-        replicator.offerLeadership(to: target, ifMatching: log.lastIndex, outbox: &outbox)
+        replicator.offerLeadership(to: target, ifMatching: log.lastIndex, output: &output)
     }
 
     private mutating func campaignIfTransferDue() {
@@ -432,14 +432,14 @@ package struct RaftNode: Sendable {
         let match = replicator.handle(reply, from: peer, log: &log, anomalies: &anomalies)
         if match == .advanced { advanceCommit() }
         guard match != .unconfirmed, transfer.target == peer else { return }
-        replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, outbox: &outbox)
+        replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, output: &output)
     }
 
     private mutating func advanceCommit() { proposals.noteCommitted(bytes: replicator.advanceCommit(of: &log)) }
 
     private mutating func replicate() {
         let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
-        replicator.replicate(log: &log, urgentCommit: urgentCommit, outbox: &outbox)
+        replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)
     }
 
     // MARK: - Following
@@ -452,15 +452,15 @@ package struct RaftNode: Sendable {
             return
         }
         guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
-            return outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
+            return output.send(.appendReply(log.repairRequest), to: sender, term: term)
         }
         if log.hasCommitted(otherThan: request) {
             if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
             return
         }
-        if request.previousIndex < log.commit { return outbox.acknowledge(through: log.commit, to: sender, term: term) }
+        if request.previousIndex < log.commit { return output.acknowledge(through: log.commit, to: sender, term: term) }
         guard log.term(at: request.previousIndex) == request.previousTerm else {
-            return outbox.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
+            return output.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
         }
         // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
         if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
@@ -471,25 +471,25 @@ package struct RaftNode: Sendable {
         }
         assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
         log.commitTo(min(request.commit, request.lastIndex))
-        outbox.acknowledge(through: request.lastIndex, to: sender, term: term)
+        output.acknowledge(through: request.lastIndex, to: sender, term: term)
     }
 
     private mutating func handleHeartbeat(commit: LogIndex, context: UInt64, from sender: NodeID) {
         if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
-            outbox.send(.appendReply(log.repairRequest), to: sender, term: term)
+            output.send(.appendReply(log.repairRequest), to: sender, term: term)
         } else if !storage.isInstallingSnapshot, !isFaulty || log.term(at: commit) == term {
             // The leader caps `commit` at what it believes we have. After a loss, only an entry of its term proves it.
             if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
         }
         if context != 0 { voter.givePromise() }
-        outbox.send(.heartbeatReply(context: context), to: sender, term: term)
+        output.send(.heartbeatReply(context: context), to: sender, term: term)
     }
 
     // MARK: - Ready
 
     /// Whether `takeReady` would return anything.
     package mutating func hasReady() -> Bool {
-        !outbox.isEmpty || storage.hasUnwritten(in: log) || reads.hasReady || applyQueue.hasSnapshot || replicator.isDue
+        !output.isEmpty || storage.hasUnwritten(in: log) || reads.hasReady || applyQueue.hasSnapshot || replicator.isDue
             || softState != emittedSoftState || storage.mustEmit(hardState) || canApply
     }
 
@@ -510,7 +510,7 @@ package struct RaftNode: Sendable {
         log.assertInvariants()
         ready.removeAll()
         if role == .leader, reads.isRoundDue, let round = reads.beginRound(takingLease: takesLeases) {
-            replicator.broadcastHeartbeat(commit: log.commit, context: round, outbox: &outbox)
+            replicator.broadcastHeartbeat(commit: log.commit, context: round, output: &output)
             reads.confirm(round: round, by: id, replicator: &replicator)
         }
         if replicator.isDue { replicate() }
@@ -518,7 +518,7 @@ package struct RaftNode: Sendable {
             emittedSoftState = softState
             ready.softState = softState
         }
-        outbox.take(into: &ready)
+        output.take(into: &ready)
         reads.take(into: &ready)
         storage.take(into: &ready, hardState: hardState, log: &log)
         applyQueue.take(into: &ready, log: &log, role: role)
@@ -574,7 +574,7 @@ package struct RaftNode: Sendable {
     /// retained. Every `LogRead` must be answered, or its follower waits forever. A late answer is harmless.
     package mutating func onEntriesRead(_ read: LogRead, entries: [Entry]) {
         guard read.peer != id else { return applyQueue.receive(entries, for: read, log: log, anomalies: &anomalies) }
-        replicator.send(entries, for: read, log: &log, outbox: &outbox, anomalies: &anomalies)
+        replicator.send(entries, for: read, log: &log, output: &output, anomalies: &anomalies)
     }
 
     /// Removes entries up to `index` from memory, because they are in segments. See `RaftLog.evict`.
@@ -607,7 +607,7 @@ package struct RaftNode: Sendable {
         guard membership.isVoter(id) else {
             // The successor first needs the commit index of this change and, under load, the rest of the log.
             replicate()
-            if let successor = replicator.mostCompleteVoter { outbox.send(.timeoutNow, to: successor, term: term) }
+            if let successor = replicator.mostCompleteVoter { output.send(.timeoutNow, to: successor, term: term) }
             return stepDown()
         }
         if let target = transfer.target, !membership.isVoter(target) { transfer.abort() }
@@ -629,7 +629,7 @@ package struct RaftNode: Sendable {
         guard !storage.isInstallingSnapshot, role != .leader, log.needs(descriptor) else { return false }
         stepDown()
         storage.beginSnapshot()
-        outbox.dropAcknowledgements()
+        output.dropAcknowledgements()
         return true
     }
 
@@ -661,7 +661,7 @@ package struct RaftNode: Sendable {
 
     private mutating func acknowledge(_ snapshot: SnapshotDescriptor) {
         log.fastForward(to: snapshot)
-        if let leader { outbox.acknowledge(through: log.commit, to: leader, term: term) }
+        if let leader { output.acknowledge(through: log.commit, to: leader, term: term) }
     }
 
     /// The snapshot that `Ready.snapshotNeeded` asked for was delivered, and the follower has everything up to `index`.

@@ -17,7 +17,7 @@ import Rooms
 /// This class connects the parts, passes each input to the right one, and fixes their order within a tick and a turn.
 ///
 /// Inputs only record what happened. `settle()` then does the work of the turn once for all inputs: it gathers
-/// publishes into one log entry per partition, and messages into one frame per node. The `outbox` holds the work for
+/// publishes into one log entry per partition, and messages into one frame per node. The `output` holds the work for
 /// the caller, such as disk writes. Time and randomness are inputs, so a simulator can run a whole cluster of brokers
 /// on one thread.
 ///
@@ -173,17 +173,17 @@ package final class Broker {
 
     // MARK: Ticks and turns
 
-    package var outbox: Outbox {
-        _read { yield context.outbox }
-        _modify { yield &context.outbox }
+    package var output: BrokerOutput {
+        _read { yield context.output }
+        _modify { yield &context.output }
     }
 
-    /// Swaps the outbox with an empty one, which keeps the capacity of both. Returns false if there is nothing in it.
-    /// Reading `outbox` from another module would retain all of its arrays.
-    package func takeOutbox(into empty: inout Outbox) -> Bool {
+    /// Swaps the output with an empty one, which keeps the capacity of both. Returns false if there is nothing in it.
+    /// Reading `output` from another module would retain all of its arrays.
+    package func takeOutput(into empty: inout BrokerOutput) -> Bool {
         assert(empty.isEmpty, "nothing is carried out twice")
-        guard !context.outbox.isEmpty else { return false }
-        swap(&empty, &context.outbox)
+        guard !context.output.isEmpty else { return false }
+        swap(&empty, &context.output)
         return true
     }
 
@@ -259,7 +259,7 @@ package final class Broker {
     package var isTickDue: Bool { pacer.isTickDue }
 
     /// Does the work that the inputs since the last call made possible, except for what it postpones (`hasPostponed`),
-    /// and fills the outbox. The caller must empty the outbox before the next call.
+    /// and fills the output. The caller must empty the output before the next call.
     package func settle() {
         guard !isSettling else { return }
         isSettling = true
@@ -296,20 +296,20 @@ package final class Broker {
         hub.backlog.exchange()
         appends.submit()
         guard hub.hasDirectives else { return }
-        if outbox.edge.isEmpty {
-            swap(&outbox.edge, &hub.directives)
+        if output.edge.isEmpty {
+            swap(&output.edge, &hub.directives)
         } else {
-            outbox.edge += hub.directives
+            output.edge += hub.directives
             hub.directives.removeAll(keepingCapacity: true)
         }
     }
 
-    /// True if a call has left work for `settle`, or for the caller in the outbox.
+    /// True if a call has left work for `settle`, or for the caller in the output.
     package var hasWork: Bool {
-        !context.outbox.isEmpty || !context.agenda.isEmpty || hub.hasRequests || hub.hasDirectives
+        !context.output.isEmpty || !context.agenda.isEmpty || hub.hasRequests || hub.hasDirectives
     }
 
-    /// True if work waits for `resumeApplying`, which should be called as soon as the outbox has been sent.
+    /// True if work waits for `resumeApplying`, which should be called as soon as the output has been sent.
     package var hasPostponed: Bool { driver.hasPostponed || isCutShort }
 
     /// Lets the next `settle` apply the entries that the last one postponed. Call it once per turn, because it renews
@@ -447,7 +447,7 @@ package final class Broker {
 
     // MARK: Operators' requests
 
-    /// Sends a request to the control leader. The answer arrives in `outbox.controlReplies`. Call it only on the
+    /// Sends a request to the control leader. The answer arrives in `output.controlReplies`. Call it only on the
     /// control group's shard.
     package func requestControl(_ token: UInt64, _ request: ControlRequest) {
         pacer.noteInput()

@@ -44,7 +44,7 @@ final class ShardContext {
     private var generation = RegionState().generation
     private var peerGeneration: UInt64 = 0
 
-    var outbox = Outbox()
+    var output = BrokerOutput()
     let agenda = TurnAgenda()
     var counters = BrokerCounters()
     var busyNames: BusyNames
@@ -115,7 +115,7 @@ final class ShardContext {
 
     func send(_ message: PeerMessage, to node: NodeID) {
         guard node != settings.node else { return router.receive(message, from: node) }
-        guard let link = links[node] else { return outbox.peers.append(Envelope(node, message)) }
+        guard let link = links[node] else { return output.peers.append(Envelope(node, message)) }
         let bytes = message.payloadBytes
         let verdict = settings.link.judge(message, bytes: bytes, behind: link.value, featureLevel: control.featureLevel)
         {
@@ -125,8 +125,8 @@ final class ShardContext {
         case .send:
             let counted = bytes < settings.link.smallPayload ? 0 : bytes
             if counted > 0 { link.add(counted) }
-            return outbox.peers.append(Envelope(node, message, countedBytes: counted))
-        case .replace(let notice): outbox.peers.append(Envelope(node, notice))
+            return output.peers.append(Envelope(node, message, countedBytes: counted))
+        case .replace(let notice): output.peers.append(Envelope(node, notice))
         case .drop: break
         }
         counters.messagesShed += 1
@@ -136,7 +136,7 @@ final class ShardContext {
         if shard == settings.shard {
             agenda.post(message)
         } else {
-            outbox.shards.append((shard, message))
+            output.shards.append((shard, message))
         }
     }
 
@@ -153,7 +153,7 @@ final class ShardContext {
     }
 
     func broadcast(_ message: PeerMessage) {
-        for peer in peers where peer.isUp { outbox.peers.append(Envelope(peer.id, message)) }
+        for peer in peers where peer.isUp { output.peers.append(Envelope(peer.id, message)) }
     }
 
     // MARK: The node's own use of keys
@@ -220,13 +220,13 @@ final class ShardContext {
         then: @escaping ([Entry]?) -> Void
     ) {
         let token = reads.add(PendingLogReads.Read(replica: replica, completion: then))
-        outbox.storage.append(.read(token: token, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes))
+        output.storage.append(.read(token: token, group: replica.group, from: from, upTo: upTo, maxBytes: maxBytes))
     }
 
     /// Reads as many of these entries as are in about `maxBytes` of a log, and at least one. They are in log order.
     func read(_ replica: Replica, each entries: [LogIndex], maxBytes: Int, then: @escaping ([Entry]?) -> Void) {
         let token = reads.add(PendingLogReads.Read(replica: replica, completion: then))
-        outbox.storage.append(.readEach(token: token, group: replica.group, entries: entries, maxBytes: maxBytes))
+        output.storage.append(.readEach(token: token, group: replica.group, entries: entries, maxBytes: maxBytes))
     }
 
     /// - Parameter entries: nil if the disk failed.

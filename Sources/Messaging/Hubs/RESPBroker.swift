@@ -4,7 +4,7 @@ import Rooms
 /// What the RESP server needs from a shard's broker. `Broker` conforms to it. Tests use one that only runs
 /// `KeyPartition`s.
 ///
-/// Any call may add directives to the broker's outbox. `RESPEdge.handle` gets them after the call, never during it.
+/// Any call may add directives to the broker's output. `RESPEdge.handle` gets them after the call, never during it.
 package protocol RESPBroker: AnyObject {
     /// See `Hub.knowsCluster`.
     var knowsCluster: Bool { get }

@@ -111,9 +111,9 @@ package final class RedisAdapter: @unchecked Sendable {
 
     private func runRouter() {
         router.settle()
-        while !router.outbox.isEmpty {
+        while !router.output.isEmpty {
             var directives: [BackplaneRouter.Directive] = []
-            swap(&directives, &router.outbox)
+            swap(&directives, &router.output)
             for directive in directives { perform(directive) }
         }
     }

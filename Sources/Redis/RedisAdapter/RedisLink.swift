@@ -71,9 +71,9 @@ final class RedisLink {
     /// Performs the backplane's directives. Returns false if there were none.
     func step() -> Bool {
         core.settle()
-        guard !core.outbox.isEmpty else { return false }
+        guard !core.output.isEmpty else { return false }
         var directives: [BackplaneDirective] = []
-        swap(&directives, &core.outbox)
+        swap(&directives, &core.output)
         for directive in directives { perform(directive) }
         return true
     }

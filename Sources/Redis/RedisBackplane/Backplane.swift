@@ -11,7 +11,7 @@ import Rooms
 /// pauses and gaps is the same in every mode.
 ///
 /// This type routes requests and replies to its parts, and sequences the steps that involve several of them. No part
-/// calls back into it. Inputs are methods, and `outbox` holds the work for the caller, in order. Confined to one
+/// calls back into it. Inputs are methods, and `output` holds the work for the caller, in order. Confined to one
 /// thread.
 package final class Backplane {
     private let context: BackplaneContext
@@ -54,9 +54,9 @@ package final class Backplane {
         scan = ExpiryScan(context)
     }
 
-    package var outbox: [BackplaneDirective] {
-        get { context.outbox }
-        _modify { yield &context.outbox }
+    package var output: [BackplaneDirective] {
+        get { context.output }
+        _modify { yield &context.output }
     }
 
     package var settings: BackplaneSettings { context.settings }
@@ -277,11 +277,11 @@ package final class Backplane {
 
     private func onMessage(channel: [UInt8], payload: [UInt8]) {
         if channel == calls.name {
-            context.outbox.append(.call(payload, isScoped: true))
+            context.output.append(.call(payload, isScoped: true))
         } else if channel != linkMonitor.probeChannel {
             pubSub.onMessage(channel: channel, payload: payload)
         } else if payload.first == RedisNames.callMark {
-            context.outbox.append(.call(payload, isScoped: false))
+            context.output.append(.call(payload, isScoped: false))
         } else {
             linkMonitor.onProbeReceived(payload)
         }

@@ -4,7 +4,7 @@ import Primitives
 import RESP
 import Rooms
 
-/// What all parts of the backplane share: the settings, the clock, the state of the link, and the outbox.
+/// What all parts of the backplane share: the settings, the clock, the state of the link, and the output.
 ///
 /// The parts send their commands through the context, which records the purpose of each one so that `Backplane` can
 /// route the reply.
@@ -14,7 +14,7 @@ final class BackplaneContext {
 
     private(set) var settings: BackplaneSettings
     let names: RedisNames
-    var outbox: [BackplaneDirective] = []
+    var output: [BackplaneDirective] = []
     var counters = BackplaneCounters()
     var health = WriteHealth()
     /// Only `LinkMonitor` changes it.
@@ -73,12 +73,12 @@ final class BackplaneContext {
             guard now >= nextRefusalEvent else { return }
             nextRefusalEvent = now + .seconds(1)
         }
-        outbox.append(.event(event))
+        output.append(.event(event))
     }
 
-    func notify(_ hub: Int, _ message: consuming HubMessage) { outbox.append(.hub(hub, message)) }
+    func notify(_ hub: Int, _ message: consuming HubMessage) { output.append(.hub(hub, message)) }
 
-    func disconnect(_ reason: String) { outbox.append(.disconnect(reason)) }
+    func disconnect(_ reason: String) { output.append(.disconnect(reason)) }
 
     /// Disconnects after a `NOPERM` error. Lists the channels, because Redis before 7.2 does not say which was denied.
     func disconnect(channelDenied error: String) {
@@ -121,20 +121,20 @@ final class BackplaneContext {
 
     func sendOnPublisher(_ command: RESPCommand, for purpose: PublisherPurpose) {
         publisherReplies.append(purpose)
-        outbox.append(.send(.publisher, prepared(command), extraTimeout: .zero))
+        output.append(.send(.publisher, prepared(command), extraTimeout: .zero))
     }
 
     func sendOnWriter(_ command: RESPCommand, for purpose: WriterPurpose, extraTimeout: Interval = .zero) {
         writerReplies.append(purpose)
-        outbox.append(.send(.writer, prepared(command), extraTimeout: extraTimeout))
+        output.append(.send(.writer, prepared(command), extraTimeout: extraTimeout))
     }
 
     func sendOnSubscriber(_ command: RESPCommand) {
-        outbox.append(.send(.subscriber, prepared(command), extraTimeout: .zero))
+        output.append(.send(.subscriber, prepared(command), extraTimeout: .zero))
     }
 
     func sendOnReader(_ index: Int, _ command: RESPCommand, extraTimeout: Interval = .zero) {
-        outbox.append(.send(.reader(index), prepared(command), extraTimeout: extraTimeout))
+        output.append(.send(.reader(index), prepared(command), extraTimeout: extraTimeout))
     }
 
     /// Like `sendOnPool`, but each command follows its key to whichever server of a cluster has it.
@@ -143,11 +143,11 @@ final class BackplaneContext {
     }
 
     func sendOnPool(_ commands: [RESPCommand], for purpose: PoolPurpose) {
-        outbox.append(.pool(addPoolRequest(purpose), commands.map(prepared)))
+        output.append(.pool(addPoolRequest(purpose), commands.map(prepared)))
     }
 
     func startTransaction(_ commands: [RESPCommand], for purpose: PoolPurpose) {
-        outbox.append(.transact(addPoolRequest(purpose), commands.map(prepared)))
+        output.append(.transact(addPoolRequest(purpose), commands.map(prepared)))
     }
 
     private func addPoolRequest(_ purpose: PoolPurpose) -> UInt64 {

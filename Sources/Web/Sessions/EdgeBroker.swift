@@ -48,7 +48,7 @@ package protocol SessionBroker: AnyObject {
     /// The connection's queue is empty. Its paused rooms catch up from the log.
     func sessionWritable(_ session: SessionID)
     /// The connection's queue is full. The session has all messages of this stored room below `nextOffset`, and gets no
-    /// more until `sessionWritable`. The offset is needed because one outbox may contain several broadcasts. The
+    /// more until `sessionWritable`. The offset is needed because a turn's output may contain several broadcasts. The
     /// broker's own position is then ahead of what the connection got.
     func pause(_ session: SessionID, _ room: HubRoomID, nextOffset: UInt64)
 

@@ -42,7 +42,7 @@ final class MiniCluster {
     /// The nodes that have asked for a sync whatever the setting for keys.
     var syncedNodes: Set<NodeID> = []
     private var inFlight: [(from: NodeID, to: NodeID, message: PeerMessage)] = []
-    /// With the room's live sessions as they were when the outbox was emptied: that is when a shell reads them.
+    /// With the room's live sessions as they were when the output was emptied: that is when a shell reads them.
     private(set) var edge: [NodeID: [(directive: EdgeDirective, live: [UInt32])]] = [:]
     private(set) var events: [(NodeID, BrokerEvent)] = []
     private(set) var decisions: [(NodeID, BrokerDecision)] = []
@@ -80,7 +80,7 @@ final class MiniCluster {
     var isLost: (_ from: NodeID, _ to: NodeID, PeerMessage) -> Bool = { _, _, _ in false }
 
     /// Called after each turn of a node, with what the turn has produced.
-    var onTurn: (Broker, Outbox) -> Void = { _, _ in }
+    var onTurn: (Broker, BrokerOutput) -> Void = { _, _ in }
 
     /// Changes messages on their way.
     var change: (_ to: NodeID, inout PeerMessage) -> Void = { _, _ in }
@@ -180,10 +180,10 @@ final class MiniCluster {
     }
 
     private func drain(_ id: NodeID, _ broker: Broker) -> Bool {
-        let box = broker.outbox
-        broker.outbox = Outbox()
-        onTurn(broker, box)
-        for (to, message) in box.peers.map({ ($0.to, $0.message) })
+        let output = broker.output
+        broker.output = BrokerOutput()
+        onTurn(broker, output)
+        for (to, message) in output.peers.map({ ($0.to, $0.message) })
         where !cut.contains([id, to]) && brokers[to] != nil && !isLost(id, to, message) {
             var frame = ByteWriter(capacity: 256)
             message.encode(into: &frame)
@@ -193,15 +193,15 @@ final class MiniCluster {
             change(to, &message)
             inFlight.append((id, to, message))
         }
-        for request in box.storage { store(id, broker, request) }
-        edge[id, default: []] += box.edge.map { directive in
+        for request in output.storage { store(id, broker, request) }
+        edge[id, default: []] += output.edge.map { directive in
             if case .broadcast(let room, _) = directive { return (directive, broker.hub.liveSubscribers(of: room)) }
             return (directive, [])
         }
-        events += box.events.map { (id, $0) }
-        decisions += box.decisions.map { (id, $0) }
-        controlReplies += box.controlReplies.map(\.reply)
-        return !box.isEmpty
+        events += output.events.map { (id, $0) }
+        decisions += output.decisions.map { (id, $0) }
+        controlReplies += output.controlReplies.map(\.reply)
+        return !output.isEmpty
     }
 
     private func store(_ id: NodeID, _ broker: Broker, _ request: StorageRequest) {

@@ -43,10 +43,10 @@ import Testing
     }
 
     /// Returns the kinds of the messages since the last call: first those for nodes, then those for hubs.
-    private func output() -> String {
-        var texts = context.outbox.peers.map { "\($0.message)" }
-        for case (_, .hub(let message)) in context.outbox.shards { texts.append("\(message)") }
-        context.outbox = Outbox()
+    private func takeOutput() -> String {
+        var texts = context.output.peers.map { "\($0.message)" }
+        for case (_, .hub(let message)) in context.output.shards { texts.append("\(message)") }
+        context.output = BrokerOutput()
         return texts.map { text in String(text.prefix { $0 != "(" }) }.joined(separator: " ")
     }
 
@@ -73,7 +73,7 @@ import Testing
         }
         expectSame(relay.owner, nil)
         relay.primaryChanged()
-        expectSame(output(), "published")
+        expectSame(takeOutput(), "published")
         expectSame(context.hub.backlog.total.commands, 0)
     }
 
@@ -96,19 +96,19 @@ import Testing
         let relay = RoomRelay(partition: partition, context: context)
         relay.note(two, term: 1)
         func answer(next: UInt64) -> String {
-            for case .fetch(let request) in context.outbox.peers.map(\.message) {
+            for case .fetch(let request) in context.output.peers.map(\.message) {
                 let head = RoomHead(epoch: 5, first: 1, next: next)
                 let reply = FetchReply(partition: partition, token: request.token, room: room, status: .ok, head: head)
                 relay.receive(reply, from: two)
             }
-            return output()
+            return takeOutput()
         }
         relay.register(room, hub: 1, count: 1)
         expectSame(answer(next: 4), "fetch registered")
         let message = [Publication(offset: 4, timestamp: 0, body: [0])]
         for (node, expected) in [(three, ""), (two, "publications"), (two, "")] {
             relay.receive(room, 5, message, from: node)
-            expectSame(output(), expected)
+            expectSame(takeOutput(), expected)
         }
         relay.receive(room, 6, message, from: two)
         expectSame(answer(next: 4), "fetch")
@@ -116,7 +116,7 @@ import Testing
         expectSame(answer(next: 5), "fetch resumed")
         relay.register(room, hub: 2, count: 1)
         for hub in 1...2 { relay.unregister(room, hub: hub, count: 1) }
-        expectSame(output(), "subscribers subscribers uninterested registered")
+        expectSame(takeOutput(), "subscribers subscribers uninterested registered")
     }
 
     @Test func `reads are bounded, repeated and given up on time, and later cursors do not delay the first`() {
@@ -124,7 +124,7 @@ import Testing
         relay.note(two, term: 1)
         for _ in 1...3 { relay.fetch(RoomRequest.Fetch(partition: partition, room: room), hub: 1) }
         relay.ask(ChannelQuery.patterns, hub: 1, token: 1)
-        expectSame(output(), "fetch fetch fetched channelReply")
+        expectSame(takeOutput(), "fetch fetch fetched channelReply")
         let update = CursorUpdate(room: room, consumer: [1], position: Position(epoch: 5, offset: 1))
         let steps: [(UInt64, String)] = [
             (999, ""), (1000, "acknowledge subscribers"), (2000, ""), (2001, "fetch fetch"),
@@ -133,7 +133,7 @@ import Testing
         for (time, expected) in steps {
             relay.cursors.note(update, isUrgent: false)
             advance(to: time, ticking: relay)
-            expectSame(output(), expected)
+            expectSame(takeOutput(), expected)
         }
         let id = relay.id
         advance(to: 300_001)
@@ -146,13 +146,13 @@ import Testing
         relay.note(two, term: 1)
         relay.read(KeyTests.batch("GET k")[...], hub: 1, token: .nobody)
         let replies: [(NodeID, KeyReadReply.Status)] = [(three, .ok(.replied([]))), (two, .busy)]
-        for case .keyRead(let read) in context.outbox.peers.map(\.message) {
+        for case .keyRead(let read) in context.output.peers.map(\.message) {
             for (node, status) in replies {
                 relay.receive(KeyReadReply(partition: partition, token: read.token, status: status), from: node)
             }
         }
         relay.tick()
-        expectSame(output(), "keyRead keyRead")
+        expectSame(takeOutput(), "keyRead keyRead")
     }
 
     @Test func `a blocked command is served once, for its own stream, unless it was cancelled before it blocked`() {
@@ -170,10 +170,10 @@ import Testing
         for (id, expected) in [(foreign, ""), (relay.id, "keys keys")] {
             relay.receive(KeyResults(partition: partition, relay: id, results: results))
             relay.receive(KeyServed(partition: partition, relay: foreign, replies: replies))
-            expectSame(output(), expected)
+            expectSame(takeOutput(), expected)
         }
         for _ in 1...2 { relay.receive(KeyServed(partition: partition, relay: relay.id, replies: replies)) }
-        expectSame(output(), "served")
+        expectSame(takeOutput(), "served")
     }
 
     @Test func `a count of missing replicas holds only for the term of an owner that is not silent`() {
@@ -235,7 +235,7 @@ import Testing
         for command in [founding(rooms: 2), founding(keys: 1)] {
             let broker = try Broker(settings: context.settings, restored: [], now: .zero, wall: 0)
             try ControlFollower(broker.context).apply(Entry(term: 1, index: 1, data: command.encoded()))
-            expectSame(broker.outbox.decisions.count { if case .end = $0 { true } else { false } }, 1)
+            expectSame(broker.output.decisions.count { if case .end = $0 { true } else { false } }, 1)
         }
     }
 
@@ -278,9 +278,9 @@ import Testing
             let read = RoomRequest.Fetch(partition: partition, room: room, deadline: context.now + .seconds(1))
             for _ in 0..<reads { relay.fetch(read, hub: 1) }
             var errors: [RequestError] = []
-            for case (_, .hub(.fetched(_, _, .failure(let error)))) in context.outbox.shards { errors.append(error) }
+            for case (_, .hub(.fetched(_, _, .failure(let error)))) in context.output.shards { errors.append(error) }
             expectSame(errors, expected)
-            context.outbox = Outbox()
+            context.output = BrokerOutput()
         }
     }
 
@@ -289,13 +289,13 @@ import Testing
         let relay = RoomRelay(partition: partition, context: context)
         relay.note(two, term: 1)
         for _ in 1...3 { relay.neededPresence.receive(PresenceRequest.ask(PresenceQuery(room: room), hub: 1, .nobody)) }
-        expectSame(output(), "presence presenceAnswered")
+        expectSame(takeOutput(), "presence presenceAnswered")
         for (time, expected): (UInt64, String) in [(499, ""), (500, "presence"), (3999, "presence")] {
             advance(to: time, ticking: relay)
-            expectSame(output(), expected)
+            expectSame(takeOutput(), expected)
         }
         advance(to: 4000, ticking: relay)
-        expectSame(output(), "presenceAnswered presenceAnswered")
+        expectSame(takeOutput(), "presenceAnswered presenceAnswered")
     }
 
     @Test func `a node waits 30 seconds for owners, counted from when it last regained the majority`() throws {
@@ -324,7 +324,7 @@ import Testing
             advance(to: time)
             departure.tick()
             doubt.tick()
-            expectSame([context.outbox.decisions.count, context.outbox.events.count], [count, count])
+            expectSame([context.output.decisions.count, context.output.events.count], [count, count])
         }
     }
 
@@ -343,15 +343,15 @@ import Testing
             shard.advance(now: .zero + .milliseconds(time), wall: 0)
             sender.send(backlog)
             _ = mirror.next(in: KeyedTable())
-            for case (_, .keyBatch(_, let token, _, _, _)) in shard.outbox.shards {
+            for case (_, .keyBatch(_, let token, _, _, _)) in shard.output.shards {
                 writes.append(time)
                 if time == 0 { shard.completeKeyRequest(token.command, with: .failure(.busy)) }
             }
-            for case (_, .keyRead(_, let token, _, _)) in shard.outbox.shards {
+            for case (_, .keyRead(_, let token, _, _)) in shard.output.shards {
                 scans.append(time)
                 mirror.take(time == 0 ? .failure(.busy) : .success(noKeys), to: token.command)
             }
-            shard.outbox = Outbox()
+            shard.output = BrokerOutput()
         }
         expectSame([writes, scans], [[0, 20], [0, 100, 10_000]])
         expectSame(shard.counters.publishesRefused, 1)
@@ -370,10 +370,10 @@ import Testing
             advance(to: time, ticking: relay)
             let state: KeyPartition.PollReply = time == 0 ? .waits : .unknown
             let status = KeyReadReply.Status.ok(.replied([state.rawValue]))
-            for case .keyRead(let read) in context.outbox.peers.map(\.message) {
+            for case .keyRead(let read) in context.output.peers.map(\.message) {
                 relay.receive(KeyReadReply(partition: partition, token: read.token, status: status), from: two)
             }
-            expectSame(output(), expected)
+            expectSame(takeOutput(), expected)
         }
         for _ in 1...2 { relay.tick() }
         expectSame(context.hub.backlog.total.commands, before + 1)

@@ -179,7 +179,7 @@ extension Scene {
             let scene = Scene.joined()
             let update = CursorUpdate(room: RoomName("r"), consumer: [99], position: Position(epoch: 50, offset: 2))
             scene.core.receive(.acknowledge(partition, update, isUrgent: true))
-            for case .transact(let id, _) in scene.core.outbox {
+            for case .transact(let id, _) in scene.core.output {
                 _ = scene.core.onTransaction(id, [.simple("OK"), groups])
                 scene.core.onPoolReply(id, result)
             }
@@ -300,7 +300,7 @@ extension Scene {
         scene.connect()
         scene.step(600)
         scene.open(epoch: 50, next: 4)
-        let renews = scene.core.outbox.contains { if case .transact = $0 { true } else { false } }
+        let renews = scene.core.output.contains { if case .transact = $0 { true } else { false } }
         #expect(renews == (kind > 0))
     }
 
@@ -331,7 +331,7 @@ extension Scene {
                 RESPValue.map(["name", $0, "last-delivered-id", $1].map(text))
             }
             var names: [String] = []
-            for case .transact(let id, _) in scene.core.outbox {
+            for case .transact(let id, _) in scene.core.output {
                 names += scene.core.onTransaction(id, [.simple("OK"), .array(groups)]).map(\.name)
             }
             #expect(names.contains("EXEC") && names.contains("XGROUP") == isMoved, "\(stored) \(epoch)")

@@ -190,8 +190,8 @@ final class RoutedNode {
 
     func settle() {
         router.settle()
-        while !router.outbox.isEmpty {
-            switch router.outbox.removeFirst() {
+        while !router.output.isEmpty {
+            switch router.output.removeFirst() {
             case .open(let server): servers.append(server)
             case .close(let server):
                 cluster.disconnect(server)
@@ -208,7 +208,7 @@ final class RoutedNode {
 
     private func drain(_ server: BackplaneServer) {
         server.core.settle()
-        while !server.core.outbox.isEmpty { perform(server.core.outbox.removeFirst(), server) }
+        while !server.core.output.isEmpty { perform(server.core.output.removeFirst(), server) }
     }
 
     private func perform(_ directive: BackplaneDirective, _ server: BackplaneServer) {

@@ -199,9 +199,9 @@ final class ModelNode {
     /// Performs the backplane's directives until there are none left.
     func settle() {
         core.settle()
-        while !core.outbox.isEmpty {
-            let directives = core.outbox
-            core.outbox = []
+        while !core.output.isEmpty {
+            let directives = core.output
+            core.output = []
             for directive in directives { perform(directive) }
             core.settle()
         }

@@ -27,7 +27,7 @@ final class Scene {
         core.tick()
     }
 
-    private func take() { directives += core.outbox; core.outbox = [] }
+    private func take() { directives += core.output; core.output = [] }
 
     /// Commands sent on a dedicated connection since the last call, as text.
     func sent(_ connection: BackplaneConnection) -> [String] {

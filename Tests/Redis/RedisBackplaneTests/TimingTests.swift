@@ -34,9 +34,9 @@ private struct Rig {
     /// The number of directives that `action` emits once the time has passed.
     func count(after milliseconds: UInt64 = 0, _ action: () -> Void) -> Int {
         context.advance(now: context.now + Interval.milliseconds(milliseconds), wall: 1000)
-        context.outbox = []
+        context.output = []
         action()
-        return context.outbox.count
+        return context.output.count
     }
 
     func expectPause(_ milliseconds: UInt64, at location: SourceLocation = #_sourceLocation, _ action: () -> Void) {

@@ -38,28 +38,28 @@ struct Voter: Sendable {
         in membership: Membership,
         log: RaftLog,
         isTransfer: Bool,
-        outbox: inout RaftOutbox
+        output: inout RaftOutput
     ) {
         cast(for: id)
         let request = VoteRequest(lastIndex: log.lastIndex, lastTerm: log.lastTerm, isTransfer: isTransfer)
         for peer in membership.electorate where peer != id {
             if log.stable >= log.lastIndex {
-                outbox.send(.vote(request), to: peer, term: term)
+                output.send(.vote(request), to: peer, term: term)
             } else {
-                outbox.sendAfterAppend(.vote(request), to: peer, term: term)
+                output.sendAfterAppend(.vote(request), to: peer, term: term)
             }
         }
     }
 
     /// Answers a vote request of the current term. A vote is sent only once it is durable and no promise holds.
-    mutating func answer(_ request: RaftMessage, with ballot: Ballot, outbox: inout RaftOutbox) {
+    mutating func answer(_ request: RaftMessage, with ballot: Ballot, output: inout RaftOutput) {
         let reply = ballot.reply(isPreVote: false)
-        guard ballot != .rejected else { return outbox.send(reply, to: request.from, term: request.term) }
+        guard ballot != .rejected else { return output.send(reply, to: request.from, term: request.term) }
         cast(for: request.from)
         if promise.holds {
             withheldRequest = request
         } else {
-            outbox.sendAfterAppend(reply, to: request.from, term: request.term)
+            output.sendAfterAppend(reply, to: request.from, term: request.term)
         }
     }
 

@@ -251,7 +251,7 @@ struct Replicator: Sendable {
 
     /// Sends each follower everything that it may receive now, except for what can wait. Nothing is deferred for a
     /// follower that has not been sent the commit index `urgentCommit`.
-    mutating func replicate(log: inout RaftLog, urgentCommit: LogIndex, outbox: inout RaftOutbox) {
+    mutating func replicate(log: inout RaftLog, urgentCommit: LogIndex, output: inout RaftOutput) {
         isDue = false
         guard !progress.isEmpty else { return }
         hasDeferred = false
@@ -260,7 +260,7 @@ struct Replicator: Sendable {
             if progress[position].sentCommit >= urgentCommit, mayDefer(position, log: &log) {
                 hasDeferred = true
             } else {
-                replicate(to: position, shared: &shared, log: &log, outbox: &outbox)
+                replicate(to: position, shared: &shared, log: &log, output: &output)
             }
         }
         sendsAll = false
@@ -287,7 +287,7 @@ struct Replicator: Sendable {
         to position: Int,
         shared: inout SharedEntries,
         log: inout RaftLog,
-        outbox: inout RaftOutbox
+        output: inout RaftOutput
     ) {
         while true {
             let next = progress[position].next
@@ -299,7 +299,7 @@ struct Replicator: Sendable {
             case .probe, .replicate:
                 guard log.term(at: next - 1) != nil else {
                     progress[position].becomeSnapshot()
-                    outbox.requestSnapshot(for: progress[position].id)
+                    output.requestSnapshot(for: progress[position].id)
                     return
                 }
             }
@@ -315,12 +315,12 @@ struct Replicator: Sendable {
                         entries: log.entries(from: next, maxBytes: settings.maxEntriesBytesPerMessage)
                     )
                 }
-                sendAppend(shared.entries, to: position, log: &log, outbox: &outbox)
+                sendAppend(shared.entries, to: position, log: &log, output: &output)
                 continue
             }
             if !isProbe, next <= log.lastIndex, hasCapacity, !progress[position].isReadPending {
                 progress[position].isReadPending = true
-                outbox.requestEntries(
+                output.requestEntries(
                     for: progress[position].id,
                     from: next,
                     maxBytes: settings.maxEntriesBytesPerMessage
@@ -329,13 +329,13 @@ struct Replicator: Sendable {
             // There are no entries to send, but perhaps a new commit index or a probe.
             let knowable = min(log.commit, next - 1)
             if isProbe || progress[position].isAppendForced || knowable > progress[position].sentCommit {
-                sendAppend([], to: position, log: &log, outbox: &outbox)
+                sendAppend([], to: position, log: &log, output: &output)
             }
             return
         }
     }
 
-    private mutating func sendAppend(_ entries: [Entry], to position: Int, log: inout RaftLog, outbox: inout RaftOutbox)
+    private mutating func sendAppend(_ entries: [Entry], to position: Int, log: inout RaftLog, output: inout RaftOutput)
     {
         let previous = progress[position].next - 1
         guard let previousTerm = log.term(at: previous) else { return }
@@ -349,7 +349,7 @@ struct Replicator: Sendable {
             commit: log.commit,
             entries: entries
         )
-        outbox.send(.append(request), to: progress[position].id, term: term)
+        output.send(.append(request), to: progress[position].id, term: term)
         progress[position].sent(count: entries.count, bytes: bytes, commit: log.commit)
     }
 
@@ -358,7 +358,7 @@ struct Replicator: Sendable {
         _ entries: [Entry],
         for read: LogRead,
         log: inout RaftLog,
-        outbox: inout RaftOutbox,
+        output: inout RaftOutput,
         anomalies: inout RaftAnomalies
     ) {
         guard let position = progressPosition(read.peer), progress[position].isReadPending else { return }
@@ -367,7 +367,7 @@ struct Replicator: Sendable {
         guard progress[position].state == .replicate, progress[position].next == read.from else { return }
         if entries.isEmpty {
             progress[position].becomeSnapshot()
-            outbox.requestSnapshot(for: read.peer)
+            output.requestSnapshot(for: read.peer)
             return
         }
         // From `memoryFirst` on, the disk may still contain entries that were replaced in the log.
@@ -376,19 +376,19 @@ struct Replicator: Sendable {
             anomalies.mismatchedReads += 1
             return
         }
-        sendAppend(known.count == entries.count ? entries : Array(known), to: position, log: &log, outbox: &outbox)
+        sendAppend(known.count == entries.count ? entries : Array(known), to: position, log: &log, output: &output)
     }
 
     /// Sends `.timeoutNow` to the target of a leadership transfer if it has the whole log.
-    func offerLeadership(to target: NodeID, ifMatching lastIndex: LogIndex, outbox: inout RaftOutbox) {
-        if match(of: target) == lastIndex { outbox.send(.timeoutNow, to: target, term: term) }
+    func offerLeadership(to target: NodeID, ifMatching lastIndex: LogIndex, output: inout RaftOutput) {
+        if match(of: target) == lastIndex { output.send(.timeoutNow, to: target, term: term) }
     }
 
-    func broadcastHeartbeat(commit: LogIndex, context: UInt64, outbox: inout RaftOutbox) {
+    func broadcastHeartbeat(commit: LogIndex, context: UInt64, output: inout RaftOutput) {
         for position in progress.indices where progress[position].id != id {
             // Above `match`, the follower may have entries of another leader, which it must not commit.
             let commit = min(progress[position].match, commit)
-            outbox.send(.heartbeat(commit: commit, context: context), to: progress[position].id, term: term)
+            output.send(.heartbeat(commit: commit, context: context), to: progress[position].id, term: term)
         }
     }
 }

@@ -84,11 +84,11 @@ final class Timekeeper {
         for peer in context.peers where peer.isUp { sendPulse(to: peer, asks: clock.lead == nil) }
         guard let own = clock.skews(of: context.settings.node).first?.milliseconds else { return }
         guard own.magnitude >= (hasReportedSkew ? Timekeeper.skewThreshold / 2 : Timekeeper.skewThreshold) else {
-            if hasReportedSkew { context.outbox.events.append(.clockRight) }
+            if hasReportedSkew { context.output.events.append(.clockRight) }
             hasReportedSkew = false
             return
         }
-        if !hasReportedSkew { context.outbox.events.append(.clockWrong(milliseconds: own)) }
+        if !hasReportedSkew { context.output.events.append(.clockWrong(milliseconds: own)) }
         hasReportedSkew = true
     }
 
@@ -108,7 +108,7 @@ final class Timekeeper {
             hasLossyLinks: context.featureLevel >= FeatureLevel.lossyLinks && context.peers.hasLossyLinks,
             isCatchingUp: isCatchingUp
         )
-        context.outbox.peers.append(Envelope(peer.id, .pulse(pulse)))
+        context.output.peers.append(Envelope(peer.id, .pulse(pulse)))
     }
 
     func receivePulse(_ pulse: NodePulse, from node: NodeID) {

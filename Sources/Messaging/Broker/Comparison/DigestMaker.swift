@@ -61,7 +61,7 @@ final class DigestMaker {
         guard let state = replica.snapshot else {
             return digested(replica.group, at: index, UInt64(CRC32C.checksum(context.control.encodeSnapshot())))
         }
-        context.outbox.storage.append(.digestState(group: replica.group, index: index, state: state))
+        context.output.storage.append(.digestState(group: replica.group, index: index, state: state))
     }
 
     /// The state is digested.

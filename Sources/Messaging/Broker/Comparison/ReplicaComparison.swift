@@ -208,14 +208,14 @@ package final class ReplicaComparison {
         if verdict.isUnclear { rows[row].next = context.now + .seconds(1) }
         if verdict.isOpen, !rows[row].isOpen {
             let nodes = round.digests.map(\.node)
-            context.outbox.events.append(.replicasDiffer(replica.group, nodes))
+            context.output.events.append(.replicasDiffer(replica.group, nodes))
             for node in nodes where node != context.settings.node { note(replica.group, node) }
         }
         // If some voters did not answer, the ones that differed may simply be absent, so the finding stands.
         if verdict.isOpen || round.digests.count == voters { rows[row].isOpen = verdict.isOpen }
         for node in verdict.outvoted {
             note(replica.group, node)
-            context.outbox.events.append(.replicaOutvoted(replica.group, node))
+            context.output.events.append(.replicaOutvoted(replica.group, node))
             if node == context.settings.node {
                 rows[row].resignsUntil = context.now + .seconds(3)
             } else {
@@ -264,7 +264,7 @@ package final class ReplicaComparison {
         guard refusals > rows[row].refusals else { return false }
         // The leader's log conflicts with entries that this replica has committed.
         note(replica.group, context.settings.node)
-        context.outbox.events.append(.replicaOutvoted(replica.group, context.settings.node))
+        context.output.events.append(.replicaOutvoted(replica.group, context.settings.node))
         return true
     }
 }

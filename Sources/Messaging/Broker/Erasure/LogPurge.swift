@@ -146,7 +146,7 @@ final class LogPurge {
             replica.raft.compactLog(upTo: goal.floor - 1)
         }
         state = .purging(goal, since: since)
-        context.outbox.storage.append(.purge(group: replica.group, below: goal.floor))
+        context.output.storage.append(.purge(group: replica.group, below: goal.floor))
     }
 
     private func need() -> Need {

@@ -56,7 +56,7 @@ final class StatusReporter {
     private func updateOutage() {
         let hadBeenDue = outage.hasBeenDue
         outage.note(standing, at: context.now, context.settings.outage)
-        if outage.hasBeenDue, !hadBeenDue { context.outbox.events.append(.clientsStranded) }
+        if outage.hasBeenDue, !hadBeenDue { context.output.events.append(.clientsStranded) }
         if !outage.isOn { context.hub.endOutage() }
         let current: Set<PartitionID> = outage.isDue ? context.relays.unservedRoomPartitions : []
         guard current != unserved else { return }

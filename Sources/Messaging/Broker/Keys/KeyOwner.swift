@@ -381,7 +381,7 @@ final class KeyOwner: Owner {
                 outgoing.add(KeyResults.Result(sequence: sequence, outcome: outcome), for: relay)
             case .served(let relay, let ticket, let reply):
                 outgoing.add(KeyServed.Reply(ticket: ticket, bytes: reply), for: relay)
-            case .flushed(let flushes): context.outbox.events += flushes.map { .scriptFlushed(partition, $0) }
+            case .flushed(let flushes): context.output.events += flushes.map { .scriptFlushed(partition, $0) }
             case .notified(let notification): publisher.announce(notification)
             case .invalidating: break
             case .published: assertionFailure("the publisher has taken the messages")
@@ -496,7 +496,7 @@ final class KeyOwner: Owner {
         let command = SlowCommand(work, of: replica.group, on: keys, at: now)
         slow.begin(command)
         context.counters.slowCommands += 1
-        context.outbox.storage.append(.runSlowCommand(command))
+        context.output.storage.append(.runSlowCommand(command))
     }
 
     /// Adopts the state that the command has produced. Returns false if that state is outdated.
@@ -510,7 +510,7 @@ final class KeyOwner: Owner {
             withKeys { $0.gathersChanges = gathersChanges }
         }
         // The former state has the last references to all that the command has removed.
-        context.outbox.storage.append(.free(Garbage(consume keys)))
+        context.output.storage.append(.free(Garbage(consume keys)))
         return isCurrent
     }
 
@@ -534,6 +534,6 @@ final class KeyOwner: Owner {
 
     /// Lets another thread free the large values that the last entry has removed.
     private func freeGarbage(of keys: inout KeyPartition) {
-        if let values = keys.takeGarbage() { context.outbox.storage.append(.free(Garbage(values))) }
+        if let values = keys.takeGarbage() { context.output.storage.append(.free(Garbage(values))) }
     }
 }

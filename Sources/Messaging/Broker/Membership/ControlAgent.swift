@@ -75,14 +75,14 @@ final class ControlAgent {
         guard let replica = context.replicas.control else { return }
         if case .region = request, context.featureLevel < FeatureLevel.standby {
             let reply = ControlReply.refused("all nodes need a newer version first (feature level 4)")
-            return context.outbox.controlReplies.append((token, reply))
+            return context.output.controlReplies.append((token, reply))
         }
         guard replica.raft.role != .leader else {
-            context.outbox.controlReplies.append((token, decide(request)))
+            context.output.controlReplies.append((token, decide(request)))
             return
         }
         guard let leader = replica.raft.leader, context.isReachable(leader) else {
-            context.outbox.controlReplies.append(
+            context.output.controlReplies.append(
                 (token, .unavailable("no control leader: a majority of its voters is needed"))
             )
             return
@@ -99,13 +99,13 @@ final class ControlAgent {
         if token == NodeDeparture.token { return departure.receive(reply) }
         guard let row = controlRequests.firstIndex(where: { $0.token == token }) else { return }
         controlRequests.remove(at: row)
-        context.outbox.controlReplies.append((token, reply))
+        context.output.controlReplies.append((token, reply))
     }
 
     private func expireControlRequests() {
         while let first = controlRequests.first, first.deadline <= context.now {
             controlRequests.removeFirst()
-            context.outbox.controlReplies.append(
+            context.output.controlReplies.append(
                 (first.token, .refused("the control leader did not answer: check the status, then retry"))
             )
         }

@@ -68,16 +68,16 @@ final class ControlFollower {
         let command = try ControlCommand(decoding: entry.data)
         if case .recover(let recovery) = command {
             let lost = context.control.members.filter { recovery.lost.contains($0.id) }.map(\.name)
-            context.outbox.events.append(.recovered(recovery, lost: lost))
+            context.output.events.append(.recovered(recovery, lost: lost))
         }
         guard context.control.apply(command), command != .foundStandby else { return }
         // Only this shard needs the records.
-        if case .write = command { return context.outbox.decisions.append(.records(context.control.records)) }
+        if case .write = command { return context.output.decisions.append(.records(context.control.records)) }
         for (setting, made, wanted) in [
             ("cluster.partitions", context.control.partitions, context.settings.partitions),
             ("keys.partitions", context.control.keyPartitions, context.settings.keyPartitions),
         ] where made != wanted {
-            context.outbox.decisions.append(
+            context.output.decisions.append(
                 .end(
                     .control,
                     index: entry.index,
@@ -101,28 +101,28 @@ final class ControlFollower {
         precondition(context.settings.shard == 0, "only shard 0 has a replica of the control group")
         let bytes = context.control.encodeSnapshot(hasRecords: false)
         for shard in 0..<context.settings.shards where shard != context.settings.shard {
-            context.outbox.shards.append((shard, .control(bytes)))
+            context.output.shards.append((shard, .control(bytes)))
         }
         if context.control.featureLevel > context.settings.featureLevel {
             let reason =
                 "the cluster has agreed on feature level \(context.control.featureLevel), and this program supports "
                 + "\(context.settings.featureLevel): start a newer one"
-            context.outbox.decisions.append(.end(.control, index: 0, reason: reason))
+            context.output.decisions.append(.end(.control, index: 0, reason: reason))
             return
         }
         if let cluster = context.control.cluster, cluster != knownCluster {
             knownCluster = cluster
-            context.outbox.decisions.append(.cluster(cluster))
+            context.output.decisions.append(.cluster(cluster))
         }
-        context.outbox.decisions.append(
+        context.output.decisions.append(
             .members(
                 context.control.members,
                 former: context.control.formerNodes,
                 featureLevel: context.control.featureLevel
             )
         )
-        context.outbox.decisions.append(.records(context.control.records))
-        if let agreed = context.control.agreed { context.outbox.decisions.append(.agreed(agreed)) }
+        context.output.decisions.append(.records(context.control.records))
+        if let agreed = context.control.agreed { context.output.decisions.append(.agreed(agreed)) }
         install()
     }
 
@@ -134,7 +134,7 @@ final class ControlFollower {
             context.control = state
             install()
         } catch {
-            context.outbox.decisions.append(.end(.control, index: 0, reason: "control state between shards: \(error)"))
+            context.output.decisions.append(.end(.control, index: 0, reason: "control state between shards: \(error)"))
         }
     }
 
@@ -171,7 +171,7 @@ final class ControlFollower {
         }
         if table.version > installedVersion {
             installedVersion = table.version
-            context.outbox.events.append(.placementApplied(version: table.version, partitions: table.replicas.count))
+            context.output.events.append(.placementApplied(version: table.version, partitions: table.replicas.count))
         }
         context.replicas.follow(table)
     }

@@ -169,7 +169,7 @@ final class ControlLeader {
     /// Reports each refused node once.
     private func refuse(_ node: ClusterNode, _ reason: JoinRefusal) {
         guard refused.insert(node.id).inserted else { return }
-        context.outbox.events.append(.joinRefused(node.id, name: node.name, reason))
+        context.output.events.append(.joinRefused(node.id, name: node.name, reason))
     }
 
     /// Raises the feature level by one if every member supports the next level, and the other region is ready for it.
@@ -267,7 +267,7 @@ final class ControlLeader {
             )
         } catch {
             // Only the configured nodes can cause this. Members are checked when they are admitted.
-            context.outbox.decisions.append(.end(.control, index: 0, reason: "placement: \(error)"))
+            context.output.decisions.append(.end(.control, index: 0, reason: "placement: \(error)"))
             return nil
         }
     }
@@ -340,14 +340,14 @@ final class ControlLeader {
         for verdict in loadBalance.judge(nodes, placement, now: now, settings.loadRule) {
             switch verdict {
             case .uneven(let imbalance, let most):
-                context.outbox.events.append(.loadUneven(imbalance: imbalance, most: most))
-            case .even(let imbalance): context.outbox.events.append(.loadEven(imbalance: imbalance))
+                context.output.events.append(.loadUneven(imbalance: imbalance, most: most))
+            case .even(let imbalance): context.output.events.append(.loadEven(imbalance: imbalance))
             case .move(let move):
                 var replicas = placement.replicas
                 let row = Int(move.partition.rawValue)
                 replicas[row] = [move.to] + replicas[row].filter { $0 != move.to }
                 guard propose(place(replicas, for: control.plannedFor)) else { continue }
-                context.outbox.events.append(.leadershipMoved(move))
+                context.output.events.append(.leadershipMoved(move))
             }
         }
     }

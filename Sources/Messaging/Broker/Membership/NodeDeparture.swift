@@ -30,7 +30,7 @@ final class NodeDeparture {
             return
         }
         leftAt = .distantFuture
-        context.outbox.decisions.append(.leave)
+        context.output.decisions.append(.leave)
     }
 
     /// A leaving node that has no replicas left asks the leader to remove it, and repeats this until it is removed.
@@ -43,7 +43,7 @@ final class NodeDeparture {
             if leftAt == nil { leftAt = context.now }
             if let since = leftAt, context.now - since >= context.settings.ownersInterval {
                 leftAt = .distantFuture
-                context.outbox.decisions.append(.leave)
+                context.output.decisions.append(.leave)
             }
             return
         }
@@ -55,7 +55,7 @@ final class NodeDeparture {
             return
         }
         guard context.settings.shard == 0 else {
-            return context.outbox.shards.append((0, .emptied(shard: context.settings.shard)))
+            return context.output.shards.append((0, .emptied(shard: context.settings.shard)))
         }
         emptyShards.insert(0)
         guard emptyShards.count == context.settings.shards, let leader = context.replicas.control?.raft.leader,

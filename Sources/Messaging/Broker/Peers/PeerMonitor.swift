@@ -40,10 +40,10 @@ final class PeerMonitor {
 
     func linkCameUp(to node: NodeID, waiting: (any SharedCount)?) {
         context.links.watch(node, waiting: waiting)
-        if context.peers[node]?.isSuspected == true { context.outbox.events.append(.peerRecovered(node)) }
+        if context.peers[node]?.isSuspected == true { context.output.events.append(.peerRecovered(node)) }
         let peer = context.peers.connect(node, at: context.now)
         if !leaderships.isEligible, context.settings.shard == 0 {
-            context.outbox.peers.append(Envelope(node, .standing(mayLead: false)))
+            context.output.peers.append(Envelope(node, .standing(mayLead: false)))
         }
         timekeeper.sendPulse(to: peer, asks: true)
         ownerships.announce(to: node)
@@ -79,7 +79,7 @@ final class PeerMonitor {
         guard !context.isFormer(node), let wasSuspected = context.peers.recordMessage(from: node, at: context.now)
         else { return false }
         if wasSuspected {
-            context.outbox.events.append(.peerRecovered(node))
+            context.output.events.append(.peerRecovered(node))
             // A starting node's link is up before its brokers are, so earlier campaigns may have lacked its vote.
             elections.campaignWhereNobodyLeads()
         }
@@ -163,7 +163,7 @@ final class PeerMonitor {
     private func suspect(_ peer: Peer, silent: Interval) {
         if !peer.isSuspected {
             context.peers.suspect(peer.id)
-            context.outbox.events.append(.peerSuspected(peer.id, silent: silent))
+            context.output.events.append(.peerSuspected(peer.id, silent: silent))
         }
         elections.replaceLeader(peer)
         for replica in context.replicas.all where replica.isServing { replica.keyOwner?.runsEnded() }

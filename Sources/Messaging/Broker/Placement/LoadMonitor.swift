@@ -57,8 +57,8 @@ final class LoadMonitor {
             switch change {
             case .hot(let load, let share):
                 let names = shardLoads.flatMap(\.names).filter { $0.partition == load.partition }
-                context.outbox.events.append(.partitionHot(load, share: share, busiest: names))
-            case .cool(let partition): context.outbox.events.append(.partitionCool(partition))
+                context.output.events.append(.partitionHot(load, share: share, busiest: names))
+            case .cool(let partition): context.output.events.append(.partitionCool(partition))
             }
         }
         if let leader = context.replicas.control?.raft.leader { context.send(.loads(loads), to: leader) }

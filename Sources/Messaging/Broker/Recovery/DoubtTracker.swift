@@ -40,7 +40,7 @@ final class DoubtTracker {
         guard isOver, context.doubt != .all || !context.replicas.all.contains(where: awaitsRepair) else { return }
         guard !context.replicas.all.contains(where: awaitsFirstEntry) else { return }
         context.clearDoubt()
-        context.outbox.decisions.append(.caughtUp(shard: context.settings.shard))
+        context.output.decisions.append(.caughtUp(shard: context.settings.shard))
     }
 
     /// No entry of the log's last term is durable yet. Winning an election ends a replica's doubt, but until its first
@@ -59,7 +59,7 @@ final class DoubtTracker {
     /// Reports the partitions that were taken over in doubt, together, because a restored cluster has many.
     private func report() {
         guard let first = takenInDoubt.first, context.now - first.at >= context.settings.ownersInterval else { return }
-        context.outbox.events.append(.endsMayBeMissing(takenInDoubt.map(\.partition)))
+        context.output.events.append(.endsMayBeMissing(takenInDoubt.map(\.partition)))
         takenInDoubt = []
     }
 }

@@ -129,7 +129,7 @@ final class LogFeed {
             position.index = (replica.roomOwner?.withState { $0.logFloor } ?? index + 1) - 1
             position.term = replica.raft.term(at: position.index) ?? 0
             phase = .encoding(index)
-            owner.context.outbox.storage.append(.encodeState(group: replica.group, index: index, state: state))
+            owner.context.output.storage.append(.encodeState(group: replica.group, index: index, state: state))
         case .encoding, .state, .conflict: break
         case .messages, .live: readAhead()
         }

@@ -168,7 +168,7 @@ final class RegionPeer {
             term: replica.raft.term,
             body: body
         )
-        context.outbox.region.append(RegionEnvelope(to: node, message: message))
+        context.output.region.append(RegionEnvelope(to: node, message: message))
     }
 
     /// Whether a message other than a hello comes from the paired cluster, in the current generation.

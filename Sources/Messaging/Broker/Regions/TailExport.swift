@@ -76,6 +76,6 @@ final class TailExport {
             isTruncated: isTruncated
         )
         offered = (tail, upTo)
-        if entries.isEmpty, !isTruncated { noteSaved(tail) } else { owner.context.outbox.tails.append(tail) }
+        if entries.isEmpty, !isTruncated { noteSaved(tail) } else { owner.context.output.tails.append(tail) }
     }
 }

@@ -74,7 +74,7 @@ final class AppendQueue {
     /// Hands this turn's append to storage.
     func submit() {
         guard !items.isEmpty else { return }
-        context.outbox.storage.append(.append(ticket: nextTicket, items: items, isKeysOnly: isKeysOnly))
+        context.output.storage.append(.append(ticket: nextTicket, items: items, isKeysOnly: isKeysOnly))
         nextTicket += 1
         isKeysOnly = true
         let count = items.count
@@ -109,7 +109,7 @@ final class AppendQueue {
             replica.raft.step(message)
             replica.mark()
         } else {
-            context.outbox.peers.append(Envelope(message.to, .raft(replica.group, message)))
+            context.output.peers.append(Envelope(message.to, .raft(replica.group, message)))
         }
     }
 }

@@ -75,7 +75,7 @@ final class EntryApplier {
     /// client that repeats a slow command cannot monopolize the partition.
     func resume(after command: SlowCommand) {
         guard let replica = context.replicas[command.group], let keys = replica.keyOwner, keys.slow.isRunning(command)
-        else { return context.outbox.storage.append(.free(Garbage(command.takeState()))) }
+        else { return context.output.storage.append(.free(Garbage(command.takeState()))) }
         if keys.adopt(command) {
             if let failure = command.failure {
                 return replica.fail(at: keys.withKeys { $0.applied }, "command: \(failure)")

@@ -36,7 +36,7 @@ final class Ownerships {
 
     func roleChanged(_ replica: Replica, to soft: SoftState) {
         if replica.group == .control {
-            context.outbox.events.append(.controlLeader(soft.leader, term: soft.term))
+            context.output.events.append(.controlLeader(soft.leader, term: soft.term))
             controlAgent.roleChanged(replica)
         }
         if soft.leader != nil { replica.hasHadLeader = true }
@@ -51,7 +51,7 @@ final class Ownerships {
         // The relay goes first, so that it keeps the commands that this owner can no longer answer for the next owner.
         context.relays[owner.partition]?.endOwnership()
         owner.end()
-        context.outbox.events.append(.lostOwnership(owner.partition, term: owner.term, newOwner: soft.leader))
+        context.output.events.append(.lostOwnership(owner.partition, term: owner.term, newOwner: soft.leader))
     }
 
     /// Starts to serve a partition. Called when the leader has applied the first entry of its own term.
@@ -80,7 +80,7 @@ final class Ownerships {
         {
             context.counters.failovers.add(silence)
         }
-        context.outbox.events.append(.becameOwner(owner.partition, term: owner.term, silence: silence))
+        context.output.events.append(.becameOwner(owner.partition, term: owner.term, silence: silence))
         context.broadcast(.owners([.init(partition: owner.partition, term: owner.term)]))
         replicaCount.beganToServe(replica)
         relay?.note(context.settings.node, term: owner.term)
@@ -105,7 +105,7 @@ final class Ownerships {
     /// Brings a newly connected node up to date on the groups that this shard leads.
     func announce(to node: NodeID) {
         let list = ownedPartitions
-        if !list.isEmpty { context.outbox.peers.append(Envelope(node, .owners(list))) }
+        if !list.isEmpty { context.output.peers.append(Envelope(node, .owners(list))) }
         replicaCount.sendAll(node)
     }
 

@@ -139,13 +139,13 @@ final class Replica {
         guard !isFaulty, raft.membership.voters.count > 2 else { return }
         isFaulty = true
         raft.markFaulty()
-        context.outbox.events.append(.replicaFaulty(group))
+        context.output.events.append(.replicaFaulty(group))
         mark()
     }
 
     /// Reports an entry that this version cannot apply. The process must stop.
     func fail(at index: LogIndex, _ reason: String) {
-        context.outbox.decisions.append(.end(group, index: index, reason: reason))
+        context.output.decisions.append(.end(group, index: index, reason: reason))
     }
 
     /// The group's index in per-group arrays.

@@ -97,7 +97,7 @@ final class Replicas {
         replica.saver.noteLoaded(bytes: restored.snapshotState.count)
         all = rows.compactMap { $0 }
         if restored.isFaulty {
-            context.outbox.events.append(
+            context.output.events.append(
                 base.voters.isEmpty
                     ? .replicaAdded(group) : restored.isRemoved ? .replicaRemains(group) : .replicaFaulty(group)
             )
@@ -145,7 +145,7 @@ final class Replicas {
         do {
             try make(group, membership: membership, restored: restored)
         } catch {
-            context.outbox.decisions.append(.end(group, index: 0, reason: "\(error)"))
+            context.output.decisions.append(.end(group, index: 0, reason: "\(error)"))
             return
         }
         // At the start, no leader is known. The preferred owner campaigns immediately, and the others wait in rank
@@ -182,7 +182,7 @@ final class Replicas {
 
     private func discard(_ group: GroupID) {
         discarding.insert(group)
-        context.outbox.storage.append(.discard(group: group))
+        context.output.storage.append(.discard(group: group))
     }
 
     /// Repeats the removals that have failed, unless the node has got the group again.
@@ -194,7 +194,7 @@ final class Replicas {
     /// The outcome of the removal on disk. A replica that is still there at the next start asks again.
     func discarded(_ group: GroupID, succeeded: Bool) {
         discarding.remove(group)
-        if succeeded { context.outbox.events.append(.replicaRemoved(group)) } else { undiscarded.append(group) }
+        if succeeded { context.output.events.append(.replicaRemoved(group)) } else { undiscarded.append(group) }
         if let partition = group.partition, let table = context.control.placement { ensure(partition, table) }
     }
 }

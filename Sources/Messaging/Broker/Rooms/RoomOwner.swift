@@ -436,7 +436,7 @@ final class RoomOwner: Owner {
         for release in releases { gather { $0.release(release) } }
         if blockedCount > 0, now >= nextBlockedWarning {
             nextBlockedWarning = now + .seconds(600)
-            context.outbox.events.append(.scheduleBlocked(partition))
+            context.output.events.append(.scheduleBlocked(partition))
         }
         return units
     }

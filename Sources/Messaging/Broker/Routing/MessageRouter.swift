@@ -247,7 +247,7 @@ final class MessageRouter {
             if shard == context.settings.shard {
                 receive(request)
             } else {
-                context.outbox.shards.append((shard, .request(request)))
+                context.output.shards.append((shard, .request(request)))
             }
         }
         currentRequests.removeAll(keepingCapacity: true)

@@ -106,7 +106,7 @@ class Relay {
         if isDegraded {
             isDegraded = false
             charge()
-            context.outbox.events.append(.restored(partition))
+            context.output.events.append(.restored(partition))
         }
         restartStream()
         hasReported = false
@@ -162,7 +162,7 @@ class Relay {
         if owner == nil, !isDegraded, let lostAt, now - lostAt > context.settings.degradedAfter {
             isDegraded = true
             charge()
-            context.outbox.events.append(.degraded(partition))
+            context.output.events.append(.degraded(partition))
             degraded()
         }
         if let pausedUntil, pausedUntil <= now { self.pausedUntil = nil }

@@ -62,7 +62,7 @@ final class SnapshotInstaller {
         }
         replica.saver.incomingBytes = bytes.count
         let settings = context.settings
-        context.outbox.storage.append(
+        context.output.storage.append(
             .decodeState(group: group, index: index) {
                 Result { () throws(DecodeError) in try settings.stateMachine(of: partition, snapshot: bytes) }
             }
@@ -123,7 +123,7 @@ final class SnapshotInstaller {
         )
         replaceState(replica, transfer.descriptor)
         if replica.group == .control, status.anomalies.refusedTruncations > 0 {
-            context.outbox.decisions.append(.records(context.control.records, overrules: true))
+            context.output.decisions.append(.records(context.control.records, overrules: true))
         }
         filled(bytes: transfer.byteCount)
     }
@@ -143,6 +143,6 @@ final class SnapshotInstaller {
         replica.digestIndex = nil
         replica.isFaulty = false
         context.counters.snapshotsInstalled += 1
-        context.outbox.events.append(.snapshotInstalled(replica.group, index: descriptor.index))
+        context.output.events.append(.snapshotInstalled(replica.group, index: descriptor.index))
     }
 }

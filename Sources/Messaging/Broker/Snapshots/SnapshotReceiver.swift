@@ -52,7 +52,7 @@ final class SnapshotReceiver {
             leader != context.settings.node
         else { return false }
         askedAt = context.now
-        context.outbox.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
+        context.output.peers.append(Envelope(leader, .snapshotRequest(replica.group)))
         return true
     }
 
@@ -96,7 +96,7 @@ final class SnapshotReceiver {
         }
         assert(replica.raft.role != .leader, "a leader's log is never replaced")
         isInstalling = true
-        context.outbox.storage.append(
+        context.output.storage.append(
             .installSnapshot(
                 group: replica.group,
                 descriptor: transfer.descriptor,

@@ -200,7 +200,7 @@ final class SnapshotSaver {
         effortSince = 0
         bytesSince = 0
         let descriptor = SnapshotDescriptor(index: applied, term: term, membership: replica.raft.membership)
-        context.outbox.storage.append(
+        context.output.storage.append(
             .saveSnapshot(group: replica.group, descriptor: descriptor, state: state)
         )
     }
@@ -226,7 +226,7 @@ final class SnapshotSaver {
         )
         guard below > replica.raft.firstIndex else { return }
         replica.raft.compactLog(upTo: below - 1)
-        context.outbox.storage.append(.dropLog(group: replica.group, below: below))
+        context.output.storage.append(.dropLog(group: replica.group, below: below))
     }
 
     /// Returns the first entry that is still needed, by a retained message, a slow follower or a transfer in flight.

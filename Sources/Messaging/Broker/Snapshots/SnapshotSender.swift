@@ -109,7 +109,7 @@ final class SnapshotSender {
         }
         isEncoding = true
         transfers[node]?.isEncoding = true
-        context.outbox.storage.append(.encodeState(group: replica.group, index: index, state: state))
+        context.output.storage.append(.encodeState(group: replica.group, index: index, state: state))
     }
 
     /// The state machine at `index` is encoded, and the transfer begins, unless it has ended meanwhile.

@@ -28,7 +28,7 @@ final class LinkMonitor {
 
     /// Starts a connection attempt if one is due, and aborts one that takes too long.
     func tick() {
-        if context.link.begin(at: context.now) { context.outbox.append(.connect) }
+        if context.link.begin(at: context.now) { context.output.append(.connect) }
         reportBreaker()
         if context.link.phase == .restoring, context.now - restoringSince > context.settings.socketTimeout {
             context.disconnect("subscriptions were not confirmed in time")

@@ -59,7 +59,7 @@ final class PeerRegistry {
         }
         guard let rows = values?.last?.elements, rows.count == context.settings.peers.count else { return }
         for (peer, row) in zip(context.settings.peers, rows) {
-            if row == .null { context.outbox.append(.probePeer(peer)) } else { clear(peer) }
+            if row == .null { context.output.append(.probePeer(peer)) } else { clear(peer) }
         }
     }
 

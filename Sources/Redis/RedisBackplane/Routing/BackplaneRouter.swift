@@ -9,7 +9,7 @@ import Rooms
 /// A room's state is in one backplane at a time. When its slot moves, by failover or by resharding, the old backplane
 /// hands it over once nothing is in flight. The new one then opens the stream as it would after a reconnect.
 package final class BackplaneRouter {
-    /// Work for the caller, in order. It also runs the outbox of each open server's backplane.
+    /// Work for the caller, in order. It also runs the output of each open server's backplane.
     package enum Directive {
         case open(BackplaneServer)
         /// Close the server's connections, fail its requests, and then call `onClosed`.
@@ -20,7 +20,7 @@ package final class BackplaneRouter {
         case query(RedisAddress, [RESPCommand], (RedisResult) -> Void)
     }
 
-    package var outbox: [Directive] = []
+    package var output: [Directive] = []
     /// The number of masters whose slots have all gone to others.
     package private(set) var replacedMasters: UInt64 = 0
 
@@ -84,10 +84,10 @@ package final class BackplaneRouter {
         for attempt in fetches { table.home(of: attempt.room).core.resume(attempt) }
         for request in requests { send(request) }
         openNewServers()
-        outbox += table.removeUnused().map(Directive.close)
+        output += table.removeUnused().map(Directive.close)
     }
 
-    /// Acts on redirects, and moves rooms. Call it in each turn, before running the outboxes.
+    /// Acts on redirects, and moves rooms. Call it in each turn, before running the output.
     package func settle() {
         guard settings.topology == .cluster else { return }
         for server in table.servers { takeReferrals(of: server) }
@@ -166,7 +166,7 @@ package final class BackplaneRouter {
                 guard request.onReply(to: pipeline, result, table) else { return }
                 if request.needsPause { pausedRequests.append(request) } else { send(request) }
             }
-            outbox.append(directive)
+            output.append(directive)
         }
     }
 
@@ -188,9 +188,9 @@ package final class BackplaneRouter {
             }
         }
         if let server = connected.first(where: { $0.address == query.server }) {
-            outbox.append(.request(server, ClusterDiscovery.commands, onReply))
+            output.append(.request(server, ClusterDiscovery.commands, onReply))
         } else {
-            outbox.append(.query(query.server, ClusterDiscovery.commands, onReply))
+            output.append(.query(query.server, ClusterDiscovery.commands, onReply))
         }
     }
 
@@ -201,7 +201,7 @@ package final class BackplaneRouter {
 
     private func openNewServers() {
         for server in table.servers where opened.insert(ObjectIdentifier(server)).inserted {
-            outbox.append(.open(server))
+            output.append(.open(server))
         }
     }
 

@@ -81,7 +81,7 @@ final class ShardRuntime: @unchecked Sendable {
     private var lateness = LoopLateness()
     private var descriptors: DescriptorWatch
     /// The broker's requests that `step` is carrying out. Empty at other times.
-    private var box = Outbox()
+    private var output = BrokerOutput()
     private var outgoing: ShardInboxes.Batch
 
     /// The time between two attempts to write to a full disk, or to read without a descriptor.
@@ -284,34 +284,34 @@ final class ShardRuntime: @unchecked Sendable {
         var rounds = 0
         repeat {
             broker.settle()
-            guard broker.takeOutbox(into: &box) else { break }
-            if !box.peers.isEmpty {
-                node.mesh?.send(box.peers, from: shard.index)
+            guard broker.takeOutput(into: &output) else { break }
+            if !output.peers.isEmpty {
+                node.mesh?.send(output.peers, from: shard.index)
                 // This thread writes Redis key entries itself, so flush first to let followers write in parallel. A
                 // busy loop gains more from sending to all sockets with one call.
-                if !shard.loop.isShared, case .append(_, _, isKeysOnly: true)? = box.storage.last {
+                if !shard.loop.isShared, case .append(_, _, isKeysOnly: true)? = output.storage.last {
                     node.mesh?.flush(from: shard.index)
                 }
             }
-            for request in box.storage { store(request) }
-            for (index, message) in box.shards {
+            for request in output.storage { store(request) }
+            for (index, message) in output.shards {
                 countInTransit(message, 1)
                 outgoing.add(.shard(message), for: index)
             }
             outgoing.post()
-            if !box.edge.isEmpty {
-                gateway.handle(box.edge)
-                resp.handle(box.edge)
-                forwarders?.handle(box.edge)
-                probe.handle(box.edge)
-                operatorRequests.handle(box.edge, broker.hub)
+            if !output.edge.isEmpty {
+                gateway.handle(output.edge)
+                resp.handle(output.edge)
+                forwarders?.handle(output.edge)
+                probe.handle(output.edge)
+                operatorRequests.handle(output.edge, broker.hub)
             }
-            for event in box.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
-            if !box.region.isEmpty { node.regionCarrier?.send(box.region) }
-            for tail in box.tails { node.tails.save(tail) { [self] in post(.call { $0.broker.onTailSaved(tail) }) } }
-            for decision in box.decisions { node.execute(decision, controlVersion: broker.control.version) }
-            for (token, reply) in box.controlReplies { control.answered(token, reply) }
-            box.removeAll()
+            for event in output.events where shard.index == 0 || !event.isSeenByAllShards { node.journal.note(event) }
+            if !output.region.isEmpty { node.regionCarrier?.send(output.region) }
+            for tail in output.tails { node.tails.save(tail) { [self] in post(.call { $0.broker.onTailSaved(tail) }) } }
+            for decision in output.decisions { node.execute(decision, controlVersion: broker.control.version) }
+            for (token, reply) in output.controlReplies { control.answered(token, reply) }
+            output.removeAll()
             rounds += 1
         } while rounds < 16
         if let work = broker.hub.collectTakeoverWork() { node.takeover.carry(work) }

@@ -197,8 +197,8 @@ import Testing
         run(100, waiter)
         fillLink(from: keyOwner, to: waiter.number).value = 0
         var counted = 0
-        cluster.onTurn = { _, outbox in
-            for envelope in outbox.peers { if case .keyServed = envelope.message { counted += envelope.countedBytes } }
+        cluster.onTurn = { _, output in
+            for envelope in output.peers { if case .keyServed = envelope.message { counted += envelope.countedBytes } }
         }
         pusher.execute("RPUSH list \(text)")
         run(100, waiter)

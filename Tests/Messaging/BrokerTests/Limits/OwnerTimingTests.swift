@@ -27,7 +27,7 @@ import Testing
     }
 
     private func wait(_ milliseconds: UInt64) {
-        context.outbox = Outbox()
+        context.output = BrokerOutput()
         context.advance(now: context.now + .milliseconds(milliseconds), wall: context.wall)
     }
 
@@ -67,7 +67,7 @@ import Testing
             for (pause, requests): (UInt64, Int) in [(0, 1), (period - 1, 0), (1, 1)] {
                 wait(pause)
                 tail.tick()
-                expectSame(context.outbox.region.count + context.outbox.storage.count, requests)
+                expectSame(context.output.region.count + context.output.storage.count, requests)
             }
             tail.noteFork(SourcePosition())
         }
@@ -78,7 +78,7 @@ import Testing
     {
         let receiver = FeedReceiver(owner, after: nil, peer: peer)
         receiver.tick(isDue: true)
-        let (sent, log) = (context.outbox.region.map(\.message), cluster.log(1, owner.replica.group))
+        let (sent, log) = (context.output.region.map(\.message), cluster.log(1, owner.replica.group))
         let message = try #require(sent.last)
         let entry = try #require(log.last)
         guard case .pull(var pull) = message.body else { return _ = Issue.record("no pull") }
@@ -87,7 +87,7 @@ import Testing
         var window = 0
         sender.feed.applied(entry)
         sender.send(isDue: true, window: &window, meter: LogMeter())
-        guard case .batch(var batch)? = context.outbox.region.last?.message.body else {
+        guard case .batch(var batch)? = context.output.region.last?.message.body else {
             return _ = Issue.record("no batch")
         }
         batch.bytesLeft = 100
@@ -99,7 +99,7 @@ import Testing
             wait(0)
             (pull.attempt, pull.acknowledged) = (attempt, acknowledged)
             sender.receive(pull)
-            expectSame(context.outbox.region.count, repeats)
+            expectSame(context.output.region.count, repeats)
         }
         expectSame(sender.bytesInFlight, 0)
         let steps: [(UInt64, Int, Bool)] = [(399, 0, true), (1, 2, true), (2600, 2, true), (1, 0, false)]
@@ -108,7 +108,7 @@ import Testing
             sender.send(isDue: true, window: &window, meter: LogMeter())
             receiver.tick(isDue: true)
             receiver.noteUnknown(pull.stream, in: 4)
-            expectSame(context.outbox.region.count, heartbeats)
+            expectSame(context.output.region.count, heartbeats)
             expectSame([sender.isHeard, !receiver.hasEnded], [isHeard, isHeard])
         }
     }

@@ -58,9 +58,9 @@ import Testing
         let owner = cluster.broker(number)
         var (reads, refused): ([UInt64], [UInt64]) = ([], [])
         cluster.holdsReads = true
-        cluster.onTurn = { _, outbox in
-            for case .readEach(let token, _, _, _) in outbox.storage { reads.append(token) }
-            for case .fetched(let reply) in outbox.peers.map(\.message) where reply.status == .busy {
+        cluster.onTurn = { _, output in
+            for case .readEach(let token, _, _, _) in output.storage { reads.append(token) }
+            for case .fetched(let reply) in output.peers.map(\.message) where reply.status == .busy {
                 refused.append(reply.token)
             }
         }

@@ -160,9 +160,9 @@ import Testing
         var (sent, largest) = (0, 0)
         var rows: [UInt64: Int] = [:]
         cluster.change = { _, message in if case .channelReply = message { sent += 1 } }
-        cluster.onTurn = { _, box in
+        cluster.onTurn = { _, output in
             let before = rows.count
-            for case .channels(let token, .success(.table(let page))) in box.edge {
+            for case .channels(let token, .success(.table(let page))) in output.edge {
                 rows[token.command] = page.publications.count
             }
             largest = max(largest, rows.count - before)

@@ -91,10 +91,10 @@ import Testing
             _ = broker.context.control.apply(command)
             departure.tick()
             departure.receive(.accepted)
-            expectSame(broker.outbox.decisions.count, 0)
+            expectSame(broker.output.decisions.count, 0)
             for _ in 0..<2 { departure.receive(.notMember) }
-            expectSame(broker.outbox.shards.count { if case (0, .emptied(1)) = $0 { true } else { false } }, count)
-            expectSame(broker.outbox.decisions.count { if case .leave = $0 { true } else { false } }, count)
+            expectSame(broker.output.shards.count { if case (0, .emptied(1)) = $0 { true } else { false } }, count)
+            expectSame(broker.output.decisions.count { if case .leave = $0 { true } else { false } }, count)
         }
     }
 }

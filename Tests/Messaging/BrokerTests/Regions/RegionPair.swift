@@ -37,12 +37,12 @@ final class RegionPair {
         run(4000)
     }
 
-    private func carry(_ outbox: Outbox, from sender: Broker, to cluster: MiniCluster) {
-        for tail in outbox.tails where savesTails {
+    private func carry(_ output: BrokerOutput, from sender: Broker, to cluster: MiniCluster) {
+        for tail in output.tails where savesTails {
             tails.append(tail)
             sender.onTailSaved(tail)
         }
-        for envelope in outbox.region where !isLost(cluster === west, envelope.message) {
+        for envelope in output.region where !isLost(cluster === west, envelope.message) {
             for id in envelope.to.map({ [$0] }) ?? cluster.ids {
                 let from = sender.settings.node
                 inFlight.append((time + 50, { cluster.brokers[id]?.onRegionMessage(from: from, envelope.message) }))

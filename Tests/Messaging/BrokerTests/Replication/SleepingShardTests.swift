@@ -53,12 +53,12 @@ import Testing
             shard.advance(now: .zero + .milliseconds(UInt64(milliseconds)), wall: UInt64(milliseconds))
             input(shard)
             shard.settle()
-            let outbox = shard.outbox
-            shard.outbox = Outbox()
-            for case .peerSuspected in outbox.events { suspectedAt[index] = milliseconds }
-            for case .peerRecovered in outbox.events { suspectedAt[index] = nil }
-            for case (0, .busy) in outbox.shards { busyReports += 1 }
-            for (target, message) in outbox.shards { turn(target) { $0.onShardMessage(message) } }
+            let output = shard.output
+            shard.output = BrokerOutput()
+            for case .peerSuspected in output.events { suspectedAt[index] = milliseconds }
+            for case .peerRecovered in output.events { suspectedAt[index] = nil }
+            for case (0, .busy) in output.shards { busyReports += 1 }
+            for (target, message) in output.shards { turn(target) { $0.onShardMessage(message) } }
         }
     }
 

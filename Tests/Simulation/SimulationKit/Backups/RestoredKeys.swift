@@ -52,9 +52,9 @@ struct RestoredKeys {
             broker.tick()
             broker.resumeApplying()
             broker.settle()
-            let box = exchange(&broker.outbox, with: Outbox())
-            for case .append(let ticket, _, _) in box.storage { broker.onDurable(ticket: ticket) }
-            for case .keys(_, let result) in box.edge {
+            let output = exchange(&broker.output, with: BrokerOutput())
+            for case .append(let ticket, _, _) in output.storage { broker.onDurable(ticket: ticket) }
+            for case .keys(_, let result) in output.edge {
                 isWaiting = false
                 guard case .success(.replied(let bytes)) = result else { continue }
                 return String(decoding: bytes, as: UTF8.self).split(separator: "\r\n")

@@ -347,22 +347,22 @@ extension SimulatedCluster {
                 // Reading a long history from the shard's own cache, a message at a time, takes several turns.
                 if broker.isCutShort { (isBusy, cutShort) = (true, cutShort + 1) }
                 if cutShort > 16 { return fail("node \(node.id) is never done with one turn: a livelock") }
-                guard !broker.outbox.isEmpty else { continue }
+                guard !broker.output.isEmpty else { continue }
                 isBusy = true
-                let box = broker.outbox
-                broker.outbox = Outbox()
-                simulation.regions?.carry(box, from: node, shard: shard)
-                for event in box.events { note(event, at: node) }
-                for decision in box.decisions { execute(decision, at: node) }
-                for request in box.storage { store(request, shard: shard, at: node) }
-                for item in box.peers { send(item.message, from: node, to: item.to) }
-                for (to, message) in box.shards { send(message, toShard: to, of: node) }
-                for directive in box.edge { ClientDispatch(node, shard: shard).deliver(directive) }
-                if !box.edge.isEmpty {
-                    node.edges[shard].browsers.handle(box.edge)
-                    node.edges[shard].redis.handle(box.edge)
-                    node.edges[shard].webhook?.forwarder.handle(box.edge)
-                    node.edges[shard].pusher?.forwarder.handle(box.edge)
+                let output = broker.output
+                broker.output = BrokerOutput()
+                simulation.regions?.carry(output, from: node, shard: shard)
+                for event in output.events { note(event, at: node) }
+                for decision in output.decisions { execute(decision, at: node) }
+                for request in output.storage { store(request, shard: shard, at: node) }
+                for item in output.peers { send(item.message, from: node, to: item.to) }
+                for (to, message) in output.shards { send(message, toShard: to, of: node) }
+                for directive in output.edge { ClientDispatch(node, shard: shard).deliver(directive) }
+                if !output.edge.isEmpty {
+                    node.edges[shard].browsers.handle(output.edge)
+                    node.edges[shard].redis.handle(output.edge)
+                    node.edges[shard].webhook?.forwarder.handle(output.edge)
+                    node.edges[shard].pusher?.forwarder.handle(output.edge)
                 }
             }
             for (shard, loop) in node.loops.enumerated() where loop.isFlushDue {

@@ -44,21 +44,21 @@ final class RegionPair {
 
     // MARK: The link
 
-    func carry(_ outbox: Outbox, from node: SimulatedNode, shard: Int) {
+    func carry(_ output: BrokerOutput, from node: SimulatedNode, shard: Int) {
         let side = side(of: node.cluster)
         let (here, there) = (sides[side], sides[1 - side])
-        for tail in outbox.tails {
+        for tail in output.tails {
             let save = NodeEvent.edge(shard: shard) { [unowned self] _ in
                 ledger.saved(tail, at: side)
                 node.brokers[shard].onTailSaved(tail)
             }
             here.schedule(node, save, after: random.milliseconds(1...20))
         }
-        guard !outbox.region.isEmpty, now >= cutUntil[side] else { return }
+        guard !output.region.isEmpty, now >= cutUntil[side] else { return }
         // The ledger has to see an entry here before it sees its copy.
         here.oracle.examine(node)
         ledger.noteRole(of: here)
-        for envelope in outbox.region {
+        for envelope in output.region {
             guard let message = try? RegionMessage(decoding: envelope.message.encoded()), message == envelope.message
             else { return here.fail("\(envelope.message) does not survive its encoding") }
             here.log { "node \(node.id) to the other region: \("\(message)".prefix(700))" }

@@ -1,7 +1,7 @@
 import Primitives
 
 /// The messages and requests that a replica has produced since the last `Ready`.
-struct RaftOutbox: Sendable {
+struct RaftOutput: Sendable {
     private let sender: NodeID
     private var messages: [RaftMessage] = []
     private var messagesAfterAppend: [RaftMessage] = []

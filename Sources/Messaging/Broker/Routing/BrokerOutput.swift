@@ -6,7 +6,7 @@ import Rooms
 
 /// The work that a broker hands to its caller. The broker's inputs fill the lists, and the shell (or the simulator)
 /// empties them after each input, each list in order. The arrays keep their capacity.
-package struct Outbox {
+package struct BrokerOutput {
     /// To other nodes.
     package var peers: [Envelope] = []
     /// To the disk.
@@ -36,7 +36,7 @@ package struct Outbox {
     /// Removes all elements. The capacity is kept for the next turn, unless it is unusually large.
     package mutating func removeAll() {
         guard edge.capacity <= 4096, peers.capacity <= 4096 else {
-            self = Outbox()
+            self = BrokerOutput()
             return
         }
         if !peers.isEmpty { peers.removeAll(keepingCapacity: true) }
