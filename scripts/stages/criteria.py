@@ -149,7 +149,8 @@ CHAOS = [
     Criterion(
         "Overload degrades service gracefully, and critical messages go first",
         *tests("DeliveryTests/priorities DeliveryTests/stalledStored DeliveryTests/backedUp UpgradeTests/ceiling"),
-        *tests("PriorityPathTests/backlog SheddingTests/publishes SheddingTests/fanOut SheddingTests/loweredSize"),
+        *tests("PriorityPathTests/inFlightBudget SheddingTests/publishes SheddingTests/fanOut"),
+        *tests("SheddingTests/loweredSize"),
         AtMost(OVERLOAD, "alerts, flood at low priority", "errors", 0),
         Succeeds(OVERLOAD),
     ),

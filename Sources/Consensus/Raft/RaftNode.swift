@@ -536,7 +536,7 @@ package struct RaftNode: Sendable {
     /// and returns true. Disks and followers can then work on the new entries while the shell applies the old ones.
     package mutating func postponeApplying(ofAtLeast bytes: Int) -> Bool {
         guard !applyQueue.takeResumed(), storage.hasUnwritten(in: log), canApply else { return false }
-        return log.hasBacklog(of: bytes) && pauseApplying()
+        return log.hasUnapplied(bytes: bytes) && pauseApplying()
     }
 
     /// Hands out nothing to apply until `resumeApplying`. Returns false if there is nothing to apply anyway.

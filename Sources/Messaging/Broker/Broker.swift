@@ -226,8 +226,8 @@ package final class Broker {
         for relay in context.relays.all { relay.tick() }
         overload.tick(lateness: lateness)
         hub.tick()
-        let hasBacklog = comparison.hasBacklog || digests.isReadingLongLog || driver.isEvicting
-        pacer.plan(maySleep: !hasBacklog, needsLightTicks: digests.hasJobs)
+        let hasWorkLeft = comparison.isBehind || digests.isReadingLongLog || driver.isEvicting
+        pacer.plan(maySleep: !hasWorkLeft, needsLightTicks: digests.hasJobs)
         beginPause()
     }
 
@@ -293,7 +293,7 @@ package final class Broker {
             guard context.agenda.pumpReplicas(with: driver) else { break }
         }
         assert(isCutShort || context.agenda.isEmpty, "a turn leaves no scheduled work behind")
-        hub.backlog.exchange()
+        hub.inFlight.exchange()
         appends.submit()
         guard hub.hasDirectives else { return }
         if output.edge.isEmpty {

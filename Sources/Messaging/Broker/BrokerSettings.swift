@@ -115,11 +115,11 @@ package struct BrokerSettings: Sendable {
     /// A message about presence that is not answered for this long is sent again.
     package var presenceResend = Interval.milliseconds(500)
     /// If more changes are queued for a node than this plus two per member, it is sent the full list instead.
-    package var presenceBacklog = 65_536
+    package var presenceQueueMax = 65_536
     /// The room that gets the events of connections. Nil: there is none.
     package var lifecycleRoom: RoomName?
     /// With this many events waiting for that room's owner, new connections and joins are left out.
-    package var lifecycleBacklog = 250_000
+    package var lifecycleQueueMax = 250_000
     /// How long a room must stay empty before it is reported as vacated.
     package var vacatedDelay = Interval.zero
     package var mirrors: [MirrorSettings] = []

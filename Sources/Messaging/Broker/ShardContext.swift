@@ -81,7 +81,9 @@ final class ShardContext {
         begunAt = now
         self.wall = wall
         hub = Hub(settings: settings.hub, now: now)
-        hub.backlog = Backlog(limit: Backlog.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes))
+        hub.inFlight = InFlight(
+            limit: InFlight.Amount(commands: settings.pendingPublishes, bytes: settings.pendingBytes)
+        )
         knowsCluster = settings.knowsCluster
         hub.knowsCluster = knowsCluster
         hub.follow(featureLevel: settings.agreedFeatureLevel)

@@ -18,7 +18,7 @@ package final class Hub {
     /// The budget of the whole shard: its broker and its edge spend from it, too.
     package let budget: WorkBudget
     /// Kept up to date by whoever answers the requests.
-    package var backlog = Backlog()
+    package var inFlight = InFlight()
     package let shedder = LoadShedder()
     /// False while a new node waits for the state of its cluster. No session can be opened then: it would be served
     /// without the cluster's users, revocations, feature level and namespaces.
@@ -46,8 +46,8 @@ package final class Hub {
     package var observer: (any PublishObserver)?
     package private(set) var outcomes = RequestOutcomes()
 
-    /// The publishes of this turn, which no relay has added to the backlog yet.
-    private var uncounted = Backlog.Amount()
+    /// The publishes of this turn, which no relay has counted as in flight yet.
+    private var uncounted = InFlight.Amount()
     private var pacing = PublishPacing()
     /// Set during `stamp`, until the request is sent.
     private var stamping: (token: RequestToken, stamp: OutboxStamp)?
@@ -195,7 +195,7 @@ package final class Hub {
     /// message may only join the list afterwards.
     package func beginTurn() {
         registry.beginTurn()
-        uncounted = Backlog.Amount()
+        uncounted = InFlight.Amount()
         if pacing.isDelaying { pacing.release(isBackedUp: isBackedUp, in: context) }
         if registry.hasDeferred { subscribes.startDeferred() }
         if catchUp.hasDeferred { catchUp.advanceDeferred() }
@@ -399,14 +399,14 @@ package final class Hub {
     // MARK: Publishing
 
     /// True if clients should wait for the answer to one request before their next one is read.
-    package var isBackedUp: Bool { backlog.isBackedUp(with: uncounted) }
+    package var isBackedUp: Bool { inFlight.isBackedUp(with: uncounted) }
 
     /// The same for a client that publishes at this priority.
     package func isBackedUp(for priority: RoomPriority) -> Bool {
-        if backlog.isBackedUp(with: uncounted, for: priority) { return true }
+        if inFlight.isBackedUp(with: uncounted, for: priority) { return true }
         guard priority == .low else { return false }
-        let inFlight = backlog.total.commands + uncounted.commands
-        return inFlight > shedder.lowPriorityWindow || router.relayRequests.count >= 128
+        let commands = inFlight.total.commands + uncounted.commands
+        return commands > shedder.lowPriorityWindow || router.relayRequests.count >= 128
     }
 
     /// Answered by `.published`. `body` is an encoded `MessageBody`.
@@ -434,7 +434,7 @@ package final class Hub {
     /// Publishes a best-effort message.
     private func announce(_ token: RequestToken, _ room: RoomName, _ body: ArraySlice<UInt8>) {
         if let writeRefusal { return context.emit(.published(token, .failure(writeRefusal))) }
-        guard !backlog.isOutOfMemory || backlog.hasReserve && shedder.priority(of: room) < .normal else {
+        guard !inFlight.isOutOfMemory || inFlight.hasReserve && shedder.priority(of: room) < .normal else {
             return context.emit(.published(token, .failure(.busy)))
         }
         let partition = context.partition(of: room)
@@ -464,7 +464,7 @@ package final class Hub {
         send(command, to: room, token, isCounted: true)
     }
 
-    /// Like `publishCounted`, for a message from the backlog of a key partition.
+    /// Like `publishCounted`, for a message from the forwarding queue of a key partition.
     package func forward(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>, stamp: ForwardStamp) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
         var command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
@@ -483,7 +483,7 @@ package final class Hub {
     }
 
     private func send(_ command: [UInt8], toPartition partition: PartitionID, _ token: RequestToken, isCounted: Bool) {
-        uncounted = Backlog.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
+        uncounted = InFlight.Amount(commands: uncounted.commands + 1, bytes: uncounted.bytes + command.count)
         let request = RoomRequest.publish(
             hub: context.settings.shard,
             token,

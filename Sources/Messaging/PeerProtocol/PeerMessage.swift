@@ -35,7 +35,7 @@ package enum PeerMessage: Equatable, Sendable {
     /// The number of missing replicas in the groups that the sender leads. A new link gets all of these groups, and
     /// later only those whose number changes. Only sent if the cluster's feature level is 3 or higher.
     case copies([MissingReplicas])
-    /// Whether the sender's replica has a backlog of committed entries to apply. Since feature level 4.
+    /// Whether the sender's replica lags in applying its committed entries. Since feature level 4.
     case replaying(GroupID, isOn: Bool)
     /// From a leader: all replicas have the whole log, and there will be no heartbeats until the group wakes.
     case quiesce(GroupID, term: Term, lastIndex: LogIndex)

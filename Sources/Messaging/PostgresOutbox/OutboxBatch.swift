@@ -56,7 +56,7 @@ final class OutboxBatch {
 
     typealias Row = (row: OutboxRow, progress: Progress)
 
-    private static let window = Backlog.Amount(commands: 1024, bytes: 1 << 20)
+    private static let window = InFlight.Amount(commands: 1024, bytes: 1 << 20)
     /// How much of a failed row's payload is published.
     private static let excerptBytes = 16 << 10
 
@@ -77,7 +77,7 @@ final class OutboxBatch {
     private var failed: Deque<Row> = []
     /// A step without a room was held back, and with it all later steps.
     private var isBlocked = false
-    private var inFlight = Backlog.Amount()
+    private var inFlight = InFlight.Amount()
     /// The step in flight runs alone.
     private var isExclusive = false
     /// A step may be answered before `perform` returns, which calls `advance` from within itself.
@@ -194,7 +194,7 @@ final class OutboxBatch {
         let room = step.room
         let bytes = row.row.payload.count
         if let room, heldRooms.contains(room) { return }
-        inFlight = Backlog.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
+        inFlight = InFlight.Amount(commands: inFlight.commands + 1, bytes: inFlight.bytes + bytes)
         isExclusive = step.runsAlone
         let digest = row.progress.digest ?? row.row.key.digest
         row.progress.digest = digest
@@ -202,7 +202,7 @@ final class OutboxBatch {
         var creation = row.row.creation
         creation?.step = UInt64(number ?? 0)
         partitions.perform(step, as: receipt, creation) { [self] answer in
-            inFlight = Backlog.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
+            inFlight = InFlight.Amount(commands: inFlight.commands - 1, bytes: inFlight.bytes - bytes)
             isExclusive = false
             if case .failure(let refusal) = answer, refusal.isTemporary {
                 hold(room, because: refusal.delay)

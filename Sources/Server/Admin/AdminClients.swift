@@ -16,7 +16,7 @@ final class AdminClients: Sendable {
 }
 
 /// Limits the connections of an admin port. While the limit is reached, the listener accepts no connections, and
-/// clients wait in the system's backlog.
+/// clients wait in the listen backlog.
 final class AcceptLimit: ChannelDuplexHandler {
     typealias InboundIn = any Channel
     typealias InboundOut = any Channel

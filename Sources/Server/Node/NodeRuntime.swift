@@ -19,8 +19,8 @@ struct NodeRuntime: Sendable {
     let journal: BrokerJournal
     let disk: DiskWatch
     let memory: MemoryWatch
-    /// See `Backlog`.
-    let backlog = (commands: AtomicCount(), bytes: AtomicCount())
+    /// See `InFlight`.
+    let inFlight = (commands: AtomicCount(), bytes: AtomicCount())
     /// A shard signals here that its `Broker.erasureVersion` has changed.
     let newErasures = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
     let respServer: NodeRESPServer

@@ -296,7 +296,7 @@ package final class ClientEdge {
         if !drainNotices.isEmpty, !broker.isBackedUp {
             for session in drainNotices.takeNext().compactMap({ sessions[$0] }) { session.announceCapacity() }
         }
-        presence.sendBacklog()
+        presence.flushUnsent()
         rosterMaps.tick()
         pusherCounts.tick()
         streams.tick()

@@ -57,7 +57,7 @@ extension ClientSession {
     private final func stopFollowing(_ membership: Membership) {
         guard membership.followsRoster else { return }
         edge.rosterMaps[membership.name]?.followers.remove(id)
-        edge.presence.discardBacklog(in: membership.name, of: id)
+        edge.presence.discardUnsent(in: membership.name, of: id)
     }
 
     private final func endStay(_ membership: Membership, _ reason: StaticString) {

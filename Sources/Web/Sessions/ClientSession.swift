@@ -20,7 +20,7 @@ class ClientSession: SessionDefaults {
     final var memberships = ShortList<Membership>()
     final var extras = SessionExtras()
     /// Frames waiting for the connection to become writable. Nil if there are none.
-    private final var backlog: OutboundQueue?
+    private final var unsent: OutboundQueue?
     private final var nextPing = Instant.distantFuture
     /// When the pong for the last ping is due.
     private final var pongDeadline = Instant.distantFuture
@@ -258,14 +258,14 @@ class ClientSession: SessionDefaults {
         left(room)
         edge.dispatcher.audiences.remove(id, from: room)
         if extras.isCongested { extras.congestion.pausedRooms.removeAll { $0 == room } }
-        if edge.presence.hasBacklog, let name = edge.dispatcher.rooms[room]?.name {
-            edge.presence.discardBacklog(in: RoomName(name), of: id)
+        if edge.presence.hasUnsent, let name = edge.dispatcher.rooms[room]?.name {
+            edge.presence.discardUnsent(in: RoomName(name), of: id)
         }
         if (extras.outputStamp as? DeltaStamp)?.end(in: room) == true { spill() }
-        guard let backlog else { return nil }
-        let before = backlog.bytes
-        defer { edge.metrics.queuedBytes -= before - backlog.bytes }
-        return backlog.remove(room)
+        guard let unsent else { return nil }
+        let before = unsent.bytes
+        defer { edge.metrics.queuedBytes -= before - unsent.bytes }
+        return unsent.remove(room)
     }
 
     // MARK: Outbound
@@ -290,7 +290,7 @@ class ClientSession: SessionDefaults {
 
     /// If this is false, the session is resumed when the client has read some of its replies.
     final func hasSpace(forReplyOf bytes: Int) -> Bool {
-        guard let waiting = backlog?.requestedBytes, waiting > 0 else { return true }
+        guard let waiting = unsent?.requestedBytes, waiting > 0 else { return true }
         return waiting + bytes <= edge.queueBytes
     }
 
@@ -300,7 +300,7 @@ class ClientSession: SessionDefaults {
 
     final func isPaused(_ room: HubRoomID) -> Bool { extras.congestion.pausedRooms.contains(room) }
     /// Output is waiting for the connection.
-    final var isBehind: Bool { backlog != nil || !extras.congestion.pausedRooms.isEmpty || !isWritable }
+    final var isBehind: Bool { unsent != nil || !extras.congestion.pausedRooms.isEmpty || !isWritable }
 
     /// Queues a frame that cannot be added to this turn's list, because the connection is not writable, has a queue, or
     /// the list is full.
@@ -315,7 +315,7 @@ class ClientSession: SessionDefaults {
             return frame.isStored ? pause(frame.room, nextOffset: frame.offset) : countDrop(frame)
         }
         spill()
-        let queue = openBacklog()
+        let queue = openUnsentQueue()
         let before = queue.bytes
         defer { edge.metrics.queuedBytes += queue.bytes - before }
         let (maxBytes, maxFrames) = (edge.queueBytes, edge.configuration.writeMessages)
@@ -344,7 +344,7 @@ class ClientSession: SessionDefaults {
     /// If the connection is writable, a full list is written before the end of the turn, so that a burst does not cause
     /// drops. Returns false if the connection has not taken all of it.
     private final func writeEarly() -> Bool {
-        guard backlog == nil, isWritable else { return false }
+        guard unsent == nil, isWritable else { return false }
         let list = edge.dispatcher.delivery.take(id.slot)
         guard !list.isEmpty else { return false }
         writeList(list)
@@ -355,7 +355,7 @@ class ClientSession: SessionDefaults {
     }
 
     /// The number of bytes that wait to be written, including those of this turn.
-    final var waitingBytes: Int { (backlog?.bytes ?? 0) + edge.dispatcher.delivery.bytes(for: id.slot) }
+    final var waitingBytes: Int { (unsent?.bytes ?? 0) + edge.dispatcher.delivery.bytes(for: id.slot) }
     /// The unsent bytes for the client, in its queue and in the connection's buffer.
     final var lag: Int { waitingBytes + stream.queuedBytes }
 
@@ -366,7 +366,7 @@ class ClientSession: SessionDefaults {
     }
 
     private final func spill(_ list: FrameList) {
-        let queue = openBacklog()
+        let queue = openUnsentQueue()
         for frame in edge.dispatcher.delivery.frames(of: list) {
             queue.append(frame)
             edge.metrics.queuedBytes += frame.count
@@ -374,10 +374,10 @@ class ClientSession: SessionDefaults {
     }
 
     @discardableResult
-    private final func openBacklog() -> OutboundQueue {
-        if let backlog { return backlog }
+    private final func openUnsentQueue() -> OutboundQueue {
+        if let unsent { return unsent }
         let queue = OutboundQueue()
-        backlog = queue
+        unsent = queue
         edge.dispatcher.delivery.setDirect(id.slot, false)
         return queue
     }
@@ -392,7 +392,7 @@ class ClientSession: SessionDefaults {
     /// Reads a room from the log again, after what is queued. A folded subscription then gets whole messages.
     final func reread(_ room: HubRoomID, from offset: UInt64) {
         spill()
-        openBacklog()
+        openUnsentQueue()
         edge.dispatcher.delivery.mark(id.slot)
         suspend(room, nextOffset: offset)
     }
@@ -414,14 +414,14 @@ class ClientSession: SessionDefaults {
     /// queue.
     final func hold() {
         phase.hold()
-        openBacklog()
+        openUnsentQueue()
     }
 
     /// Ends a hold early if it has held nothing back, so that the reply need not go through the queue.
     final func releaseIfUnused() {
-        guard phase == .held, backlog?.isEmpty == true, isWritable, !extras.isCongested else { return }
+        guard phase == .held, unsent?.isEmpty == true, isWritable, !extras.isCongested else { return }
         phase.release()
-        backlog = nil
+        unsent = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
     }
 
@@ -438,13 +438,13 @@ class ClientSession: SessionDefaults {
     /// Writes this turn's list and the queue, as far as the connection takes them, and flushes once.
     final func flush(_ list: FrameList) {
         if !list.isEmpty {
-            if backlog == nil, isWritable {
+            if unsent == nil, isWritable {
                 writeList(list)
             } else {
                 spill(list)
             }
         }
-        if backlog != nil, !phase.isHeld { drain() }
+        if unsent != nil, !phase.isHeld { drain() }
         if hasUnflushed {
             hasUnflushed = false
             edge.metrics.flushes += 1
@@ -480,7 +480,7 @@ class ClientSession: SessionDefaults {
     /// Writes from the queue while the connection is writable. When the queue is empty, the session returns to direct
     /// delivery, is told what was dropped, and its paused rooms catch up.
     private final func drain() {
-        guard let queue = backlog, !hasEnded else { return }
+        guard let queue = unsent, !hasEnded else { return }
         let (before, requested) = (queue.bytes, queue.requestedBytes)
         while isWritable, let first = queue.popFirst() {
             edge.metrics.messagesSent += 1
@@ -497,7 +497,7 @@ class ClientSession: SessionDefaults {
         edge.metrics.queuedBytes -= before - queue.bytes
         if queue.requestedBytes < requested { edge.deferred.resume(self) }
         guard queue.isEmpty, isWritable else { return }
-        backlog = nil
+        unsent = nil
         edge.dispatcher.delivery.setDirect(id.slot, true)
         if extras.congestion.droppedCount > 0 {
             let room = extras.congestion.droppedRoom.flatMap { edge.dispatcher.rooms[$0]?.name } ?? []
@@ -524,13 +524,13 @@ class ClientSession: SessionDefaults {
         self.isWritable = isWritable
         guard !hasEnded else { return }
         noteWritability()
-        if isWritable, backlog != nil { edge.dispatcher.delivery.mark(id.slot) }
+        if isWritable, unsent != nil { edge.dispatcher.delivery.mark(id.slot) }
     }
 
     private final func noteWritability() {
         if isWritable {
             extras.congestion.stalledSince = nil
-            if backlog == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
+            if unsent == nil { edge.dispatcher.delivery.setDirect(id.slot, true) }
         } else {
             edge.dispatcher.delivery.setDirect(id.slot, false)
             if extras.congestion.stalledSince == nil {
@@ -643,7 +643,7 @@ class ClientSession: SessionDefaults {
     private final func finish(with frame: [UInt8], code: UInt16, waitsForPeer: Bool) {
         flush(edge.dispatcher.delivery.take(id.slot))
         guard !hasEnded else { return }
-        if backlog == nil || isWritable, !frame.isEmpty { stream.write(frame) }
+        if unsent == nil || isWritable, !frame.isEmpty { stream.write(frame) }
         if !waitsForPeer { stream.flush() }
         connection.end(code: code, waitsForPeer: waitsForPeer)
     }
@@ -654,8 +654,8 @@ class ClientSession: SessionDefaults {
         defer { edge.metrics.cleanups.add(edge.context.loop.now - start) }
         depart(code: CloseCode.abnormal.rawValue, reason: "connection lost", .network)
         phase = .ended
-        if let backlog { edge.metrics.queuedBytes -= backlog.bytes }
-        backlog = nil
+        if let unsent { edge.metrics.queuedBytes -= unsent.bytes }
+        unsent = nil
         memberships = ShortList()
         if extras.hasGateState { extras.gate = .blank }
         ended()
@@ -675,7 +675,7 @@ class ClientSession: SessionDefaults {
     /// acknowledgements, or if it `isOverdue`. Returns true if the session has ended.
     final func leaveWhenDone(isOverdue: Bool) -> Bool {
         if hasEnded { return true }
-        let isDone = outstanding == 0 && !isBusy && !hasPausedInput && backlog == nil && stream.queuedBytes == 0
+        let isDone = outstanding == 0 && !isBusy && !hasPausedInput && unsent == nil && stream.queuedBytes == 0
         guard isOverdue || isDone && edge.broker.saveCursors(of: id) else {
             edge.calledBroker()
             return false

@@ -38,7 +38,7 @@ final class VirtualNetwork {
         var tickAt = Instant.distantFuture
         var isFrozen = false
         /// What waits in the sockets of a frozen process.
-        var backlog: [Payload] = []
+        var unread: [Payload] = []
     }
 
     private struct Link: Hashable {
@@ -105,7 +105,7 @@ final class VirtualNetwork {
             )
         } catch { preconditionFailure("\(error)") }
         processes[place].life += 1
-        processes[place].backlog = []
+        processes[place].unread = []
         processes[place].isFrozen = false
         processes[place].tickAt = .distantFuture
         processes[place].node = SWIMNode(
@@ -220,14 +220,14 @@ final class VirtualNetwork {
         }
         if case .resume = happening.payload {
             processes[place].isFrozen = false
-            let backlog = processes[place].backlog
-            processes[place].backlog = []
+            let unread = processes[place].unread
+            processes[place].unread = []
             // Sockets first, as an event loop may: the core must notice the pause by itself.
-            for payload in backlog { handOver(payload, to: place) }
+            for payload in unread { handOver(payload, to: place) }
             return handOver(.tick, to: place)
         }
         guard !processes[place].isFrozen else {
-            if processes[place].backlog.count < 1_000 { processes[place].backlog.append(happening.payload) }
+            if processes[place].unread.count < 1_000 { processes[place].unread.append(happening.payload) }
             return
         }
         handOver(happening.payload, to: place)

@@ -57,14 +57,14 @@ import Testing
         return relay
     }
 
-    @Test func `a relay without an owner frees the backlog, and only newer claims and its owner's refusals count`() {
+    @Test func `a relay without an owner frees its budget, and only newer claims and its owner's refusals count`() {
         let relay = busyRelay()
         for (time, commands): (UInt64, Int) in [(1500, 1), (1501, 0)] {
             advance(to: time, ticking: relay)
-            expectSame(context.hub.backlog.total.commands, commands)
+            expectSame(context.hub.inFlight.total.commands, commands)
         }
         for (node, term): (NodeID, Term) in [(two, 5), (three, 5), (three, 4)] { relay.note(node, term: term) }
-        expectSame(context.hub.backlog.total.commands, 1)
+        expectSame(context.hub.inFlight.total.commands, 1)
         let refusals: [(NodeID, UInt32, NodeID?)] = [(three, 2, nil), (two, 2, two), (two, 3, nil)]
         for (node, attempt, owner) in refusals {
             expectSame(relay.owner, two)
@@ -74,7 +74,7 @@ import Testing
         expectSame(relay.owner, nil)
         relay.primaryChanged()
         expectSame(takeOutput(), "published")
-        expectSame(context.hub.backlog.total.commands, 0)
+        expectSame(context.hub.inFlight.total.commands, 0)
     }
 
     @Test func `the window holds for Redis clients only while an owner that is heard leaves the stream unanswered`() {
@@ -329,9 +329,9 @@ import Testing
     }
 
     @Test func `a failed invalidation is repeated after 20 ms, and a mirror's failed read after 100 ms`() {
-        var (settings, backlog) = (context.settings, InvalidationBacklog())
+        var (settings, pending) = (context.settings, PendingInvalidations())
         (settings.keyPartitions, settings.hub.map) = (1, PartitionMap(partitions: 1, shards: 2))
-        backlog.add(CategoryInvalidation(category: [1], database: 0), number: 1, for: 0)
+        pending.add(CategoryInvalidation(category: [1], database: 0), number: 1, for: 0)
         let shard = ShardContext(settings: settings, now: .zero, wall: 0)
         let sender = InvalidationSender(shard) { _, _ in }
         let mirror = KeyMirror(MirrorSettings(prefix: [1], room: room), shard)
@@ -341,7 +341,7 @@ import Testing
         mirror.wasRefused()
         for time: UInt64 in [0, 0, 19, 20, 99, 100, 9999, 10_000] {
             shard.advance(now: .zero + .milliseconds(time), wall: 0)
-            sender.send(backlog)
+            sender.send(pending)
             _ = mirror.next(in: KeyedTable())
             for case (_, .keyBatch(_, let token, _, _, _)) in shard.output.shards {
                 writes.append(time)
@@ -365,7 +365,7 @@ import Testing
         relay.execute(batch.encoded()[...], hub: 1, token: .nobody, deadline: .distantFuture)
         relay.decide(1, .waits([]))
         relay.note(two, term: 1)
-        let before = context.hub.backlog.total.commands
+        let before = context.hub.inFlight.total.commands
         for (time, expected): (UInt64, String) in [(0, "keyRead keys"), (9999, ""), (10_000, "keyRead served")] {
             advance(to: time, ticking: relay)
             let state: KeyPartition.PollReply = time == 0 ? .waits : .unknown
@@ -376,7 +376,7 @@ import Testing
             expectSame(takeOutput(), expected)
         }
         for _ in 1...2 { relay.tick() }
-        expectSame(context.hub.backlog.total.commands, before + 1)
+        expectSame(context.hub.inFlight.total.commands, before + 1)
     }
 
     @Test func `ticks that are late by an eighth of the target delay show as a bottleneck for three seconds`() throws {

@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    @Test("a publish that is refused for its producer, a full backlog or its deadline never reaches the stream")
+    @Test("a publish that is refused for its producer, a full queue or its deadline never reaches the stream")
     func refusedPublishes() {
         let scene = Scene { $0.pendingPublishes = 1 }
         scene.connect()

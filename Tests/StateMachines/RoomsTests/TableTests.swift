@@ -105,10 +105,10 @@ extension Partition {
     }
 
     @Test(
-        "replicas have the same outcomes and snapshots, regardless of when they flush their backlogs",
+        "replicas have the same outcomes and snapshots, regardless of when they flush their write buffers",
         arguments: 0..<UInt64(3)
     )
-    func backlog(seed: UInt64) throws {
+    func writeBuffer(seed: UInt64) throws {
         var (eager, lazy, random) = (try Partition(), try Partition(), Xoshiro256(seed: seed))
         var refused = 0
         for step in 1...3000 {
@@ -117,17 +117,17 @@ extension Partition {
             var terms = TableTerms(keysMax: step < 100 || step > 1500 ? 40 : 0)
             if step > 1500, random.below(20) == 0 { terms.conditions = [.absent(Array(key.utf8))] }
             let outcome = try eager.set(key, value, terms)
-            while eager.state.hasTableBacklog { eager.state.reduceTableBacklog() }
+            while eager.state.hasUnflushedRows { eager.state.flushSomeRows() }
             try #require(try lazy.set(key, value, terms) == outcome)
             if outcome == .tableFull { refused += 1 }
             if step == 1600 {
                 lazy.state = try PartitionState(partition: PartitionID(3), snapshot: lazy.state.encodeSnapshot())
             }
-            if step > 1500, random.below(10) == 0 { lazy.state.reduceTableBacklog() }
+            if step > 1500, random.below(10) == 0 { lazy.state.flushSomeRows() }
             if step % 100 == 0 { try #require(lazy.state.encodeSnapshot() == eager.state.encodeSnapshot()) }
             try #require((0...256 << 10).contains(lazy.state.tableBytes - eager.state.tableBytes))
         }
-        while lazy.state.hasTableBacklog { lazy.state.reduceTableBacklog() }
+        while lazy.state.hasUnflushedRows { lazy.state.flushSomeRows() }
         #expect(lazy.state.tableBytes == eager.state.tableBytes && refused > 0)
     }
 

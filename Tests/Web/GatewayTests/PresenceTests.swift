@@ -272,7 +272,7 @@ struct PresenceTests {
         await node.stop()
     }
 
-    @Test("the backlog of presence pushes is bounded, and connections that fall behind it cannot continue")
+    @Test("the queue of presence pushes is bounded, and connections that fall behind it cannot continue")
     func boundedPushes() {
         var pushes = PresencePushes()
         let (early, late, busy) = (

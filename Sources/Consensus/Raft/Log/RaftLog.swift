@@ -241,7 +241,7 @@ package struct RaftLog: Sendable {
     package var appliableEnd: LogIndex { min(commit, stable) }
 
     /// Whether at least `bytes` of entries are in memory and ready to be applied.
-    func hasBacklog(of bytes: Int) -> Bool {
+    func hasUnapplied(bytes: Int) -> Bool {
         var (left, index) = (bytes, max(applying + 1, memoryFirst))
         while left > 0, index <= appliableEnd {
             left -= memory[Int(index - memoryFirst)].footprint

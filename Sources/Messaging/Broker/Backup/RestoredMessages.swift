@@ -6,7 +6,7 @@ import Rooms
 extension HubSettings {
     /// Returns what `MessageForwarder` would send for a message of a key partition, for a restore that dissolves that
     /// partition. Nil if it would be refused.
-    package func command(forwarding entry: MessageBacklog.Entry, from source: PartitionID) -> PublishCommand? {
+    package func command(forwarding entry: ForwardingQueue.Entry, from source: PartitionID) -> PublishCommand? {
         let room = channelNames.room(of: entry.channel)
         guard !keyedRooms.contains(room), entry.payload.count < BrokerSettings.defaultPublishWindowBytes,
             var body = try? MessageBody(decoding: KeyPublisher.body(of: entry.payload))

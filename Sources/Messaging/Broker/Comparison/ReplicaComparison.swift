@@ -42,7 +42,7 @@ package final class ReplicaComparison {
     private static let maxConcurrent = 4
 
     /// More comparisons were due at the last tick than could begin.
-    private(set) var hasBacklog = false
+    private(set) var isBehind = false
 
     private let context: ShardContext
     /// Indexed by group.
@@ -87,7 +87,7 @@ package final class ReplicaComparison {
                 due.append(replica)
             }
         }
-        hasBacklog = due.count > max(0, free)
+        isBehind = due.count > max(0, free)
         due.sort { rows[$0.row].next < rows[$1.row].next }
         for replica in due.prefix(max(0, free)) { begin(replica) }
         return damaged

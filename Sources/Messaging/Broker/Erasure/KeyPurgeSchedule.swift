@@ -2,8 +2,9 @@ import Primitives
 
 /// Decides when a replica of keys drops the commands that have published messages, one of which may be erased.
 ///
-/// Its backlog numbers the messages alike on all replicas of both regions, so a number is the barrier. `vencejo erase`
-/// names it. Each purge writes all keys, so the more there are, the longer the replica rests afterwards.
+/// Its forwarding queue numbers the messages alike on all replicas of both regions, so a number is the barrier.
+/// `vencejo erase` names it. Each purge writes all keys, so the more there are, the longer the replica rests
+/// afterwards.
 struct KeyPurgeSchedule {
     /// The messages up to this one have to leave the disk.
     private(set) var messages: UInt64 = 0
@@ -21,7 +22,7 @@ struct KeyPurgeSchedule {
 
     /// Returns true if a purge begins now.
     ///
-    /// - Parameter forwarded: the messages up to this one have left the backlog, which is part of a snapshot.
+    /// - Parameter forwarded: the messages up to this one have left the forwarding queue, which is part of a snapshot.
     mutating func begins(forwarded: UInt64, keyBytes: Int, at now: Instant, delay: Interval, cleanup: Interval) -> Bool
     {
         let due = dueAt ?? max(now + delay, restsUntil)

@@ -186,7 +186,7 @@ final class LogPurge {
         )
         guard begins == true else { return .later }
         guard applied > 0 else { return .nothing }
-        // With a lower floor, storage would keep the snapshot before this entry, and thus its backlog.
+        // With a lower floor, storage would keep the snapshot before this entry, and thus its forwarding queue.
         return .goal(Goal(subject: .erasures(upTo: forwarded), index: applied, floor: applied + 1))
     }
 

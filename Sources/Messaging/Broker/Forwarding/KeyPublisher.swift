@@ -15,13 +15,13 @@ struct KeyPublisher {
         var deadline: Instant
         var effects: [KeyPartition.Effect] = []
         var unconfirmed = 0
-        /// Their messages in the backlog.
+        /// Their messages in the forwarding queue.
         var numbers: [UInt64] = []
         /// The replies to the PUBLISH commands of transactions.
         var answers: [(outcome: Int, offset: Int, reply: [UInt8])] = []
     }
 
-    /// The outcome that waits for a message of the backlog, and the place for the answer in its replies.
+    /// The outcome that waits for a message of the forwarding queue, and the place for the answer in its replies.
     private struct Awaited {
         var request: UInt64
         var outcome: Int
@@ -86,11 +86,11 @@ struct KeyPublisher {
         )
     }
 
-    /// Publishes the messages that are not in the backlog, as if a client of this node had sent them. Returns the other
-    /// effects, except for the outcomes that have to wait.
+    /// Publishes the messages that are not in the forwarding queue, as if a client of this node had sent them.
+    /// Returns the other effects, except for the outcomes that have to wait.
     ///
-    /// - Parameter awaitsBacklog: false if the backlog is left to a later owner.
-    mutating func publish(_ effects: [KeyPartition.Effect], awaitsBacklog: Bool) -> [KeyPartition.Effect] {
+    /// - Parameter awaitsForwarding: false if the queue is left to a later owner.
+    mutating func publish(_ effects: [KeyPartition.Effect], awaitsForwarding: Bool) -> [KeyPartition.Effect] {
         guard effects.contains(where: { if case .published = $0 { true } else { false } }) else { return effects }
         var others: [KeyPartition.Effect] = []
         var waiting = Held(deadline: context.now + KeyPublisher.timeout)
@@ -107,7 +107,7 @@ struct KeyPublisher {
             if publication.number == nil {
                 guard let room = room(sendingOnce: publication) else { continue }
                 messages.append((room, publication.payload))
-            } else if !awaitsBacklog {
+            } else if !awaitsForwarding {
                 continue
             }
             if let position = author.take() {
@@ -141,14 +141,14 @@ struct KeyPublisher {
         return nil
     }
 
-    /// Sends the messages like PUBLISH, so that a full backlog accepts them. If it is overdrawn, only the last one of
-    /// each route is sent that way, which still delays the reply. Returns the number of answers to come.
+    /// Sends the messages like PUBLISH, so that a full in-flight budget accepts them. If it is overdrawn, only the
+    /// last one of each route is sent that way, which still delays the reply. Returns the number of answers to come.
     private func send(_ messages: [(room: RoomName, payload: [UInt8])], _ token: RequestToken) -> Int {
         let routes = messages.map {
             Route(partition: context.settings.hub.map.partition(of: $0.room), isStored: context.hub.stores($0.room))
         }
         let last = Dictionary(zip(routes, routes.indices), uniquingKeysWith: max)
-        let keepsAll = !context.hub.backlog.isOverdrawn
+        let keepsAll = !context.hub.inFlight.isOverdrawn
         for (position, (room, payload)) in messages.enumerated() {
             let body = KeyPublisher.body(of: payload)
             if keepsAll || last[routes[position]] == position {
@@ -166,7 +166,7 @@ struct KeyPublisher {
         return held[request]?.unconfirmed == 0 ? take(request) : nil
     }
 
-    /// The same for a message of the backlog. A failure means that it will never be stored.
+    /// The same for a message of the forwarding queue. A failure means that it will never be stored.
     mutating func confirm(message number: UInt64, _ result: Result<Int, RequestError>) -> [KeyPartition.Effect]? {
         guard let message = awaited.removeValue(forKey: number) else { return nil }
         if let offset = message.offset {

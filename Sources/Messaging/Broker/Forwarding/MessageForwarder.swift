@@ -4,14 +4,14 @@ import Keys
 import Primitives
 import Rooms
 
-/// Works off the message backlog of a key partition while one owner accepts writes.
+/// Works off the forwarding queue of a key partition while one owner accepts writes.
 ///
 /// It sends only what is committed, and repeats it until the room's partition has decided it. That partition recognizes
 /// repeats by their `ForwardStamp`, whichever owner has sent them.
 final class MessageForwarder {
     /// The messages for one partition of rooms. One that is unavailable holds up no other.
     private struct Lane {
-        var queue: Deque<(entry: MessageBacklog.Entry, room: RoomName)> = []
+        var queue: Deque<(entry: ForwardingQueue.Entry, room: RoomName)> = []
         /// How many messages at the start of the queue are in flight, and their size.
         var sent = 0
         var sentBytes = 0
@@ -21,7 +21,7 @@ final class MessageForwarder {
         var retryAt: Instant?
     }
 
-    private static let window = Backlog.Amount(commands: 4096, bytes: 4 << 20)
+    private static let window = InFlight.Amount(commands: 4096, bytes: 4 << 20)
     private static let retryPause = Interval.milliseconds(50)
     /// More than a command adds to the name of its room and its payload.
     private static let commandOverhead = 128
@@ -50,7 +50,7 @@ final class MessageForwarder {
         sendAll()
     }
 
-    /// Repeats what has failed, and removes the decided messages from the backlog with one command.
+    /// Repeats what has failed, and removes the decided messages from the forwarding queue with one command.
     func tick() {
         advance()
         sendAll()
@@ -59,7 +59,7 @@ final class MessageForwarder {
         decided = []
     }
 
-    private func take(_ entry: MessageBacklog.Entry) {
+    private func take(_ entry: ForwardingQueue.Entry) {
         let room = context.settings.channelNames.room(of: entry.channel)
         let largest = context.settings.publishWindowBytes - room.count - MessageForwarder.commandOverhead
         guard !context.hub.keyedRooms.contains(room), entry.payload.count <= largest else {

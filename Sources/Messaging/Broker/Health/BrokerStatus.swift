@@ -95,8 +95,8 @@ package struct BrokerStatus: Sendable {
     /// Gaps that subscribers were told about.
     package var gapsAnnounced: UInt64
     package var counters: BrokerCounters
-    /// The backlog of the whole node.
-    package var backlog: Backlog.Amount
+    /// What the whole node has in flight.
+    package var inFlight: InFlight.Amount
     package var overload: OverloadStatus
     package var disk: DiskCondition
     /// Milliseconds that each member's clock is ahead of the cluster's time, as far as this shard knows.

@@ -18,7 +18,7 @@ package struct Readiness {
         case lossy
         /// The node has not heard from the control group since it started.
         case unplaced
-        /// The node refuses all publishes, because its backlog is full and the owners, although alive, do not answer.
+        /// The node refuses all publishes, because its in-flight budget is full and live owners do not answer.
         case stuck
     }
 
@@ -49,7 +49,7 @@ package struct Readiness {
             verdict = .lossy
             return
         }
-        if context.hub.backlog.isFull, context.relays.all.contains(where: \.isStuck) {
+        if context.hub.inFlight.isFull, context.relays.all.contains(where: \.isStuck) {
             verdict = .stuck
             return
         }

@@ -8,7 +8,7 @@ struct ReplayProgress {
     /// The commit index at `since`, which is zero before the first tick.
     private var target: LogIndex = 0
     private var since = Instant.zero
-    /// Until then, any backlog that lasts for a moment counts. Nil until the group has had a leader.
+    /// Until then, any lag in applying that lasts for a moment counts. Nil until the group has had a leader.
     private var startUntil: Instant?
     /// The peers that have reported that they are replaying, and when.
     private var peers: [(node: NodeID, at: Instant)] = []

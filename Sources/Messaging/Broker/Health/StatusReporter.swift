@@ -119,7 +119,7 @@ final class StatusReporter {
             largestTables: context.replicas.all.reduce(0) { max($0, $1.roomOwner?.withState { $0.tableBytes } ?? 0) },
             gapsAnnounced: context.hub.gapsAnnounced,
             counters: context.counters,
-            backlog: context.hub.backlog.total,
+            inFlight: context.hub.inFlight.total,
             overload: overload.status,
             disk: context.disk,
             clockSkews: timekeeper.skews,
@@ -170,7 +170,7 @@ final class StatusReporter {
             sum.maxMemory += keys.configuration.maxMemory
             sum.limitUsage = max(sum.limitUsage, keys.limitUsage)
             sum.uses.add(keys.statistics.total)
-            if replica.isServing { sum.pendingInvalidations += replica.keyOwner?.state.invalidationBacklog.count ?? 0 }
+            if replica.isServing { sum.pendingInvalidations += replica.keyOwner?.state.pendingInvalidations.count ?? 0 }
             if replica.isServing { sum.pendingMessages += keys.messages.count }
             for (category, uses) in zip(keys.categories.rows, keys.statistics.categories) {
                 sum.categories[category.name, default: KeyUseCounts()].add(uses)

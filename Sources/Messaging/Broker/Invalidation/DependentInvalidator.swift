@@ -2,8 +2,8 @@ import DequeModule
 import Keys
 import Primitives
 
-/// Works off the invalidation backlog of a key partition during one ownership. The backlog is replicated with the
-/// writes that caused it, so the next owner continues where this one stops.
+/// Works off the pending invalidations of a key partition during one ownership. They are replicated with the
+/// writes that caused them, so the next owner continues where this one stops.
 ///
 /// The reply to such a write waits for its invalidations. Its client then neither reads a stale dependent, nor loses
 /// the fresh one that it writes next.
@@ -37,10 +37,10 @@ final class DependentInvalidator {
 
     /// Sends the invalidations and the outcomes that are due.
     func advance() {
-        let backlog = owner.withKeys { $0.invalidationBacklog }
-        sender.send(backlog)
+        let pending = owner.withKeys { $0.pendingInvalidations }
+        sender.send(pending)
         guard !held.isEmpty else { return }
-        let unconfirmed = sender.firstUnconfirmed(in: backlog)
+        let unconfirmed = sender.firstUnconfirmed(in: pending)
         let due = held.prefix { $0.number < unconfirmed || $0.deadline <= owner.now }.map(\.outcome)
         held.removeFirst(due.count)
         owner.send(due)

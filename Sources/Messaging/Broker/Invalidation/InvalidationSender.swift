@@ -2,7 +2,7 @@ import Hubs
 import Keys
 import Primitives
 
-/// Sends a backlog of invalidations to the key partitions until they confirm it. Each partition has one batch in
+/// Sends pending invalidations to the key partitions until they confirm them. Each partition has one batch in
 /// flight, so one that is unavailable holds up no other.
 final class InvalidationSender {
     private struct Destination {
@@ -25,14 +25,14 @@ final class InvalidationSender {
     }
 
     /// All invalidations with a lower number have been applied.
-    func firstUnconfirmed(in backlog: InvalidationBacklog) -> UInt64 {
-        zip(backlog.partitions, destinations).compactMap { backlog.oldest(for: $0, after: $1.confirmed) }.min() ?? .max
+    func firstUnconfirmed(in pending: PendingInvalidations) -> UInt64 {
+        zip(pending.partitions, destinations).compactMap { pending.oldest(for: $0, after: $1.confirmed) }.min() ?? .max
     }
 
-    func send(_ backlog: InvalidationBacklog) {
-        for partition in backlog.partitions.clamped(to: destinations.indices)
+    func send(_ pending: PendingInvalidations) {
+        for partition in pending.partitions.clamped(to: destinations.indices)
         where destinations[partition].nextAttempt <= context.now {
-            let entries = backlog.batch(for: partition, after: destinations[partition].confirmed)
+            let entries = pending.batch(for: partition, after: destinations[partition].confirmed)
             guard !entries.isEmpty else { continue }
             destinations[partition].nextAttempt = .distantFuture
             context.write(InvalidationStep.batch(entries.map(\.invalidation)), toKeyPartition: partition) {
@@ -44,7 +44,7 @@ final class InvalidationSender {
 
     private func receive(
         _ result: Result<KeyOutcome, RequestError>,
-        to entries: [InvalidationBacklog.Entry],
+        to entries: [PendingInvalidations.Entry],
         from partition: Int
     ) {
         guard case .success(.replied(let reply)) = result, let step = InvalidationStep(reply: reply) else {

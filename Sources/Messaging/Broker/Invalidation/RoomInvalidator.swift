@@ -13,7 +13,7 @@ final class RoomInvalidator {
     private static let consumer = Array("cache invalidation".utf8) + [ConsumerName.separator]
 
     private unowned let context: ShardContext
-    private var backlog = InvalidationBacklog()
+    private var pending = PendingInvalidations()
     private var search = OwnedRoomSearch()
     /// The rules for which the rooms are being searched.
     private var searchedGraph: DependencyGraph?
@@ -21,21 +21,21 @@ final class RoomInvalidator {
     private var cursors: [RoomName: (position: Position, number: UInt64)] = [:]
     private var hasProgress = false
     private lazy var sender: InvalidationSender = InvalidationSender(context) { [unowned self] partition, number in
-        backlog.confirm(upTo: number, by: partition)
+        pending.confirm(upTo: number, by: partition)
         hasProgress = true
-        sender.send(backlog)
+        sender.send(pending)
     }
 
     init(_ context: ShardContext) { self.context = context }
 
     private var graph: DependencyGraph { context.shared.keyCategories.graph }
-    var pendingCount: Int { backlog.count }
+    var pendingCount: Int { pending.count }
     var needsTicks: Bool { search.isRunning || pendingCount > 0 }
 
     func noteBestEffortMessage(in room: RoomName) {
         guard graph.watches(room: room.bytes) else { return }
         enqueue(room)
-        sender.send(backlog)
+        sender.send(pending)
     }
 
     /// Invalidates if the stored room has messages that its cursor does not cover.
@@ -50,17 +50,17 @@ final class RoomInvalidator {
         // A cursor keeps the room from being deleted while the keys are unavailable.
         if cursor == nil, cursors[room] == nil { store(Position(epoch: head.epoch, offset: 0), in: room) }
         enqueue(room)
-        cursors[room] = (Position(epoch: head.epoch, offset: head.next - 1), backlog.lastNumber)
-        sender.send(backlog)
+        cursors[room] = (Position(epoch: head.epoch, offset: head.next - 1), pending.lastNumber)
+        sender.send(pending)
     }
 
     func tick() {
         if searchedGraph != graph { (searchedGraph, search) = (graph, OwnedRoomSearch()) }
         for room in search.next(in: context) { check(room) }
-        sender.send(backlog)
+        sender.send(pending)
         guard hasProgress else { return }
         hasProgress = false
-        let unconfirmed = sender.firstUnconfirmed(in: backlog)
+        let unconfirmed = sender.firstUnconfirmed(in: pending)
         for room in cursors.filter({ $0.value.number < unconfirmed }).keys.sorted(by: RoomName.precedes) {
             if let cursor = cursors.removeValue(forKey: room) { store(cursor.position, in: room) }
         }
@@ -69,7 +69,7 @@ final class RoomInvalidator {
     private func enqueue(_ room: RoomName) {
         for invalidation in graph.invalidations(forMessageIn: room.bytes) {
             for partition in invalidation.partitions(of: context.settings.keyPartitions) {
-                backlog.add(invalidation, number: backlog.lastNumber + 1, for: partition)
+                pending.add(invalidation, number: pending.lastNumber + 1, for: partition)
             }
         }
     }

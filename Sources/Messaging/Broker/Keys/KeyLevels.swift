@@ -48,7 +48,7 @@ struct KeyLevels {
         beginStream()
     }
 
-    /// Begins a new stream of the message backlog. It must precede the first batch whenever writes begin or resume,
+    /// Begins a new stream of the forwarding queue. It must precede the first batch whenever writes begin or resume,
     /// because the log may have lost messages that the rooms have.
     func beginStream() {
         guard owner.acceptsWrites, ofNextEntry >= FeatureLevel.keyEffects else { return }

@@ -43,7 +43,7 @@ final class KeyOwner: Owner {
     var slow = SlowLane()
     var longReplies = LongReplies()
     private var publisher: KeyPublisher
-    /// Nil until the backlog has messages, and while writes are stopped.
+    /// Nil until the forwarding queue has messages, and while writes are stopped.
     private var forwarder: MessageForwarder?
     /// Nil until keys have dependencies in this ownership.
     private var invalidator: DependentInvalidator?
@@ -334,7 +334,7 @@ final class KeyOwner: Owner {
         isExpiring = false
         // The primary has already published the messages of its scripts.
         guard acceptsWrites || state.copy.mode == .active else { return }
-        release(publisher.publish(notingFlushes(effects), awaitsBacklog: neededForwarder() != nil))
+        release(publisher.publish(notingFlushes(effects), awaitsForwarding: neededForwarder() != nil))
     }
 
     /// Sends the effects that wait for no room, except for the outcomes that wait for invalidations.
@@ -360,7 +360,7 @@ final class KeyOwner: Owner {
     /// The owner of a room has answered the message of a script.
     func published(_ request: UInt64) { if let ready = publisher.confirm(request) { release(ready) } }
 
-    /// No reply has to wait for this message of the backlog any longer.
+    /// No reply has to wait for this message of the forwarding queue any longer.
     func forwarded(_ number: UInt64, _ result: Result<Int, RequestError>) {
         if let ready = publisher.confirm(message: number, result) { release(ready) }
     }

@@ -70,7 +70,7 @@ struct LifecycleFeed {
             room: room,
             node: settings.node,
             name: settings.nodes.first { $0.id == settings.node }?.name ?? "",
-            queueMax: settings.lifecycleBacklog,
+            queueMax: settings.lifecycleQueueMax,
             writesVacated: settings.vacatedDelay == .zero
         )
     }

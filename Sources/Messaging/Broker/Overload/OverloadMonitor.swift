@@ -50,8 +50,8 @@ final class OverloadMonitor {
         shedder.tick(
             at: context.now,
             loopPressure: gauge.pressure(at: .cpu),
-            inFlight: context.hub.backlog.total.commands,
-            isBacklogTight: context.hub.backlog.isTight
+            inFlight: context.hub.inFlight.total.commands,
+            isInFlightTight: context.hub.inFlight.isTight
         )
     }
 
@@ -70,12 +70,14 @@ final class OverloadMonitor {
             count += queue.count
             longest = max(longest, queue.age)
         }
-        let (shards, backlog) = (context.settings.shards, context.hub.backlog.total.commands)
-        return OverloadMonitor.isLong(queue: count, shards: shards, backlog: backlog) ? longest : .zero
+        let (shards, inFlight) = (context.settings.shards, context.hub.inFlight.total.commands)
+        return OverloadMonitor.isLong(queue: count, shards: shards, inFlight: inFlight) ? longest : .zero
     }
 
     /// Low priority's window applies to the whole node, so each shard sees only its share of a flood.
-    static func isLong(queue: Int, shards: Int, backlog: Int) -> Bool { min(queue * shards, backlog) >= shortestQueue }
+    static func isLong(queue: Int, shards: Int, inFlight: Int) -> Bool {
+        min(queue * shards, inFlight) >= shortestQueue
+    }
 
     private var longestLinkQueue: Int {
         context.peers.reduce(0) { $1.isSuspected ? $0 : max($0, context.links.bytesWaiting(for: $1.id)) }

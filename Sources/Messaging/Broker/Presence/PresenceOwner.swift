@@ -76,7 +76,8 @@ final class PresenceOwner {
         addLine(to: context.settings.node)
         for member in context.control.members { addLine(to: member.id) }
         // A node that cannot keep up with the changes gets the lists again, which are shorter.
-        for line in lines where line.feed.count + line.held.count > context.settings.presenceBacklog + 2 * memberCount {
+        for line in lines where line.feed.count + line.held.count > context.settings.presenceQueueMax + 2 * memberCount
+        {
             line.restartCall()
         }
         guard let end = gathersUntil, end <= context.now || lines.allSatisfy(\.isKnown) else { return }

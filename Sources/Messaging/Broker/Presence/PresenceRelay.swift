@@ -124,7 +124,7 @@ final class PresenceRelay {
     func tick() {
         notify(questions.takeOverdue(at: context.now), .failure(.timeout))
         // If the owner cannot keep up with the changes, it is told all members again, which is shorter.
-        if feed?.count ?? 0 > context.settings.presenceBacklog + 2 * size { hangUp() }
+        if feed?.count ?? 0 > context.settings.presenceQueueMax + 2 * size { hangUp() }
         flush(isTick: true)
     }
 

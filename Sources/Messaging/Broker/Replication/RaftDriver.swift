@@ -20,7 +20,7 @@ final class RaftDriver {
     /// Replicas that could not apply anything because this turn's budget was used up.
     private var skippedReplicas: [Replica] = []
     /// The partitions with changes that are not in their tables yet.
-    private var tableBacklogs: Deque<RoomOwner> = []
+    private var unflushedOwners: Deque<RoomOwner> = []
 
     private let context: ShardContext
     private let appends: AppendQueue
@@ -107,10 +107,10 @@ final class RaftDriver {
         if owner.isServing { owner.tickRelays() }
         owner.housekeep()
         if owner.hasQueued || replica.withRaft({ $0.isThrottled }) { replica.mark() }
-        if let rooms = replica.roomOwner, rooms.withState({ $0.hasTableBacklog }),
-            !tableBacklogs.contains(where: { $0 === rooms })
+        if let rooms = replica.roomOwner, rooms.withState({ $0.hasUnflushedRows }),
+            !unflushedOwners.contains(where: { $0 === rooms })
         {
-            tableBacklogs.append(rooms)
+            unflushedOwners.append(rooms)
         }
     }
 
@@ -189,7 +189,8 @@ final class RaftDriver {
     }
 
     var hasPostponed: Bool {
-        !postponedReplicas.isEmpty || !skippedReplicas.isEmpty || !tableBacklogs.isEmpty || context.hub.budget.needsTurn
+        !postponedReplicas.isEmpty || !skippedReplicas.isEmpty || !unflushedOwners.isEmpty
+            || context.hub.budget.needsTurn
     }
 
     /// Renews the turn's budget and reschedules the postponed replicas. It also enters some pending changes into a
@@ -202,9 +203,9 @@ final class RaftDriver {
             context.agenda.scheduleFirst(skippedReplicas)
             skippedReplicas.removeAll(keepingCapacity: true)
         }
-        if let owner = tableBacklogs.popFirst() {
-            owner.withState { $0.reduceTableBacklog() }
-            if owner.withState({ $0.hasTableBacklog }) { tableBacklogs.append(owner) }
+        if let owner = unflushedOwners.popFirst() {
+            owner.withState { $0.flushSomeRows() }
+            if owner.withState({ $0.hasUnflushedRows }) { unflushedOwners.append(owner) }
         }
         while let replica = postponedReplicas.popLast() {
             replica.raft.resumeApplying()

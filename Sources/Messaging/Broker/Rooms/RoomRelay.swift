@@ -63,9 +63,9 @@ final class RoomRelay: Relay {
     /// True if some room may be `.wanted`.
     private var hasWanted = false
     private var requests: OwnerRequests<Question>
-    private var backlog = FetchBacklog()
+    private var fetchQueue = FetchQueue()
     /// A local owner answers within the call that sends a request, which must not recurse.
-    private var isSendingBacklog = false
+    private var isSendingQueued = false
     private var patterns = NodePatterns()
     private var lastPublish: Instant
     private(set) var cursors: CursorRelay!
@@ -141,7 +141,7 @@ final class RoomRelay: Relay {
         cursors.releaseWaiters()
         for name in order where rooms[name]?.isStored == false { answerWaiting(name) }
         for token in requests.tokens { fail(token, .noQuorum) }
-        failBacklog(.noQuorum, after: .zero)
+        failQueuedFetches(.noQuorum, after: .zero)
     }
 
     private func send(_ message: PeerMessage) {
@@ -151,9 +151,9 @@ final class RoomRelay: Relay {
     override func tick() {
         super.tick()
         presence?.tick()
-        if !backlog.isEmpty {
-            failBacklog(.timeout, after: context.settings.requestTimeout)
-            sendBacklog()
+        if !fetchQueue.isEmpty {
+            failQueuedFetches(.timeout, after: context.settings.requestTimeout)
+            sendQueuedFetches()
         }
         guard !requests.isEmpty || hasWanted || !cursors.isEmpty || lifecycle != nil else { return }
         if owner != nil {
@@ -188,7 +188,7 @@ final class RoomRelay: Relay {
         // It would never fit into the stream.
         let largest = context.settings.publishWindowBytes
         guard command.bytes.count <= largest else { return fail(command, .messageTooLarge(limit: largest)) }
-        if token == .departure, context.acceptsWrites, !context.hub.backlog.isFull,
+        if token == .departure, context.acceptsWrites, !context.hub.inFlight.isFull,
             commandCount < context.settings.publishWindow
         {
             // No client could retry it, so it waits for an owner however long that takes.
@@ -448,22 +448,22 @@ final class RoomRelay: Relay {
     override func requestReceipt() { ask(.receipt) }
 
     func fetch(_ fetch: RoomRequest.Fetch, hub: Int) {
-        guard requests.count + backlog.count < context.settings.pendingFetches, !isDegraded else {
+        guard requests.count + fetchQueue.count < context.settings.pendingFetches, !isDegraded else {
             let error = isDegraded ? RequestError.noQuorum : .busy
             return context.notify(.fetched(token: fetch.token, fetch.room, .failure(error)), to: hub)
         }
-        if !backlog.hold(fetch, hub: hub, inFlight: requests.count, at: now) { send(fetch, hub: hub) }
+        if !fetchQueue.hold(fetch, hub: hub, inFlight: requests.count, at: now) { send(fetch, hub: hub) }
     }
 
-    private func sendBacklog() {
-        guard !isSendingBacklog else { return }
-        isSendingBacklog = true
-        while let row = backlog.takeNext(inFlight: requests.count) { send(row.fetch, hub: row.hub) }
-        isSendingBacklog = false
+    private func sendQueuedFetches() {
+        guard !isSendingQueued else { return }
+        isSendingQueued = true
+        while let row = fetchQueue.takeNext(inFlight: requests.count) { send(row.fetch, hub: row.hub) }
+        isSendingQueued = false
     }
 
-    private func failBacklog(_ error: RequestError, after timeout: Interval) {
-        while let row = backlog.take(stalledFor: timeout, at: now) {
+    private func failQueuedFetches(_ error: RequestError, after timeout: Interval) {
+        while let row = fetchQueue.take(stalledFor: timeout, at: now) {
             context.notify(.fetched(token: row.fetch.token, row.fetch.room, .failure(error)), to: row.hub)
         }
     }
@@ -559,8 +559,8 @@ final class RoomRelay: Relay {
             context.notify(.fetched(token: fetch.token, fetch.room, result), to: hub)
             guard reply.status == .ok else { return }
             requests.noteServed(reply.token)
-            backlog.noteAnswer(inFlight: requests.count, at: now)
-            sendBacklog()
+            fetchQueue.noteAnswer(inFlight: requests.count, at: now)
+            sendQueuedFetches()
         default: break
         }
     }

@@ -83,7 +83,7 @@ struct CommandStream {
     /// - Parameter window: how much may be sent and undecided. The last command may exceed its bytes.
     mutating func next(
         for partition: PartitionID,
-        window: Backlog.Amount = Backlog.Amount(commands: .max, bytes: .max)
+        window: InFlight.Amount = InFlight.Amount(commands: .max, bytes: .max)
     ) -> PublishStream? {
         let (end, room) = (min(commands.count, window.commands), min(window.bytes - sentBytes, 1 << 20))
         guard sent < end, room > 0 else { return nil }

@@ -40,8 +40,8 @@ class Relay {
     private final var urgentHeld = 0
     /// True while held messages that were sent over a full link may still be queued on it.
     private final var awaitsReceipt = false
-    /// This relay's part of the node's backlog.
-    private final var charged = Backlog.Amount()
+    /// This relay's part of what the node has in flight.
+    private final var charged = InFlight.Amount()
     /// Until then, the owner wants no commands or messages, unless it says otherwise first. See `RelaySignal`.
     private final var pausedUntil: Instant?
     /// True if the owner knows this run.
@@ -71,7 +71,7 @@ class Relay {
     func fail(_ command: CommandStream.Command, _ error: RequestError) {}
     /// Whether the command may use the disk's reserve, so that a full disk can be emptied.
     func freesSpace(_ command: ArraySlice<UInt8>) -> Bool { false }
-    /// Whether the command may use the backlog's reserve.
+    /// Whether the command may use the reserve of the in-flight budget.
     func isUrgent(_ command: ArraySlice<UInt8>) -> Bool { false }
     /// Sends the owner a request without effect, and calls `endReceiptWait` when it is answered or has failed.
     func requestReceipt() {}
@@ -215,18 +215,18 @@ class Relay {
         if isDegraded { return .noQuorum }
         if isPaced, !isStuck { return nil }
         let isFull =
-            stream.count >= context.settings.publishWindow || context.hub.backlog.isFull
+            stream.count >= context.settings.publishWindow || context.hub.inFlight.isFull
             || stream.byteCount + command.count > context.settings.publishWindowBytes
-        return isFull && !(context.hub.backlog.hasReserve && isUrgent(command)) ? .busy : nil
+        return isFull && !(context.hub.inFlight.hasReserve && isUrgent(command)) ? .busy : nil
     }
 
     /// A degraded relay accepts nothing more, and what it has must not keep other partitions from working.
     private final func charge() {
         assert(held.isEmpty ? heldBytes == 0 : heldBytes >= 0, "held messages are counted exactly once")
-        let amount = Backlog.Amount(commands: stream.count + held.count, bytes: stream.byteCount + heldBytes)
+        let amount = InFlight.Amount(commands: stream.count + held.count, bytes: stream.byteCount + heldBytes)
         let old = charged
-        charged = isDegraded ? Backlog.Amount() : amount
-        context.hub.backlog.replace(old, with: charged)
+        charged = isDegraded ? InFlight.Amount() : amount
+        context.hub.inFlight.replace(old, with: charged)
     }
 
     final func append(_ command: CommandStream.Command) {
@@ -273,7 +273,7 @@ class Relay {
         isMarked = false
         // An owner that is merely slow has the commands already, so only a few are repeated until it answers.
         let bytes = stalledAt == nil ? context.settings.publishWindowBytes : context.settings.batchBytes
-        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: bytes)
+        let window = InFlight.Amount(commands: context.settings.publishWindow, bytes: bytes)
         while hasUnsent, pausedUntil == nil, let owner {
             guard !isLinkFull else { return trickle(to: owner) }
             let commands = context.acceptsWrites ? stream.next(for: partition, window: window) : nil
@@ -295,7 +295,7 @@ class Relay {
     private final func trickle(to owner: NodeID) {
         context.agenda.waitForLink(self)
         trickleHeld(to: owner)
-        let window = Backlog.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
+        let window = InFlight.Amount(commands: context.settings.publishWindow, bytes: PeerMessage.bulkBytes)
         guard context.acceptsWrites, stalledAt == nil,
             context.links.bytesWaiting(for: owner) <= context.settings.link.reserve,
             let commands = stream.next(for: partition, window: window)

@@ -19,7 +19,7 @@ struct PublishPacing {
         delayed.append(token)
     }
 
-    /// Sends the delayed replies if the backlog has cleared, or if the oldest has waited long enough.
+    /// Sends the delayed replies if the node is no longer backed up, or if the oldest has waited long enough.
     mutating func release(isBackedUp: Bool, in context: HubContext) {
         guard !isBackedUp || deadline <= context.now else { return }
         for token in delayed { context.emit(.published(token, .success(PublishPacing.outcome))) }

@@ -44,7 +44,7 @@ package final class LoadShedder {
     /// The periods since the last calm one or the last cut. Severe ones count twice.
     private var spell = 0
     private var window = AdaptiveWindow()
-    private var isBacklogTight = false
+    private var isInFlightTight = false
     /// Rejections take time too, so beyond this number per tick, their clients are paused.
     private var rejectionsLeft = 0
     private var lastTick = Instant.zero
@@ -58,7 +58,7 @@ package final class LoadShedder {
         self.namespaces = namespaces
         highest = namespaces.policies.map(\.priority).min() ?? .normal
         isEnabled = namespaces.policies.contains { $0.priority != highest }
-        (rates, window, loopPressure, isBacklogTight) = (LoadShedder.unlimited, AdaptiveWindow(), .calm, false)
+        (rates, window, loopPressure, isInFlightTight) = (LoadShedder.unlimited, AdaptiveWindow(), .calm, false)
     }
 
     /// All rooms count as normal while shedding is disabled.
@@ -69,7 +69,7 @@ package final class LoadShedder {
     package func admit(_ room: RoomName, bytes: Int) -> Admission {
         let priority = priority(of: room)
         let row = Int(priority.rawValue)
-        if priority == .low, isBacklogTight || !rates[row].hasTokens {
+        if priority == .low, isInFlightTight || !rates[row].hasTokens {
             rejected += 1
             rejectionsLeft -= 1
             return Admission(priority: .low, isRejected: true, mustPause: rejectionsLeft <= 0)
@@ -89,7 +89,7 @@ package final class LoadShedder {
     }
 
     package func isLimited(_ priority: RoomPriority) -> Bool {
-        rates[Int(priority.rawValue)].limit != nil || priority == .low && (isBacklogTight || window.isBinding)
+        rates[Int(priority.rawValue)].limit != nil || priority == .low && (isInFlightTight || window.isBinding)
     }
 
     package var limited: [RoomPriority] { LoadShedder.lowestFirst.filter(isLimited) }
@@ -100,13 +100,13 @@ package final class LoadShedder {
     package func note(_ reported: Pressure) { pressure = max(pressure, reported) }
 
     /// - Parameters:
-    ///   - inFlight: the commands in the node's backlog.
-    ///   - isBacklogTight: what is left of the backlog is reserved for the priorities above low.
-    package func tick(at now: Instant, loopPressure: Pressure = .calm, inFlight: Int = 0, isBacklogTight: Bool = false)
+    ///   - inFlight: the commands that the node has in flight.
+    ///   - isInFlightTight: what is left of the in-flight budget is reserved for the priorities above low.
+    package func tick(at now: Instant, loopPressure: Pressure = .calm, inFlight: Int = 0, isInFlightTight: Bool = false)
     {
         window.note(inFlight: inFlight)
         self.loopPressure = loopPressure
-        self.isBacklogTight = isBacklogTight
+        self.isInFlightTight = isInFlightTight
         // A quarter of what is admitted in a tick. A fixed number could saturate a slow machine all by itself.
         let admitted = (rates[Int(RoomPriority.low.rawValue)].limit ?? .infinity) / 100
         rejectionsLeft = loopPressure == .calm ? Int(min(128, 8 + admitted / 4)) : 8

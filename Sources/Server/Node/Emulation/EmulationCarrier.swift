@@ -12,7 +12,7 @@ protocol EmulationCarrier {
 
 extension EmulationCarrier {
     /// With more unsent bytes, packets are refused. Anybody can post commands, and they must not crowd out rooms.
-    static var backlogLimit: Int { 2 << 20 }
+    static var queuedBytesMax: Int { 2 << 20 }
 }
 
 extension EmulatedMessage.Outcome {
@@ -32,7 +32,7 @@ struct MeshEmulationCarrier: EmulationCarrier {
             return failed(.unavailable("forwarding to the session's node needs feature level 4: \(remedy)"))
         }
         guard mesh.isUp(peer.id) else { return failed(.unavailable("there is no link to the session's node")) }
-        guard mesh.queuedBytes(to: peer.id) <= Self.backlogLimit else { return failed(.overloaded) }
+        guard mesh.queuedBytes(to: peer.id) <= Self.queuedBytesMax else { return failed(.overloaded) }
         mesh.send(to: peer.id, PeerMessage.emulation(packet))
     }
 }

@@ -12,9 +12,8 @@ struct QuotaLedger: Sendable {
     static let peerTimeout = Interval.seconds(2)
     private static let heartbeatInterval = Interval.milliseconds(250)
     private static let reportBytes = 48 << 10
-    /// If a peer's backlog of changes exceeds the number of current counts by this much, it gets only the current
-    /// counts.
-    private static let backlogLimit = 65_536
+    /// If a peer's unsent changes outnumber the current counts by this much, it gets only the current counts.
+    private static let extraChangesMax = 65_536
 
     private struct Peer {
         var connections: [QuotaKey: Int] = [:]
@@ -38,7 +37,7 @@ struct QuotaLedger: Sendable {
 
         mutating func report(of own: [QuotaKey: Int], at now: Instant) -> QuotaUsage? {
             if let heard = lastHeard, heard + peerTimeout <= now { (lastHeard, changed, spent) = (nil, [], [:]) }
-            if changed.count > own.count + backlogLimit { startOver(with: own) }
+            if changed.count > own.count + extraChangesMax { startOver(with: own) }
             guard startsOver || !changed.isEmpty || nextHeartbeat <= now else { return nil }
             var (usage, bytes) = (QuotaUsage(startsOver: startsOver), 0)
             for key in changed {

@@ -344,7 +344,7 @@ package enum NodeMetrics {
             ),
             .counter("publishes_refused_total", "Guaranteed publishes refused here.", sum: \.counters.publishesRefused),
             Metric("pending_bytes", .gauge, "Publishes and commands of this node's clients that wait for an owner.") {
-                Double($0.first?.backlog.bytes ?? 0)
+                Double($0.first?.inFlight.bytes ?? 0)
             },
             .counter(
                 "mesh_messages_shed_total",

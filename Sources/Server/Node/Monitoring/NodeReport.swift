@@ -377,7 +377,7 @@ package struct NodeReport: NodeReporting {
             ("recent_messages", brokers.sum(\.roomMemory.recentMessages)),
             ("folded_messages", brokers.sum(\.roomMemory.foldedMessages)),
             ("scheduled_messages", brokers.sum(\.roomMemory.scheduledMessages)),
-            ("pending_requests", brokers[0].backlog.bytes),
+            ("pending_requests", brokers[0].inFlight.bytes),
             ("mesh_queues", mesh.queuedBytes),
         ]
         metrics.add(ProcessMetrics.memory, of: holders)

@@ -29,7 +29,7 @@ final class RedisEmulationCarrier: EmulationCarrier, @unchecked Sendable {
 
     func send(_ packet: [UInt8], to peer: EmulationPeer, failed: @escaping @Sendable (EmulatedMessage.Outcome) -> Void)
     {
-        guard unconfirmedBytes <= Self.backlogLimit else { return failed(.overloaded) }
+        guard unconfirmedBytes <= Self.queuedBytesMax else { return failed(.overloaded) }
         let size = packet.count
         unconfirmedBytes += size
         let publish = RESPCommand(

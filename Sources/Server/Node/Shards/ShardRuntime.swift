@@ -113,7 +113,7 @@ final class ShardRuntime: @unchecked Sendable {
     /// Called once.
     func start() {
         broker.directLog = self
-        broker.hub.backlog.share(commands: node.backlog.commands, bytes: node.backlog.bytes)
+        broker.hub.inFlight.share(commands: node.inFlight.commands, bytes: node.inFlight.bytes)
         broker.hub.follow(node.takeover.firstRoute)
         gateway.start()
         resp.start()
@@ -320,10 +320,10 @@ final class ShardRuntime: @unchecked Sendable {
         if shard.tickPause > .zero, idlePause < shard.tickPause { shard.resumeTicking() }
     }
 
-    /// A best-effort publish has already been answered, so only backpressure from the backlog keeps its client from
+    /// A best-effort publish has already been answered, so only counting it as in flight keeps its client from
     /// filling a busy shard's inbox.
     private func countInTransit(_ message: ShardMessage, _ sign: Int) {
-        if case .request(.announce(_, _, let body)) = message { node.backlog.bytes.add(sign * body.count) }
+        if case .request(.announce(_, _, let body)) = message { node.inFlight.bytes.add(sign * body.count) }
     }
 
     /// Asks the control group's leader, on whichever node it is.

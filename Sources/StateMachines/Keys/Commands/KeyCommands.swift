@@ -46,7 +46,7 @@ package final class KeyCommands: Sendable {
     ///   that channels take. XCLAIM counts entries as Redis's replicas have to.
     /// - 4: A node of a stream has 4,096 entries at most, whatever the configuration says. The commands and options of
     ///   Redis 8 and Valkey 9, and the globals `server` and `os` of scripts.
-    /// - 5: Messages to stored rooms stay in a backlog until the rooms have them.
+    /// - 5: Messages to stored rooms stay in a forwarding queue until the rooms have them.
     package let newestLevel: UInt16
     let rows: ContiguousArray<Row>
     /// The records of the first rows. Hidden commands, which have none, come last.

@@ -5,7 +5,7 @@ package struct KeyPublication: Equatable, Sendable {
     /// The name of the channel. That of a shard channel begins with `shardPrefix`.
     package let channel: [UInt8]
     package let payload: [UInt8]
-    /// Its number in the `MessageBacklog`. Nil if the owner sends it only once.
+    /// Its number in the `ForwardingQueue`. Nil if the owner sends it only once.
     package fileprivate(set) var number: UInt64?
     /// Where the replies of its batch have `placeholder`, which the owner replaces with the room's answer.
     package fileprivate(set) var replyOffset: Int?
@@ -34,7 +34,7 @@ package struct KeyPublication: Equatable, Sendable {
 }
 
 extension Keyspace {
-    /// Publishes a script's message. Returns false if its room is stored and the backlog is full.
+    /// Publishes a script's message. Returns false if its room is stored and the forwarding queue is full.
     mutating func publish(_ publication: KeyPublication) -> Bool {
         var publication = publication
         if messages.channels.contains(publication.channel) {
@@ -45,7 +45,7 @@ extension Keyspace {
         return true
     }
 
-    /// A transaction is refused as a whole if the backlog is full, so its messages are always accepted.
+    /// A transaction is refused as a whole if the forwarding queue is full, so its messages are always accepted.
     mutating func publishInTransaction(_ call: Call, _ reply: inout RESPWriter) throws(CommandError) {
         guard call.count == 3, !isReading,
             var publication = KeyPublication(channel: call[1], call[2], isSharded: false)

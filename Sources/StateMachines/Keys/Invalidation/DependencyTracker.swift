@@ -5,7 +5,7 @@ struct DependencyTracker: Sendable {
     /// False without dependencies, and during changes that must not trigger any.
     var isWatching = false
     /// What other partitions have to remove, and what was too much for one entry of this one. Replicated.
-    var backlog = InvalidationBacklog()
+    var pending = PendingInvalidations()
     /// Empty between log entries.
     private var changed: [Keyspace.DatabaseKey] = []
     /// Shared by the commands of a log entry.
@@ -32,7 +32,7 @@ struct DependencyTracker: Sendable {
                         continue
                     }
                     keys.version &+= 1
-                    keys.dependencies.backlog.add(invalidation, number: keys.version, for: partition)
+                    keys.dependencies.pending.add(invalidation, number: keys.version, for: partition)
                 }
             }
         }

@@ -53,7 +53,7 @@ extension Keyspace {
         functions.encode(into: &writer)
         parts.encode(into: &writer)
         categories.encode(into: &writer)
-        if categories.graph.hasDependencies { dependencies.backlog.encode(into: &writer) }
+        if categories.graph.hasDependencies { dependencies.pending.encode(into: &writer) }
         guard level >= FeatureLevel.keyspaceV3 else { return }
         for database in databases { writer.writeVarint(UInt64(database.olderCount)) }
         if level >= FeatureLevel.keyEffects { messages.encode(into: &writer, wrote: wrote) }
@@ -106,12 +106,12 @@ extension Keyspace {
         }
         if form >= Keyspace.parts { parts = try CommandParts(from: &reader) }
         if form >= Keyspace.second { setCategories(try KeyCategories(from: &reader)) }
-        if categories.graph.hasDependencies { dependencies.backlog = try InvalidationBacklog(from: &reader) }
+        if categories.graph.hasDependencies { dependencies.pending = try PendingInvalidations(from: &reader) }
         guard form == Keyspace.newest else { return }
         for number in databases.indices {
             databases[number].olderCount = try reader.readCount(limit: Int(Int32.max), "older values")
         }
-        if level >= FeatureLevel.keyEffects { messages = try MessageBacklog(from: &reader) }
+        if level >= FeatureLevel.keyEffects { messages = try ForwardingQueue(from: &reader) }
         if level >= FeatureLevel.scriptSubscribers { subscribers = try Subscribers(from: &reader) }
     }
 

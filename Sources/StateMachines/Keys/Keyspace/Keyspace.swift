@@ -57,7 +57,7 @@ package struct Keyspace: Sendable {
     /// Rules for times to live and invalidation, by the prefix of the key.
     package private(set) var categories = KeyCategories()
     var dependencies = DependencyTracker()
-    package internal(set) var messages = MessageBacklog()
+    package internal(set) var messages = ForwardingQueue()
     package internal(set) var subscribers = Subscribers()
 
     /// Multi-part commands that are still incomplete.
@@ -133,7 +133,7 @@ package struct Keyspace: Sendable {
         self.categories = categories
         statistics.categories = categories.rows.map { _ in KeyUseCounts() }
         dependencies.isWatching = categories.graph.hasDependencies
-        if !dependencies.isWatching { dependencies.backlog = InvalidationBacklog() }
+        if !dependencies.isWatching { dependencies.pending = PendingInvalidations() }
         for database in databases.indices {
             let index = CategoryIndex(databases[database].objects, categories)
             keyBytes += index.byteCount - databases[database].categoryIndex.byteCount

@@ -32,11 +32,11 @@ package struct KeyEntryWriter {
         case level = 9
         /// Sets the key categories as in cluster.toml. Since feature level 2.
         case categories = 10
-        /// A key partition has confirmed invalidations of the backlog. Since feature level 4.
+        /// A key partition has confirmed pending invalidations. Since feature level 4.
         case invalidated = 11
-        /// Begins a stream of the message backlog, and says which channels use it. Since feature level 5.
+        /// Begins a stream of the forwarding queue, and says which channels use it. Since feature level 5.
         case stream = 12
-        /// Rooms have decided messages of the backlog. Since feature level 5.
+        /// Rooms have decided messages of the forwarding queue. Since feature level 5.
         case forwarded = 13
         /// Suspends or resumes the blocked commands of a relay. Since feature level 6.
         case suspension = 14

@@ -59,7 +59,7 @@ package struct KeyPartition: Sendable {
         case published(KeyPublication)
         /// Comes right after the outcome of the batch whose scripts have done this.
         case flushed([ScriptFlush])
-        /// Comes after the outcome of a batch that has added invalidations to the backlog, up to this number.
+        /// Comes after the outcome of a batch that has added pending invalidations, up to this number.
         case invalidating(relay: RelayID, sequence: UInt64, upTo: UInt64)
     }
 
@@ -127,7 +127,7 @@ package struct KeyPartition: Sendable {
 
     package var hasDependencies: Bool { keyspace.dependencies.isWatching }
     package var announcesMisses: Bool { keyspace.configuration.notifies(.miss) }
-    package var invalidationBacklog: InvalidationBacklog { keyspace.dependencies.backlog }
+    package var pendingInvalidations: PendingInvalidations { keyspace.dependencies.pending }
 
     /// Notes that the log is applied up to `index`. The entries before it that `apply` did not get have no commands
     /// (no-ops, membership changes).
@@ -191,7 +191,7 @@ package struct KeyPartition: Sendable {
             case .invalidated:
                 let number = try reader.readVarint()
                 let confirming = try reader.readCount(limit: Int(HashSlot.count), "key partition")
-                keyspace.dependencies.backlog.confirm(upTo: number, by: confirming)
+                keyspace.dependencies.pending.confirm(upTo: number, by: confirming)
             case .stream:
                 let id = try reader.read(UInt64.self)
                 keyspace.messages.begin(stream: id, try StoredChannels(from: &reader))
@@ -261,7 +261,7 @@ package struct KeyPartition: Sendable {
             // seen the answers, so the stream continues after them.
             guard relays.skip(relay, to: seen), sequence == seen else { return }
         }
-        let lastInvalidation = keyspace.dependencies.backlog.lastNumber
+        let lastInvalidation = keyspace.dependencies.pending.lastNumber
         let outcome = try perform(batch, relay)
         var kept = outcome
         if case .replied(let bytes) = outcome, bytes.count > KeyOutcome.keptMax { kept = .unknown }
@@ -272,7 +272,7 @@ package struct KeyPartition: Sendable {
             effects.append(.flushed(keyspace.scriptFlushes))
             keyspace.scriptFlushes = []
         }
-        let number = keyspace.dependencies.backlog.lastNumber
+        let number = keyspace.dependencies.pending.lastNumber
         if number != lastInvalidation { effects.append(.invalidating(relay: relay, sequence: sequence, upTo: number)) }
     }
 
@@ -414,7 +414,7 @@ package struct KeyPartition: Sendable {
                 if keyspace.messages.isFull,
                     commands.contains(where: { $0.arguments[0].elementsEqual(KeyPublication.command.utf8) })
                 {
-                    reply.error("EXECABORT Transaction discarded because of: \(MessageBacklog.refusal)")
+                    reply.error("EXECABORT Transaction discarded because of: \(ForwardingQueue.refusal)")
                     continue
                 }
                 guard watches.allSatisfy({ keyspace.watchVersion($0.database, $0.key) == $0.version }) else {

@@ -43,17 +43,17 @@ package struct KeyRepartition: Sendable {
         now = max(now, partition.now)
         common.version = max(common.version, keys.version)
         common.scripts.merge(keys.scripts)
-        let backlog = partition.invalidationBacklog
-        for number in backlog.partitions {
-            var batch = backlog.batch(for: number, after: 0)
+        let pending = partition.pendingInvalidations
+        for number in pending.partitions {
+            var batch = pending.batch(for: number, after: 0)
             while let last = batch.last {
                 invalidations[number, default: []] += batch.map(\.invalidation)
-                batch = backlog.batch(for: number, after: last.number)
+                batch = pending.batch(for: number, after: last.number)
             }
         }
     }
 
-    /// Applies the invalidations that were on their way to an old partition. Afterwards, its message backlog is
+    /// Applies the invalidations that were on their way to an old partition. Afterwards, its forwarding queue is
     /// complete, and the caller must deliver it.
     package func source(_ number: Int, from partition: inout KeyPartition) -> Source {
         partition.keyspace.raise(to: common.level)

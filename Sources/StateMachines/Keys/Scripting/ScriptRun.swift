@@ -404,7 +404,7 @@ struct ScriptRun {
             return reply.error("ERR invalid channel: its name has 1 to \(KeyPublication.channelMax) bytes")
         }
         if let refusal = ChannelLimits.refusal(of: publication, by: channelLimits) { return reply.error(refusal) }
-        if keys?.pointee.publish(publication) == false { return reply.error(MessageBacklog.refusal) }
+        if keys?.pointee.publish(publication) == false { return reply.error(ForwardingQueue.refusal) }
         reply.integer(keys?.pointee.subscribers.count(of: publication.channel) ?? 0)
     }
 }

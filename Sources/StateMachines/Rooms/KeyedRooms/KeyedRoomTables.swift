@@ -3,28 +3,28 @@ import Primitives
 /// The tables of a partition's keyed rooms, by the rooms' slots.
 ///
 /// Finding a row in a large table takes about as long as the rest of a publish, and most changes can be decided without
-/// that lookup. They wait in a *backlog* and are flushed to the tables in batches, usually after their replies have
-/// been sent. Every read flushes the backlog first, so the delay is never visible.
+/// that lookup. They wait in a *write buffer* and are flushed to the tables in batches, usually after their replies
+/// have been sent. Every read flushes the buffer first, so the delay is never visible.
 struct KeyedRoomTables: Sendable {
     /// The number of rows to look up together. More would evict each other from the L1 cache.
     private static let step = 32
-    /// The maximum size of the rows in the backlog.
-    private static let backlogBytes = 256 << 10
+    /// The maximum size of the rows in the buffer.
+    private static let bufferBytes = 256 << 10
 
     private var tables: [Int: KeyedTable] = [:]
     /// The rows that wait to be set, and the room of each. None of them can leave a table empty.
-    private var backlog: [NewRow] = []
+    private var buffer: [NewRow] = []
     private var slots: [Int] = []
-    /// The buffer that holds the encoded rows.
+    /// The encoded rows.
     private var memory: [UInt8] = []
-    /// The number of rows at the front of the backlog that are already in their tables.
+    /// The number of rows at the front of the buffer that are already in their tables.
     private var flushed = 0
-    /// The number of keys in all tables, and the size of their messages. Rows in the backlog are counted as new keys.
+    /// The number of keys in all tables, and the size of their messages. Rows in the buffer are counted as new keys.
     private var keyCount = 0
     private(set) var byteCount = 0
 
-    var isEmpty: Bool { tables.isEmpty && backlog.isEmpty }
-    var hasBacklog: Bool { !backlog.isEmpty }
+    var isEmpty: Bool { tables.isEmpty && buffer.isEmpty }
+    var hasUnflushedRows: Bool { !buffer.isEmpty }
 
     // MARK: Reading
 
@@ -35,7 +35,7 @@ struct KeyedRoomTables: Sendable {
 
     /// Returns whether a table can take a message that sets a key. A `keysMax` of 0 allows any number of keys.
     mutating func fits(_ body: ArraySlice<UInt8>, in slot: Int, keysMax: Int) -> Bool {
-        let hasKeysLeft = keysMax == 0 || keyCount < keysMax || (tables[slot]?.count ?? 0) + backlog.count < keysMax
+        let hasKeysLeft = keysMax == 0 || keyCount < keysMax || (tables[slot]?.count ?? 0) + buffer.count < keysMax
         if hasKeysLeft, byteCount + body.count <= KeyedTable.bytesMax { return true }
         guard let key = MessageBody.key(of: body) else { return true }
         let table = table(in: slot) ?? KeyedTable()
@@ -59,7 +59,7 @@ struct KeyedRoomTables: Sendable {
         return tables[slot] != nil
     }
 
-    /// Adds the change to the backlog, unless it is a removal or very large.
+    /// Adds the change to the buffer, unless it is a removal or very large.
     private mutating func postpone(
         _ body: UnsafeRawBufferPointer,
         offset: UInt64,
@@ -68,27 +68,27 @@ struct KeyedRoomTables: Sendable {
         in slot: Int
     ) -> Bool {
         let size = body.count + TableRow.overheadMax
-        guard size <= KeyedRoomTables.backlogBytes else { return false }
-        if backlogEnd + size > KeyedRoomTables.backlogBytes { flush() }
-        let start = backlogEnd
+        guard size <= KeyedRoomTables.bufferBytes else { return false }
+        if bufferEnd + size > KeyedRoomTables.bufferBytes { flush() }
+        let start = bufferEnd
         if memory.count < start + size { memory += repeatElement(0, count: max(size, memory.count)) }
         let row = memory.withUnsafeMutableBytes {
             NewRow(body, offset: offset, timestamp: timestamp, timeToLive: timeToLive, into: $0, at: start)
         }
         guard let row else { return false }
-        backlog.append(row)
+        buffer.append(row)
         slots.append(slot)
         (keyCount, byteCount) = (keyCount + 1, byteCount + row.bodyBytes)
         return true
     }
 
-    private var backlogEnd: Int { backlog.last?.whole.upperBound ?? 0 }
+    private var bufferEnd: Int { buffer.last?.whole.upperBound ?? 0 }
 
-    /// Flushes the oldest rows of the backlog. This takes a few microseconds.
+    /// Flushes the oldest rows of the buffer. This takes a few microseconds.
     mutating func flushSome() {
-        let limit = min(flushed + KeyedRoomTables.step, backlog.count)
+        let limit = min(flushed + KeyedRoomTables.step, buffer.count)
         var rows: [NewRow] = []
-        swap(&rows, &backlog)
+        swap(&rows, &buffer)
         while flushed < limit {
             let slot = slots[flushed]
             let run = flushed..<(slots[flushed..<limit].firstIndex { $0 != slot } ?? limit)
@@ -100,10 +100,10 @@ struct KeyedRoomTables: Sendable {
             }
             flushed = run.upperBound
         }
-        swap(&rows, &backlog)
-        guard flushed == backlog.count else { return }
+        swap(&rows, &buffer)
+        guard flushed == buffer.count else { return }
         let isSmall = memory.count <= 16 << 10
-        backlog.removeAll(keepingCapacity: isSmall)
+        buffer.removeAll(keepingCapacity: isSmall)
         slots.removeAll(keepingCapacity: isSmall)
         if !isSmall { memory = [] }
         flushed = 0
@@ -120,7 +120,7 @@ struct KeyedRoomTables: Sendable {
     }
 
     private mutating func flush() {
-        while hasBacklog { flushSome() }
+        while hasUnflushedRows { flushSome() }
     }
 
     /// Expires all rows of a room, and returns the number of its keys. Nil if it has no table.

@@ -38,12 +38,12 @@ extension PartitionState {
     }
 
     /// True if changes have been decided, but not flushed to their tables yet.
-    package var hasTableBacklog: Bool { tables.hasBacklog }
+    package var hasUnflushedRows: Bool { tables.hasUnflushedRows }
 
     /// Flushes some of these changes. This has no visible effect, but saves a later reader the time.
-    package mutating func reduceTableBacklog() { tables.flushSome() }
+    package mutating func flushSomeRows() { tables.flushSome() }
 
-    /// The size of the messages in all tables, or a little more while there is a backlog.
+    /// The size of the messages in all tables, or a little more while there are unflushed rows.
     package var tableBytes: Int { tables.byteCount }
 
     private mutating func noteTable(in slot: Int, isEmpty: Bool) {

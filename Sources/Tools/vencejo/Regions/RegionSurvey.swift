@@ -61,8 +61,8 @@ struct RegionSurvey {
         }
         guard !RegionSurvey.hasStoppedCopying(report) else { return [] }
         let progress = report.progress
-        let knowsBacklog = report.isInContact || report.role == .primary
-        let bytes = knowsBacklog ? SizeText.short(Int(clamping: progress.lagBytes)) : "size unknown"
+        let knowsLag = report.isInContact || report.role == .primary
+        let bytes = knowsLag ? SizeText.short(Int(clamping: progress.lagBytes)) : "size unknown"
         var lines: [String] = []
         if completeUntil != nil { lines.append("Lag: \(Double(progress.lagMilliseconds) / 1000) s, \(bytes)") }
         if progress.copying > 0 {

@@ -9,7 +9,7 @@ final class PresenceAnnouncer {
     private let context: EdgeContext
     private let sessions: SessionRegistry
     private let deferred: DeferredActions
-    private var backlog = PresencePushes()
+    private var unsent = PresencePushes()
 
     init(context: EdgeContext, sessions: SessionRegistry, deferred: DeferredActions) {
         self.context = context
@@ -76,27 +76,27 @@ final class PresenceAnnouncer {
             }
             let frames = encoded[index].frames
             var sent = 0
-            if !backlog.isBehind(id) {
+            if !unsent.isBehind(id) {
                 while sent < frames.count, offer(frames[sent], to: session) { sent += 1 }
             }
             guard sent < frames.count else { continue }
-            let numbers = encoded[index].kept ?? backlog.keep(frames)
+            let numbers = encoded[index].kept ?? unsent.keep(frames)
             encoded[index].kept = numbers
-            backlog.enqueue(numbers.dropFirst(sent), of: room, to: id)
+            unsent.enqueue(numbers.dropFirst(sent), of: room, to: id)
         }
     }
 
-    var hasBacklog: Bool { !backlog.isEmpty }
+    var hasUnsent: Bool { !unsent.isEmpty }
 
     /// Call it when a session leaves a room, so that unsent pushes do not reach a later subscription.
-    func discardBacklog(in room: RoomName, of session: SessionID) { backlog.cancel(room, of: session) }
+    func discardUnsent(in room: RoomName, of session: SessionID) { unsent.cancel(room, of: session) }
 
-    /// Sends as much of the backlog as now fits into the connections' queues. Called on every tick.
-    func sendBacklog() {
-        guard hasBacklog else { return }
-        // Sending may close a session, which accesses `backlog`. Moving it out avoids overlapping access.
+    /// Sends as many of the unsent pushes as now fit into the connections' queues. Called on every tick.
+    func flushUnsent() {
+        guard hasUnsent else { return }
+        // Sending may close a session, which accesses `unsent`. Moving it out avoids overlapping access.
         var pushes = PresencePushes()
-        swap(&pushes, &backlog)
+        swap(&pushes, &unsent)
         for id in pushes.sessions {
             guard let session = sessions[id] else {
                 pushes.cancel(id)
@@ -104,7 +104,7 @@ final class PresenceAnnouncer {
             }
             if !pushes.flush(id, { offer($0, to: session) }) { deferred.close(session, with: .slow) }
         }
-        if !pushes.isEmpty { backlog = pushes }
+        if !pushes.isEmpty { unsent = pushes }
     }
 
     /// These frames are never dropped, so they only get a small part of the queue: publications need the rest.

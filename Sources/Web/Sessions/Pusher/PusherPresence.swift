@@ -69,7 +69,7 @@ final class PusherPresence {
 
     /// Answers a repeated subscription. The list replaces the changes that are still waiting.
     func listAgain(_ room: RoomName, for session: PusherSession) {
-        announcer.discardBacklog(in: room, of: session.id)
+        announcer.discardUnsent(in: room, of: session.id)
         byRoom[room]?.sendList(to: session)
     }
 

@@ -52,14 +52,14 @@ import Testing
             .map { "\($0[3]) \($0[7])" }.filter { !$0.hasPrefix("node_") }
     }
 
-    @Test("every replica enters its backlog soon, although nobody reads the table there")
+    @Test("every replica flushes its write buffer soon, although nobody reads the table there")
     func unreadTable() throws {
         let (cluster, _, one, other) = try start { $0.lifecycleRoom = TableTests.room }
         for number in 0..<100 { report("+guest\(number)", to: cluster, at: one) }
         cluster.run(milliseconds: 200)
         for node in [one, other] {
             var state = try state(cluster, at: node)
-            #expect(!state.hasTableBacklog && !cluster.broker(node).hasPostponed)
+            #expect(!state.hasUnflushedRows && !cluster.broker(node).hasPostponed)
             #expect(state.table(of: TableTests.room).count > 100)
         }
     }
@@ -156,8 +156,8 @@ import Testing
     }
 
     @Test("when too many events wait, whole visits are left out and counted")
-    func backlog() throws {
-        let (cluster, owner, one, _) = try start { ($0.lifecycleRoom, $0.lifecycleBacklog) = (TableTests.room, 1) }
+    func fullLifecycleQueue() throws {
+        let (cluster, owner, one, _) = try start { ($0.lifecycleRoom, $0.lifecycleQueueMax) = (TableTests.room, 1) }
         report("+ann", "+bob", "-bob", "-ann", to: cluster, at: one)
         cluster.run(milliseconds: 100)
         #expect(try events(cluster, at: owner) == ["connected ann", "disconnected ann"])

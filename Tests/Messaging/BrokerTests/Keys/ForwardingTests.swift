@@ -92,7 +92,10 @@ struct ForwardingTests {
         cluster.run(milliseconds: 200)
         for number in 1...3 { cluster.broker(number).purgeKeys(of: partition, messages: 1, erasures: 7) }
         cluster.run(milliseconds: 5000)
-        #expect(cluster.broker(scene.owner).keyPurgeProgress.map(\.purged) == [0], "the backlog has the message")
+        #expect(
+            cluster.broker(scene.owner).keyPurgeProgress.map(\.purged) == [0],
+            "the forwarding queue has the message"
+        )
         cluster.isLost = { _, _, _ in false }
         cluster.run(milliseconds: 30_000)
         for number in 1...3 {
@@ -125,7 +128,7 @@ struct ForwardingTests {
         #expect(began == [2, 22, 42])
     }
 
-    @Test("a purge waits until the messages have left the backlog, which its snapshot would keep")
+    @Test("a purge waits until the messages have left the forwarding queue, which its snapshot would keep")
     func purgeAfterForwarding() {
         var schedule = KeyPurgeSchedule()
         schedule.request(messages: 2, erasures: 1)
@@ -202,10 +205,10 @@ struct ForwardingTests {
         #expect(heads == [1, 1, 1, 2, 3, 4, 4])
     }
 
-    @Test("a switch-over loses and repeats nothing, because the new primary inherits the backlog")
+    @Test("a switch-over loses and repeats nothing, because the new primary inherits the forwarding queue")
     func switchOver() throws {
         let pair = try RegionPair(eastNodes: 3, westNodes: 1)
-        // The messages of the first scripts are still in the backlog when the rooms are sealed.
+        // The messages of the first scripts are still in the forwarding queue when the rooms are sealed.
         let keyOwner = try #require(pair.east.keyOwner())
         #expect(pair.east.owner(of: "room") != keyOwner)
         pair.east.isLost = { _, _, message in
@@ -260,10 +263,10 @@ struct ForwardingTests {
         #expect(try cluster.texts() == ["a", "d"] && keys(of: cluster.broker(1)).keyspace.messages.count == 0)
     }
 
-    @Test("a full backlog refuses messages to stored rooms and nothing else, and is delivered after a restart")
-    func fullBacklog() throws {
+    @Test("a full queue refuses messages to stored rooms and nothing else, and is delivered after a restart")
+    func fullQueue() throws {
         let cluster = try ForwardingTests.single { $0.publishesByItself = false }
-        let (count, size) = (MessageBacklog.byteLimit >> 22, 1 << 22)
+        let (count, size) = (ForwardingQueue.byteLimit >> 22, 1 << 22)
         for _ in 0..<count {
             #expect(
                 cluster.executeNow("EVAL redis.call('publish','room',string.rep(('x'):rep(4096),\(size / 4096))) 0")
@@ -314,7 +317,7 @@ struct ForwardingTests {
         }
     }
 
-    @Test("below its feature level, the backlog is unused and rooms keep their format")
+    @Test("below its feature level, the forwarding queue is unused and rooms keep their format")
     func olderLevel() throws {
         let scene = try KeyScene(level: FeatureLevel.keyEffects - 1)
         #expect(scene.ask("\(ForwardingTests.script) room") == ":1\r\n" && scene.cluster.texts() == ["1"])

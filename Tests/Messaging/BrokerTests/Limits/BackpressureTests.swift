@@ -59,7 +59,7 @@ import Testing
         publisher.publish(room, "3")
         run(100, reader)
         #expect(reader.received[room]?.map(\.text) == ["1", "2", "3"])
-        #expect(cluster.broker(other).hub.backlog.total == Backlog.Amount())
+        #expect(cluster.broker(other).hub.inFlight.total == InFlight.Amount())
     }
 
     @Test("a node behind a full link delays nobody, and later gets its entries and its subscribers' messages")
@@ -95,8 +95,8 @@ import Testing
         #expect(try client.histories[long]?.get().publications.count == 3)
     }
 
-    @Test("a full backlog refuses publishes, and takes the node out of service only when nobody answers it")
-    func fullBacklog() {
+    @Test("a full in-flight budget refuses publishes, and takes the node out of service only if nobody answers")
+    func fullBudget() {
         let (publisher, broker) = (MiniClient(cluster, on: other), cluster.broker(other))
         var sent = 0
         cluster.isLost = { _, _, message in
@@ -140,10 +140,10 @@ import Testing
         cluster.heal()
         run(2500, reader)
         #expect(reader.received["be:a"]?.map(\.text) == texts)
-        #expect(cluster.broker(other).hub.backlog.total == Backlog.Amount())
+        #expect(cluster.broker(other).hub.inFlight.total == InFlight.Amount())
     }
 
-    @Test("a publish that has timed out in front of a full link leaves the backlog")
+    @Test("a publish that has timed out in front of a full link is no longer in flight")
     func timedOut() {
         let publisher = MiniClient(cluster, on: other)
         _ = fillLink(from: other, to: owner)
@@ -152,7 +152,7 @@ import Testing
         #expect(publisher.counted[command] == nil, "it waits as long as any other request")
         run(8000, publisher)
         #expect(publisher.counted[command] == .failure(.timeout))
-        #expect(cluster.broker(other).hub.backlog.total.bytes == 0)
+        #expect(cluster.broker(other).hub.inFlight.total.bytes == 0)
     }
 
     @Test("publishes of Redis clients wait rather than being refused")
@@ -163,7 +163,7 @@ import Testing
         #expect(commands.allSatisfy { publisher.counted[$0] == .success(0) })
     }
 
-    @Test("a script's messages all arrive, even if they are more than the backlog holds")
+    @Test("a script's messages all arrive, even if they are more than may be in flight")
     func scriptMessages() {
         let client = MiniClient(cluster, on: other)
         let script = String(repeating: "redis.call('publish','a',ARGV[1]);", count: 50)
@@ -239,20 +239,20 @@ import Testing
         #expect(commands.map(client.reply) == ["diskFull", ":1\r\n", "+OK\r\n"])
     }
 
-    @Test("any shard may use the whole backlog, and the others see it")
-    func sharedBacklog() {
-        var first = Backlog(limit: Backlog.Amount(commands: 100, bytes: 1000))
+    @Test("any shard may use the whole in-flight budget, and the others see it")
+    func sharedBudget() {
+        var first = InFlight(limit: InFlight.Amount(commands: 100, bytes: 1000))
         first.share(commands: Count(), bytes: Count())
         var second = first
-        first.replace(Backlog.Amount(), with: Backlog.Amount(commands: 99))
+        first.replace(InFlight.Amount(), with: InFlight.Amount(commands: 99))
         first.exchange()
         second.exchange()
         #expect(!second.isFull)
-        second.replace(Backlog.Amount(), with: Backlog.Amount(commands: 1))
+        second.replace(InFlight.Amount(), with: InFlight.Amount(commands: 1))
         #expect(second.isFull)
-        first.replace(Backlog.Amount(), with: Backlog.Amount(bytes: 64 << 10))
+        first.replace(InFlight.Amount(), with: InFlight.Amount(bytes: 64 << 10))
         second.exchange()
-        expectSame(second.total, Backlog.Amount(commands: 100, bytes: 64 << 10))
+        expectSame(second.total, InFlight.Amount(commands: 100, bytes: 64 << 10))
     }
 
     @Test("no two shards of a node give a blocked command the same ticket")

@@ -48,33 +48,33 @@ struct DeferralTests {
     @Test("a follower applies small entries sixteen at a time, and a large one as soon as it is committed")
     func applying() throws {
         let scene = try KeyScene()
-        func backlogs() -> [LogIndex] {
+        func applyLags() -> [LogIndex] {
             scene.followers.compactMap { scene.cluster.broker($0).raftNode(scene.group) }
                 .map { $0.commitIndex - $0.appliedIndex }
         }
         var longest: LogIndex = 0
         for _ in 0..<40 {
             _ = scene.ask("INCR key")
-            longest = max(longest, backlogs().max() ?? 0)
+            longest = max(longest, applyLags().max() ?? 0)
         }
         #expect(longest == 15)
         _ = (scene.ask("SET large " + String(repeating: "x", count: 600)), scene.ask("INCR key"))
-        #expect(backlogs() == [0, 0])
+        #expect(applyLags() == [0, 0])
     }
 
     @Test("a new entry is sent and written before a long one is applied, but no entry gives way twice")
     func writesFirst() throws {
         let scene = try KeyScene()
         let (owner, client) = (scene.cluster.broker(scene.owner), scene.clients[scene.owner - 1])
-        func backlog() -> LogIndex? { owner.raftNode(scene.group).map { $0.commitIndex - $0.appliedIndex } }
+        func applyLag() -> LogIndex? { owner.raftNode(scene.group).map { $0.commitIndex - $0.appliedIndex } }
         let long = client.execute("SET key " + String(repeating: "x", count: 3000), isReadOnly: false)
         scene.cluster.settle(times: 1)
         let next = client.execute("STRLEN key", isReadOnly: false)
         for _ in 0..<10 where !owner.hasPostponed { scene.cluster.settle(times: 1) }
-        #expect(owner.hasPostponed && backlog() == 1)
+        #expect(owner.hasPostponed && applyLag() == 1)
         #expect(owner.raftNode(scene.group).map { $0.stableIndex - $0.commitIndex } == 1)
         scene.cluster.settle(times: 1)
-        #expect(!owner.hasPostponed && backlog() == 0)
+        #expect(!owner.hasPostponed && applyLag() == 0)
         scene.cluster.settle()
         MiniClient.deliver(scene.cluster, scene.clients)
         #expect([client.reply(long), client.reply(next)] == ["+OK\r\n", ":3000\r\n"])

@@ -105,11 +105,11 @@ import Testing
         #expect(!Model([.normal]).shedder.isEnabled)
     }
 
-    @Test("a tight backlog rejects only low priority, whose clients are paused sooner if the event loop is busy")
+    @Test("a tight in-flight budget rejects only low priority, whose clients pause sooner if the loop is busy")
     func rejections() {
         for (pressure, limit) in [(Pressure.calm, 128), (.mild, 8)] {
             let shedder = Model().shedder
-            shedder.tick(at: .zero, loopPressure: pressure, isBacklogTight: true)
+            shedder.tick(at: .zero, loopPressure: pressure, isInFlightTight: true)
             let admissions = (0..<200).map { _ in shedder.admit(RoomName("low"), bytes: 1) }
             let firstPaused = admissions.firstIndex { $0.mustPause }
             #expect(firstPaused == limit - 1)

@@ -16,7 +16,7 @@ import Testing
 
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
 
-    @Test func `a replica replays from a lasting backlog until it keeps up, and says so every second`() {
+    @Test func `a replica replays from a lasting lag until it keeps up, and says so every second`() {
         var replay = ReplayProgress()
         let steps: [(time: UInt64, applied: LogIndex, committed: LogIndex, isReplaying: Bool, tells: Bool)] = [
             (1000, 0, 0, false, false), (1010, 0, 50, false, false), (1110, 1, 50, false, false),

@@ -21,7 +21,7 @@ import Testing
         }
         let windows: [(Int, Int, Int?)] = [(1, 99, 1), (1, 99, nil), (9, 3, 1), (9, 4, nil), (9, 6, 1)]
         for (commands, bytes, expected) in windows {
-            let sent = stream.next(for: partition, window: Backlog.Amount(commands: commands, bytes: bytes))
+            let sent = stream.next(for: partition, window: InFlight.Amount(commands: commands, bytes: bytes))
             expectSame(sent?.commands.count, expected)
         }
         expectSame(stream.firstDeadline, at(10))
@@ -99,13 +99,13 @@ import Testing
     }
 
     @Test func `reads beyond the window wait in order, and stall only while none is answered`() {
-        var backlog = FetchBacklog()
+        var queue = FetchQueue()
         let read = RoomRequest.Fetch(partition: partition, room: room, limit: 1)
-        expectSame([511, 512, 0].map { backlog.hold(read, hub: $0, inFlight: $0, at: .zero) }, [false, true, true])
-        expectSame([512, 511].map { backlog.takeNext(inFlight: $0)?.hub }, [nil, 512])
-        backlog.noteAnswer(inFlight: 511, at: at(100))
-        backlog.noteAnswer(inFlight: 512, at: at(200))
-        expectSame([1099, 1100].map { backlog.take(stalledFor: .seconds(1), at: at($0))?.hub }, [nil, 0])
+        expectSame([511, 512, 0].map { queue.hold(read, hub: $0, inFlight: $0, at: .zero) }, [false, true, true])
+        expectSame([512, 511].map { queue.takeNext(inFlight: $0)?.hub }, [nil, 512])
+        queue.noteAnswer(inFlight: 511, at: at(100))
+        queue.noteAnswer(inFlight: 512, at: at(200))
+        expectSame([1099, 1100].map { queue.take(stalledFor: .seconds(1), at: at($0))?.hub }, [nil, 0])
     }
 
     @Test func `a batch of presence is repeated once per timeout, until its own number is acknowledged`() {

@@ -18,7 +18,7 @@ import Testing
         let owner: Int
         var other: Int { owner % 3 + 1 }
 
-        init(level: UInt16 = 4, delay: Interval = .milliseconds(25), backlog: Int = 40) throws {
+        init(level: UInt16 = 4, delay: Interval = .milliseconds(25), limit: Int = 40) throws {
             let policies = RoomPriority.allCases.flatMap {
                 [
                     NamespacePolicy(prefix: Array("\($0)".utf8), priority: $0),
@@ -28,7 +28,7 @@ import Testing
             cluster = try MiniCluster(partitions: 1) {
                 $0.hub.namespaces = NamespaceTable(policies)
                 $0.hub.overloadDelay = delay
-                $0.pendingPublishes = backlog
+                $0.pendingPublishes = limit
             }
             cluster.announceLevels([1: level, 2: level, 3: level])
             cluster.run(milliseconds: 5000)
@@ -84,8 +84,8 @@ import Testing
         #expect(!shedder.admit(RoomName("normal"), bytes: 1).mustPause)
     }
 
-    @Test("a filling backlog closes to one priority after the other, and the reserve is bounded")
-    func backlog() throws {
+    @Test("a filling in-flight budget closes to one priority after the other, and the reserve is bounded")
+    func inFlightBudget() throws {
         let scene = try Scene()
         let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
         scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
@@ -106,16 +106,16 @@ import Testing
         #expect(publisher.published.values.count { (try? $0.get()) != nil } == 50)
     }
 
-    @Test("a shard's queue is long if the node's backlog is, and the shard has its share of that")
+    @Test("a shard's queue is long if the node has many commands in flight, and the shard has its share")
     func longQueues() {
-        #expect(OverloadMonitor.isLong(queue: 4, shards: 8, backlog: 32))
-        #expect(!OverloadMonitor.isLong(queue: 3, shards: 8, backlog: 1000))
-        #expect(!OverloadMonitor.isLong(queue: 31, shards: 8, backlog: 31))
+        #expect(OverloadMonitor.isLong(queue: 4, shards: 8, inFlight: 32))
+        #expect(!OverloadMonitor.isLong(queue: 3, shards: 8, inFlight: 1000))
+        #expect(!OverloadMonitor.isLong(queue: 31, shards: 8, inFlight: 31))
     }
 
     @Test("beyond its window, only low priority has to wait for replies")
     func window() throws {
-        let scene = try Scene(backlog: 100_000)
+        let scene = try Scene(limit: 100_000)
         let (publisher, hub) = (MiniClient(scene.cluster, on: scene.other), scene.cluster.broker(scene.other).hub)
         scene.cluster.isLost = { _, _, message in if case .publish = message { true } else { false } }
         for waiting in [[], [RoomPriority.low]] {

@@ -237,7 +237,7 @@ import Testing
 
     @Test("changes that pile up are replaced by the list; questions are bounded and time out")
     func bounds() throws {
-        let scene = try PresenceScene { ($0.presenceBacklog, $0.pendingFetches) = (10, 5) }
+        let scene = try PresenceScene { ($0.presenceQueueMax, $0.pendingFetches) = (10, 5) }
         let (ann, bob, olga) = try threeVisitors(scene)
         scene.cluster.isLost = { from, to, message in
             guard case .presence = message else { return false }
@@ -352,7 +352,7 @@ import Testing
         var random = Xoshiro256(seed: seed)
         var losses = Xoshiro256(seed: ~seed)
         let count = seed % 3 == 0 ? 5 : 3
-        let scene = try PresenceScene(nodes: count) { if seed % 2 == 0 { $0.presenceBacklog = 2 } }
+        let scene = try PresenceScene(nodes: count) { if seed % 2 == 0 { $0.presenceQueueMax = 2 } }
         let rooms = ["hall", "be:hall", "kitchen"]
         var model: [(visitor: PresenceScene.Visitor, watches: Bool)] = []
         var dead: Int?

@@ -101,8 +101,8 @@ import Testing
         #expect(pair.west.regionPartitions.allSatisfy { $0.lag < .seconds(1) && $0.lagBytes == 0 && !$0.isCopying })
     }
 
-    @Test("both regions report the lag of a standby that receives batches but has a backlog")
-    func backlog() throws {
+    @Test("both regions report the lag of a standby that receives batches but is behind")
+    func lagWhileReceiving() throws {
         // Each round trip carries two messages, while ten are published.
         let pair = try RegionPair(westNodes: 1) { ($1.region.batchBytes, $1.region.windowBytes) = (1000, 1) }
         pair.run(2000)

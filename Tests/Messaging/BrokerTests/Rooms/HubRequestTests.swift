@@ -55,12 +55,12 @@ import Testing
         }
     }
 
-    @Test("best-effort publishes are answered in order, when the backlog clears or the oldest has waited 200 ms")
+    @Test("best-effort publishes are answered in order, when backpressure ends or the oldest has waited 200 ms")
     func pacing() {
         let scene = HubScene()
         func publish() { scene.hub.publish(scene.token, room: bestEffort, body: body) }
-        scene.hub.backlog = Backlog(limit: Backlog.Amount(commands: 10, bytes: 1000))
-        scene.hub.backlog.replace(Backlog.Amount(), with: Backlog.Amount(commands: 5))
+        scene.hub.inFlight = InFlight(limit: InFlight.Amount(commands: 10, bytes: 1000))
+        scene.hub.inFlight.replace(InFlight.Amount(), with: InFlight.Amount(commands: 5))
         for milliseconds: UInt64 in [150, 49] {
             publish()
             scene.wait(milliseconds: milliseconds)
@@ -69,30 +69,30 @@ import Testing
         scene.wait(milliseconds: 1)
         scene.expect("2 × ok")
         publish()
-        scene.hub.backlog.replace(Backlog.Amount(commands: 1), with: Backlog.Amount())
+        scene.hub.inFlight.replace(InFlight.Amount(commands: 1), with: InFlight.Amount())
         publish()
         scene.expect("2 × announce")
         scene.wait(milliseconds: 1)
         publish()
-        scene.hub.backlog.replace(Backlog.Amount(), with: Backlog.Amount(bytes: 1000))
+        scene.hub.inFlight.replace(InFlight.Amount(), with: InFlight.Amount(bytes: 1000))
         publish()
         scene.expect("3 × ok; busy; announce")
     }
 
-    @Test("each threshold of the backlog is reached by commands alone, and by bytes alone")
+    @Test("each threshold of the in-flight budget is reached by commands alone, and by bytes alone")
     func thresholds() {
         let cases: [(commands: Int, bytes: Int, isReached: (Hub) -> Bool)] = [
             (2, 8, { $0.isBackedUp(for: .low) }), (50, 250, { $0.isBackedUp }),
-            (50, 500, { $0.isBackedUp(for: .critical) }), (75, 750, { $0.backlog.isTight }),
-            (100, 1000, { $0.backlog.isFull }), (125, 1250, { !$0.backlog.hasReserve }),
-            (65_636, 33_555_432, { $0.backlog.isOverdrawn }),
+            (50, 500, { $0.isBackedUp(for: .critical) }), (75, 750, { $0.inFlight.isTight }),
+            (100, 1000, { $0.inFlight.isFull }), (125, 1250, { !$0.inFlight.hasReserve }),
+            (65_636, 33_555_432, { $0.inFlight.isOverdrawn }),
         ]
         let hub = HubScene().hub
-        hub.backlog = Backlog(limit: Backlog.Amount(commands: 100, bytes: 1000))
+        hub.inFlight = InFlight(limit: InFlight.Amount(commands: 100, bytes: 1000))
         for (commands, bytes, isReached) in cases {
             let amounts: [(Int, Int)] = [(commands - 1, bytes - 1), (commands, 0), (0, bytes)]
             let reached: [Bool] = amounts.map {
-                hub.backlog.replace(hub.backlog.total, with: Backlog.Amount(commands: $0.0, bytes: $0.1))
+                hub.inFlight.replace(hub.inFlight.total, with: InFlight.Amount(commands: $0.0, bytes: $0.1))
                 return isReached(hub)
             }
             #expect(reached == [false, true, true], "\(commands) commands, \(bytes) bytes")
@@ -182,18 +182,18 @@ import Testing
         expectSame(bodies, Array(repeating: expected, count: 5))
     }
 
-    @Test("a turn's own publishes count as backlog, and only urgent best-effort messages use the reserve")
+    @Test("a turn's own publishes count as in flight, and only urgent best-effort messages use the reserve")
     func reserve() {
         let urgent = NamespacePolicy(prefix: Array("be:high".utf8), deliveryClass: .bestEffort, priority: .high)
         let table = NamespaceTable([urgent, NamespacePolicy(prefix: Array("be:".utf8), deliveryClass: .bestEffort)])
         let scene = HubScene { ($0.namespaces, $0.overloadDelay) = (table, .milliseconds(25)) }
-        scene.hub.backlog = Backlog(limit: Backlog.Amount(commands: 4, bytes: 1000))
+        scene.hub.inFlight = InFlight(limit: InFlight.Amount(commands: 4, bytes: 1000))
         for (bytes, expected) in [(1000, "busy; announce"), (250, "2 × busy")] {
-            scene.hub.backlog.replace(Backlog.Amount(), with: Backlog.Amount(bytes: bytes))
+            scene.hub.inFlight.replace(InFlight.Amount(), with: InFlight.Amount(bytes: bytes))
             for room in [bestEffort, RoomName("be:high")] { scene.hub.publish(scene.token, room: room, body: body) }
             scene.expect(expected)
         }
-        scene.hub.backlog.replace(Backlog.Amount(bytes: 1250), with: Backlog.Amount())
+        scene.hub.inFlight.replace(InFlight.Amount(bytes: 1250), with: InFlight.Amount())
         for isBackedUp in [false, true] {
             scene.hub.publish(scene.token, room: scene.room, body: body)
             expectSame(scene.hub.isBackedUp, isBackedUp)

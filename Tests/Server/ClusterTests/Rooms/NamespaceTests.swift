@@ -29,7 +29,7 @@ extension RealProcesses {
     /// faults`, which creates the namespaces.
     @Suite(.enabled(if: Namespaces.areMissing == nil, "\(Namespaces.areMissing ?? "")"))
     struct NamespaceTests {
-        /// The load does not wait for the nodes. If they cannot keep up, their backlog outlasts the run.
+        /// The load does not wait for the nodes. If they cannot keep up, their queues outlast the run.
         private static let interval = Effort.of("250", thorough: "60")
 
         private static func arguments(_ cells: String, victims: String = "owner") -> [String] {

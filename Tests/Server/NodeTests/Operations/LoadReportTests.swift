@@ -50,7 +50,7 @@ import Testing
             largestTables: 0,
             gapsAnnounced: 0,
             counters: BrokerCounters(),
-            backlog: Backlog.Amount(),
+            inFlight: InFlight.Amount(),
             overload: OverloadStatus(),
             disk: .well,
             clockSkews: [],
@@ -142,13 +142,13 @@ import Testing
         let events: [KeyUseCounts.Event] = [.hit, .miss, .expiry, .eviction, .invalidation]
         for (index, event) in events.enumerated() { for _ in 0...index { busy.keys.uses.add(event) } }
         busy.keys.categories = ["a": busy.keys.uses]
-        (busy.keys.maxMemory, busy.backlog.bytes, busy.logTimeLead, busy.hot) = (6, 7, .seconds(8), [PartitionID(0)])
+        (busy.keys.maxMemory, busy.inFlight.bytes, busy.logTimeLead, busy.hot) = (6, 7, .seconds(8), [PartitionID(0)])
         busy.partitions[0].owner = NodeID(1)
         busy.partitions[0].load?.bytes = 9
         busy.counters.scheduledLateness.add(Interval.seconds(10))
         var idle = shard(1)
         (idle.partitions[0].owner, idle.partitions[0].isDegraded) = (NodeID(2), true)
-        // The shards share one backlog, which therefore counts once.
+        // The shards share one in-flight budget, which therefore counts once.
         let expected: [String: Double] = [
             "keys_hits_total": 2, "keys_misses_total": 4, "keys_expired_total": 6, "keys_evicted_total": 8,
             "key_category_hits_total a": 2, "key_category_misses_total a": 4, "key_category_expired_total a": 6,

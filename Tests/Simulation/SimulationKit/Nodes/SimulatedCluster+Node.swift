@@ -97,8 +97,8 @@ extension SimulatedCluster {
                 return fail("node \(node.id) cannot begin from its log: \(error)")
             }
         }
-        let backlog = (commands: SimulatedCount(), bytes: SimulatedCount())
-        for broker in node.brokers { broker.hub.backlog.share(commands: backlog.commands, bytes: backlog.bytes) }
+        let inFlight = (commands: SimulatedCount(), bytes: SimulatedCount())
+        for broker in node.brokers { broker.hub.inFlight.share(commands: inFlight.commands, bytes: inFlight.bytes) }
         node.routes = nodes.indices.map { Route(patience: patience, isDialler: node.index < $0, now: now) }
         openGateway(node)
         log { "node \(node.id) started" }

@@ -66,7 +66,7 @@ struct Redis8Tests {
         #expect(redis("EVAL return(type(server)) 0") == "\"table\"")
     }
 
-    @Test("CLAIM takes the entries that have been idle longest, wherever they are in a backlog")
+    @Test("CLAIM takes the entries that have been idle longest, wherever they are among the pending ones")
     func oldestClaimed() {
         var redis = session()
         for (id, idle) in zip(4..., [30, 50, 10, 20, 40, 30, 40, 10, 20]) {

@@ -83,19 +83,19 @@ import Testing
         #expect(names(pair) == "other")
     }
 
-    @Test("what is too much for one entry stays in the backlog, and survives a snapshot")
+    @Test("what is too much for one entry stays pending, and survives a snapshot")
     func overflow() throws {
         var pair = makePair((0..<17_000).map { "page:1:\($0)" })
         _ = pair("SET user:1 x")
         pair.other = try KeyPartition(partition: PartitionID(0), snapshot: pair.owner.encodeSnapshot())
-        try #require(pair.other.invalidationBacklog.count > 0)
+        try #require(pair.other.pendingInvalidations.count > 0)
         #expect(pair.owner.keyspace.statistics.total.invalidated == 16_385)
-        for entry in pair.other.invalidationBacklog.batch(for: 0, after: 0) {
+        for entry in pair.other.pendingInvalidations.batch(for: 0, after: 0) {
             let batch = try InvalidationStep.batch([entry.invalidation]).withUnsafeBytes { try KeyBatch(decoding: $0) }
             _ = pair.write(batch.items[0])
             pair.log { $0.invalidated(upTo: entry.number, by: 0) }
         }
-        #expect(names(pair) == "user:1" && pair.other.invalidationBacklog.count == 0)
+        #expect(names(pair) == "user:1" && pair.other.pendingInvalidations.count == 0)
         for command in ["SET page:1:a x", "SET user:1 y"] { _ = pair(command) }
         #expect(names(pair) == "user:1", "each entry has a budget of its own")
     }
@@ -110,20 +110,20 @@ import Testing
         #expect(efforts == [0, 3])
     }
 
-    @Test("a full backlog invalidates the whole category instead of dropping entries")
-    func fullBacklog() {
-        var backlog = InvalidationBacklog()
+    @Test("a full queue invalidates the whole category instead of dropping entries")
+    func fullQueue() {
+        var pending = PendingInvalidations()
         let long = CategoryInvalidation(
             category: [1],
             keys: NamePattern(exactly: Array(repeating: 1, count: 1 << 20)),
             database: 2
         )
-        for number: UInt64 in 1...16 { backlog.add(long, number: number, for: 0) }
-        backlog.confirm(upTo: 15, by: 0)
+        for number: UInt64 in 1...16 { pending.add(long, number: number, for: 0) }
+        pending.confirm(upTo: 15, by: 0)
         #expect(
-            backlog.batch(for: 0, after: 15).map(\.invalidation) == [CategoryInvalidation(category: [1], database: 2)]
+            pending.batch(for: 0, after: 15).map(\.invalidation) == [CategoryInvalidation(category: [1], database: 2)]
         )
-        #expect(backlog.oldest(for: 0, after: 15) == 1)
+        #expect(pending.oldest(for: 0, after: 15) == 1)
     }
 
     @Test("a category without rules is scanned in bounded steps, which spare longer prefixes and other databases")

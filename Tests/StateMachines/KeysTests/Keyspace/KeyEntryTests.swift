@@ -123,22 +123,22 @@ import Testing
         #expect(replies == ["0", "ERR message too large", "0", "ERR message too large", "0"])
     }
 
-    @Test("the backlog takes the events of stored channels that are named for them, as long as it has space")
+    @Test("the forwarding queue takes the events of stored channels that are named for them, as long as it has space")
     func storedEvents() {
-        var backlog = MessageBacklog()
+        var queue = ForwardingQueue()
         let rows = ["__keyspace@0__:s", ""].map { StoredChannels.Row(bytes($0), isPrefix: true, isStored: true) }
-        backlog.begin(stream: 7, StoredChannels([.init([97], isPrefix: false, isStored: false)] + rows))
+        queue.begin(stream: 7, StoredChannels([.init([97], isPrefix: false, isStored: false)] + rows))
         func isTaken(_ key: String) -> Bool {
             let both: KeyNotification.Kind = [.keyspace, .keyevent]
             let event = KeyNotification(kind: .string, event: "set", database: 0, key: bytes(key), channels: both)
-            return backlog.add(event) == .keyevent
+            return queue.add(event) == .keyevent
         }
-        #expect(!backlog.channels.contains([97]) && backlog.channels.contains([97, 98]))
+        #expect(!queue.channels.contains([97]) && queue.channels.contains([97, 98]))
         #expect(["s1", "t", String(repeating: "s", count: 240), "s2"].map(isTaken) == [true, false, false, true])
-        backlog.add([UInt8](repeating: 0, count: MessageBacklog.byteLimit), to: [1])
+        queue.add([UInt8](repeating: 0, count: ForwardingQueue.byteLimit), to: [1])
         #expect(!isTaken("s3"))
-        backlog.confirm([3, 1])
-        #expect(isTaken("s4") && backlog.entries(after: 0).map(\.number) == [2, 4])
+        queue.confirm([3, 1])
+        #expect(isTaken("s4") && queue.entries(after: 0).map(\.number) == [2, 4])
         let longest = [233, 234].map { isTaken(String(repeating: "s", count: $0)) }
         #expect(longest == [true, false], "a channel has up to 248 bytes")
     }

@@ -140,30 +140,30 @@ import Testing
         #expect(rows.count == 3)
     }
 
-    @Test("the message backlog is full at 64 MiB, counting the channel and 128 bytes for each message")
+    @Test("the forwarding queue is full at 64 MiB, counting the channel and 128 bytes for each message")
     func messages() {
         for (count, isFull) in [(0, false), (1, true)] {
-            var backlog = MessageBacklog()
+            var queue = ForwardingQueue()
             let payload = zeros(1_048_576 - 130)
-            for _ in 0..<63 { backlog.add(payload, to: [1, 2]) }
-            backlog.add(payload, to: zeros(1 + count))
-            #expect(backlog.isFull == isFull)
+            for _ in 0..<63 { queue.add(payload, to: [1, 2]) }
+            queue.add(payload, to: zeros(1 + count))
+            #expect(queue.isFull == isFull)
         }
     }
 
     @Test("16 MiB of invalidations wait for each partition, leave in batches of 512 KiB, and free their space")
     func invalidations() {
-        var backlog = InvalidationBacklog()
+        var pending = PendingInvalidations()
         let long = CategoryInvalidation(category: [1], keys: NamePattern(exactly: zeros(262_144 - 130)), database: 0)
-        for number: UInt64 in 1...65 { backlog.add(long, number: number, for: number == 65 ? 1 : 0) }
-        let numbers = backlog.batch(for: 0, after: 1).map(\.number)
+        for number: UInt64 in 1...65 { pending.add(long, number: number, for: number == 65 ? 1 : 0) }
+        let numbers = pending.batch(for: 0, after: 1).map(\.number)
         #expect(numbers == [2, 3])
-        #expect(backlog.oldest(for: 0, after: 1) == 2)
-        backlog.confirm(upTo: 1, by: 0)
-        backlog.add(long, number: 66, for: 0)
-        #expect(backlog.count == 65)
-        backlog.add(CategoryInvalidation(category: [1], database: 0), number: 67, for: 0)
-        #expect(backlog.count == 2)
+        #expect(pending.oldest(for: 0, after: 1) == 2)
+        pending.confirm(upTo: 1, by: 0)
+        pending.add(long, number: 66, for: 0)
+        #expect(pending.count == 65)
+        pending.add(CategoryInvalidation(category: [1], database: 0), number: 67, for: 0)
+        #expect(pending.count == 2)
     }
 
     @Test("a string of a dump may be as long as the limit, plain or compressed")

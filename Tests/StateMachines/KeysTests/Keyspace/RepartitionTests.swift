@@ -51,7 +51,7 @@ import Testing
         second.time += 5000
         _ = first("EVAL \"return redis.call('set','page:1',1)\" 0")
         _ = second("EVAL \"return redis.call('set','page:2',1)\" 0")
-        first.owner.keyspace.dependencies.backlog.add(
+        first.owner.keyspace.dependencies.pending.add(
             CategoryInvalidation(category: prefix, database: 0),
             number: 1,
             for: 1

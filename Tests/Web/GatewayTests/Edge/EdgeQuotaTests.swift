@@ -102,7 +102,7 @@ import Testing
     func subscribes() {
         let node = Node.quiet()
         node.broker.shedder.follow(NamespaceTable([NamespacePolicy(prefix: [97], priority: .low)]))
-        node.broker.shedder.tick(at: .zero, loopPressure: .mild, isBacklogTight: false)
+        node.broker.shedder.tick(at: .zero, loopPressure: .mild, isInFlightTight: false)
         for expected in [128, 50] {
             let admitted = (0..<200).count { _ in node.edge.throttle.admitsSubscribe(to: RoomName("a")) }
             #expect(admitted == expected)

@@ -9,7 +9,7 @@ import Testing
 
 @Suite(.serialized, .ownThread) struct SheddingTests {
     /// The shedder stays in this state, because nothing else ticks it.
-    private func start(loop: Pressure = .calm, isBacklogTight: Bool = false, pings: Bool = false) async throws -> (
+    private func start(loop: Pressure = .calm, isInFlightTight: Bool = false, pings: Bool = false) async throws -> (
         TestNode, RawClient
     ) {
         let node = try await TestNode.start {
@@ -20,7 +20,7 @@ import Testing
             broker.priorities = ["low": .low, "live:low": .low]
             let policies = broker.priorities.map { NamespacePolicy(prefix: Array($0.utf8), priority: $1) }
             broker.shedder.follow(NamespaceTable(policies))
-            broker.shedder.tick(at: .zero, loopPressure: loop, isBacklogTight: isBacklogTight)
+            broker.shedder.tick(at: .zero, loopPressure: loop, isInFlightTight: isInFlightTight)
         }
         let client = try RawClient(port: node.port)
         _ = client.connect()
@@ -35,7 +35,7 @@ import Testing
 
     @Test("a shed publish is answered, a client that persists is paused, and it is told when to resume")
     func publishes() async throws {
-        let (node, client) = try await start(loop: .mild, isBacklogTight: true)
+        let (node, client) = try await start(loop: .mild, isInFlightTight: true)
         client.say((2...13).map { publish($0, "low") }.joined(separator: "\n"))
         for id in 2...13 {
             #expect(client.text()?.hasPrefix(#"{"id":\#(id),"error":{"code":111,"message":"overloaded"#) == true)
@@ -51,7 +51,7 @@ import Testing
 
     @Test("a paused client is not closed for the pong that the node has not read yet")
     func heartbeat() async throws {
-        let (node, client) = try await start(loop: .mild, isBacklogTight: true, pings: true)
+        let (node, client) = try await start(loop: .mild, isInFlightTight: true, pings: true)
         // One command is read per tick, which takes longer than the timeout.
         client.say((2...170).map { publish($0, "low") }.joined(separator: "\n"))
         while try !#require(client.text()).hasPrefix(#"{"id":170,"#) {}

@@ -333,7 +333,7 @@ extension StreamValue {
             found.sort { ($0.row.time, $0.id) < ($1.row.time, $1.id) }
             found.removeLast(max(0, found.count - limit))
         }
-        // Entries from this time on cannot be among the oldest, so most of a backlog is neither looked up nor sorted.
+        // Entries from this time on cannot be among the oldest, so most pending ones are neither looked up nor sorted.
         var cutoff = Int64.max
         self[group: group].pending.forEach { element in
             if element.row.time > time {

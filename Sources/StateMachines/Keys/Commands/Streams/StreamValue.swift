@@ -185,7 +185,7 @@ package struct StreamValue: ContainerValue {
             if trim.policy == .keep {
                 if isWhole || !trim.isApproximate { remove(0..<excess(of: node, trim.bound), of: node) }
             } else {
-                // What a group has not read yet stays, so a long backlog is not searched.
+                // What a group has not read yet stays, so the unread entries are not searched.
                 let first = nodes[node].id(at: 0)
                 if trim.policy == .acknowledged, groups.contains(where: { $0.lastID < first }) { break }
                 if removeReleased(of: node, trim) < count { node += 1 }

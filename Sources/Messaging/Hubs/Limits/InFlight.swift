@@ -1,12 +1,12 @@
 import Rooms
 
 /// The publishes and commands that a node has accepted and that their owners have not answered yet, as one shard sees
-/// them. All shards draw on one budget, so it does not matter how many there are, or which of them is busy.
+/// them. All shards draw on one *in-flight budget*, so it does not matter how many there are, or which of them is busy.
 ///
 /// There are two thresholds. Above the first, the node is *backed up*, and applies backpressure: it reads one request
-/// from each connection at a time. Only if that is not enough does the backlog become *full*, and further requests are
+/// from each connection at a time. Only if that is not enough does the budget become *full*, and further requests are
 /// refused.
-package struct Backlog {
+package struct InFlight {
     package struct Amount: Equatable, Sendable {
         package var commands: Int
         package var bytes: Int
@@ -28,14 +28,14 @@ package struct Backlog {
     private var shared: (commands: any SharedCount, bytes: any SharedCount)?
     /// This shard's changes that `shared` does not have yet.
     private var unshared = Amount()
-    /// The whole node's backlog.
+    /// What the whole node has in flight.
     package private(set) var total = Amount()
 
     package init(limit: Amount = Amount(commands: .max, bytes: .max)) {
         self.limit = limit
         highWater = Amount(
-            commands: max(1, min(limit.commands / 2, Backlog.useful.commands)),
-            bytes: max(1, min(limit.bytes / 4, Backlog.useful.bytes))
+            commands: max(1, min(limit.commands / 2, InFlight.useful.commands)),
+            bytes: max(1, min(limit.bytes / 4, InFlight.useful.bytes))
         )
     }
 
@@ -54,8 +54,8 @@ package struct Backlog {
     }
     /// So far beyond full that even the messages of scripts, which nobody can retry, are refused.
     package var isOverdrawn: Bool {
-        total.commands - Backlog.overdraft.commands >= limit.commands
-            || total.bytes - Backlog.overdraft.bytes >= limit.bytes
+        total.commands - InFlight.overdraft.commands >= limit.commands
+            || total.bytes - InFlight.overdraft.bytes >= limit.bytes
     }
 
     /// - Parameter uncounted: the publishes that have not reached a relay yet.
@@ -74,7 +74,7 @@ package struct Backlog {
         total = Amount(commands: total.commands + commands, bytes: total.bytes + bytes)
         unshared = Amount(commands: unshared.commands + commands, bytes: unshared.bytes + bytes)
         assert(total.commands >= 0 && total.bytes >= 0, "only what was counted is subtracted")
-        if unshared.bytes >= Backlog.exchangeBytes { exchange() }
+        if unshared.bytes >= InFlight.exchangeBytes { exchange() }
     }
 
     /// Adds this shard's changes to the shared totals, and picks up those of the other shards.

@@ -4,7 +4,7 @@ import Primitives
 
 /// The reads that a relay holds back while its owner has enough to do. Sent reads are checked on every tick and
 /// repeated every few seconds, so a crowd of them would leave no time to answer any.
-struct FetchBacklog {
+struct FetchQueue {
     typealias Row = (fetch: RoomRequest.Fetch, hub: Int, since: Instant)
 
     /// Reads wait while a relay has this many requests in flight.
@@ -19,16 +19,16 @@ struct FetchBacklog {
 
     /// Returns false if the read should be sent now. A read of the head is cheap, and one with a deadline cannot wait.
     mutating func hold(_ fetch: RoomRequest.Fetch, hub: Int, inFlight: Int, at now: Instant) -> Bool {
-        guard fetch.limit > 0, fetch.deadline == .distantFuture, inFlight >= FetchBacklog.window || !isEmpty else {
+        guard fetch.limit > 0, fetch.deadline == .distantFuture, inFlight >= FetchQueue.window || !isEmpty else {
             return false
         }
         rows.append((fetch, hub, now))
         return true
     }
 
-    mutating func noteAnswer(inFlight: Int, at now: Instant) { if inFlight < FetchBacklog.window { lastAdvance = now } }
+    mutating func noteAnswer(inFlight: Int, at now: Instant) { if inFlight < FetchQueue.window { lastAdvance = now } }
 
-    mutating func takeNext(inFlight: Int) -> Row? { inFlight < FetchBacklog.window ? rows.popFirst() : nil }
+    mutating func takeNext(inFlight: Int) -> Row? { inFlight < FetchQueue.window ? rows.popFirst() : nil }
 
     /// Takes the oldest read if it has not advanced for this long.
     mutating func take(stalledFor timeout: Interval, at now: Instant) -> Row? {

@@ -4,7 +4,7 @@ import Primitives
 /// Numbered invalidations that key partitions have yet to confirm, with a queue for each partition.
 ///
 /// A full queue drops nothing. Its entries are merged into invalidations of their whole categories.
-package struct InvalidationBacklog: Sendable {
+package struct PendingInvalidations: Sendable {
     package struct Entry: Sendable {
         package let invalidation: CategoryInvalidation
         package let number: UInt64
@@ -53,7 +53,7 @@ package struct InvalidationBacklog: Sendable {
         lastNumber = number
         while queues.count <= partition { queues.append(Queue()) }
         queues[partition].append(Entry(invalidation: invalidation, number: number, oldest: number))
-        if queues[partition].byteCount > InvalidationBacklog.queueBytes {
+        if queues[partition].byteCount > PendingInvalidations.queueBytes {
             queues[partition] = queues[partition].merged()
         }
     }
@@ -72,7 +72,7 @@ package struct InvalidationBacklog: Sendable {
         for entry in queues[partition].entries where entry.number > number {
             batch.append(entry)
             bytes += entry.invalidation.byteCount
-            if bytes >= InvalidationBacklog.batchBytes { break }
+            if bytes >= PendingInvalidations.batchBytes { break }
         }
         return batch
     }

@@ -5,7 +5,7 @@ import Primitives
 ///
 /// They are replicated with the writes that caused them, so the next owner, in either region, continues where the last
 /// one stopped. Since feature level 5.
-package struct MessageBacklog: Sendable {
+package struct ForwardingQueue: Sendable {
     package struct Entry: Sendable {
         package let stream: UInt64
         package let number: UInt64
@@ -31,7 +31,7 @@ package struct MessageBacklog: Sendable {
     init() {}
 
     package var count: Int { entries.count }
-    var isFull: Bool { byteCount >= MessageBacklog.byteLimit }
+    var isFull: Bool { byteCount >= ForwardingQueue.byteLimit }
 
     mutating func begin(stream: UInt64, _ channels: StoredChannels) {
         (self.stream, self.channels) = (stream, channels)
