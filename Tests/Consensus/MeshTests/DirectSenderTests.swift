@@ -57,14 +57,14 @@ import Testing
     }
 
     private func whileBlocked(_ node: TestNode, _ body: () async throws -> Void) async rethrows {
-        let gate = DispatchSemaphore(value: 0)
+        let resume = DispatchSemaphore(value: 0)
         let (blocked, reached) = AsyncStream.makeStream(of: Void.self)
         node.shards[0].loop.execute {
             reached.finish()
-            gate.wait()
+            resume.wait()
         }
         for await _ in blocked {}
-        defer { gate.signal() }
+        defer { resume.signal() }
         try await body()
     }
 

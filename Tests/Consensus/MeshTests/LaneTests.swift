@@ -99,17 +99,17 @@ import Testing
     ) async throws {
         let (a, b, _) = try await pair(settings: settings)
         #expect(try await bothUp(a, b))
-        let gate = DispatchSemaphore(value: 0)
+        let resume = DispatchSemaphore(value: 0)
         let (stopped, reached) = AsyncStream.makeStream(of: Void.self)
         b.shards[0].loop.execute {
             reached.finish()
-            gate.wait()
+            resume.wait()
         }
         for await _ in stopped {}
         do {
-            try await body(a, b) { gate.signal() }
+            try await body(a, b) { resume.signal() }
         } catch {
-            gate.signal()
+            resume.signal()
             throw error
         }
         try await a.stop()

@@ -15,16 +15,16 @@ struct ShardTests {
         let clients = try (0..<2).map { _ in try RESPClient(server) }
         for client in clients { #expect(client("PING") == "PONG") }
         // Holds up the first shard. The second client is on the other one.
-        let (gate, held) = (DispatchSemaphore(value: 0), AsyncStream<Void>.makeStream())
+        let (resume, held) = (DispatchSemaphore(value: 0), AsyncStream<Void>.makeStream())
         async let released: Void = server.onLoop { _, _ in
             held.continuation.finish()
-            gate.wait()
+            resume.wait()
         }
         for await _ in held.stream {}
         clients[1].send(line)
         try? await Task.sleep(for: .milliseconds(100))
         #expect(clients[1].isSilent)
-        gate.signal()
+        resume.signal()
         try await released
         #expect(clients[1].reply() == "OK")
         await server.stop()

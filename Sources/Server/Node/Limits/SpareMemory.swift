@@ -19,9 +19,9 @@ enum SpareMemory {
     ///
     /// - Parameters:
     ///   - log: nil in Redis mode.
-    ///   - slack: see `TrimGate`.
+    ///   - slack: see `TrimPolicy`.
     static func release(_ log: LogWriter?, slack: @Sendable () -> Int) async throws {
-        var (lull, gate, before) = (Lull(), TrimGate(), worked())
+        var (lull, policy, before) = (Lull(), TrimPolicy(), worked())
         for round in 0... {
             for _ in 0..<interval / Lull.seconds {
                 let begun = worked()
@@ -40,7 +40,7 @@ enum SpareMemory {
                 vencejo_release_start(size <= largestMeasuredHeap)
             } else if let bytes, size <= largestMeasuredHeap, isQuiet(worked: now - before) {
                 vencejo_release_heap(bytes)
-            } else if gate.opens(slack: slack(), threshold: bytes) {
+            } else if policy.shouldTrim(slack: slack(), threshold: bytes) {
                 vencejo_trim_heap()
             }
         }

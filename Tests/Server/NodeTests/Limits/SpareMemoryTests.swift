@@ -16,12 +16,12 @@ import Testing
     }
 
     @Test("a large heap is trimmed when its slack has grown since the last trim, and otherwise only rarely")
-    func gate() {
-        var gate = TrimGate()
-        func trims(_ slacks: [Int]) -> [Int] { slacks.filter { gate.opens(slack: $0, threshold: 64) } }
+    func trimming() {
+        var policy = TrimPolicy()
+        func trims(_ slacks: [Int]) -> [Int] { slacks.filter { policy.shouldTrim(slack: $0, threshold: 64) } }
         #expect(trims([63, 200, 201, 100, 163, 164]) == [200, 164])
-        #expect(trims(Array(repeating: 164, count: 2 * TrimGate.mostRoundsWithoutTrim)).count == 2)
-        #expect(trims(Array(repeating: 63, count: 2 * TrimGate.mostRoundsWithoutTrim)).isEmpty)
+        #expect(trims(Array(repeating: 164, count: 2 * TrimPolicy.mostRoundsWithoutTrim)).count == 2)
+        #expect(trims(Array(repeating: 63, count: 2 * TrimPolicy.mostRoundsWithoutTrim)).isEmpty)
     }
 
     @Test("a small node releases a few megabytes that were freed without noticeable work")

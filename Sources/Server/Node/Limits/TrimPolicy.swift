@@ -1,7 +1,7 @@
 /// Decides when to trim a heap whose free space cannot be measured without stalling the shards.
 ///
 /// It goes by the *slack*: resident memory that no keys, messages or queues account for.
-struct TrimGate {
+struct TrimPolicy {
     /// Freeing memory that was never accounted for, such as that of connections, does not change the slack.
     static let mostRoundsWithoutTrim = 30
 
@@ -10,10 +10,10 @@ struct TrimGate {
     private var rounds = 0
 
     /// Called once per round. `threshold` is the growth that justifies a trim, or nil if this round allows none.
-    mutating func opens(slack: Int, threshold: Int?) -> Bool {
+    mutating func shouldTrim(slack: Int, threshold: Int?) -> Bool {
         floor = min(floor, max(0, slack))
         rounds += 1
-        let isOverdue = rounds >= TrimGate.mostRoundsWithoutTrim
+        let isOverdue = rounds >= TrimPolicy.mostRoundsWithoutTrim
         guard let threshold, slack - (isOverdue ? 0 : floor) >= threshold else { return false }
         (floor, rounds) = (slack, 0)
         return true
