@@ -180,7 +180,7 @@ struct RoomRestore: Sendable {
         var (offset, count) = (UInt64(1), 0)
         // An erasure names an offset, which a scheduled message did not have yet.
         let firstOverdue = state.head(of: room).next
-        var doubtful: Set<UInt64> = []
+        var possiblyErased: Set<UInt64> = []
         while let page = try savedPage(from: &offset, overdue) {
             for var publication in page {
                 if erased.covers(publication) || isErasedLetter(publication) {
@@ -191,7 +191,7 @@ struct RoomRestore: Sendable {
                     publication.body = message.encoded()[...]
                     missing.noteSaved(publication)
                     if publication.offset >= firstOverdue, publication.timestamp < erased.unknownBefore {
-                        doubtful.insert(publication.offset)
+                        possiblyErased.insert(publication.offset)
                     }
                     count += 1
                 } else {
@@ -206,7 +206,7 @@ struct RoomRestore: Sendable {
             let selected = missing.select(retentionCount: head.retentionCount, retentionBytes: head.retentionBytes)
             outcome.messages.kept = selected.present
             let end = stream?.saved.end ?? .max
-            let wanted = selected.offsets.subtracting(doubtful)
+            let wanted = selected.offsets.subtracting(possiblyErased)
             outcome.withheld = selected.offsets.count - wanted.count
             let inStream = wanted.filter { $0 <= end }
             try await publish(inStream, overdue, after: head.top)

@@ -586,7 +586,7 @@ struct ConnectionTests {
     }
 
     @Test(
-        "A definite failure gets a retryable LOADING error; a write in doubt closes the connection"
+        "A definite failure gets a retryable LOADING error; an unknown outcome closes the connection"
     )
     func outcomes() async throws {
         let server = try await LocalRESPServer.start()

@@ -179,7 +179,7 @@ private struct Driver {
     }
 
     @Test(
-        "A write in doubt closes the connection; other failures refuse the commands",
+        "A write with an unknown outcome closes the connection; other failures refuse the commands",
         arguments: [
             ("set", Result<KeyOutcome, RequestError>.failure(.timeout), "close"), ("set", .success(.unknown), "close"),
             ("set", .failure(.noQuorum), "refuse set"), ("get", .failure(.timeout), "refuse get"),

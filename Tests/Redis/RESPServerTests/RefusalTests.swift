@@ -93,7 +93,7 @@ import Testing
         await server.stop()
     }
 
-    @Test("A PUBLISH in doubt gets no error, because the client would retry it")
+    @Test("A PUBLISH with an unknown outcome gets no error, because the client would retry it")
     func unknownOutcome() async throws {
         let server = try await start(RESPSettings())
         try await server.onLoop { broker, _ in broker.failure = .timeout }

@@ -250,7 +250,7 @@ private final class Dialogue {
         await server.stop()
     }
 
-    @Test("failures of the cluster become the errors that clients act on, and nothing in doubt is acknowledged")
+    @Test("failures of the cluster become the errors that clients act on, and no unknown outcome is acknowledged")
     func failures() async throws {
         let outcomes = Lock<[RESPUserOutcome]>([.failed("no quorum"), .outdated])
         var actions = LocalRESPServer.actions()

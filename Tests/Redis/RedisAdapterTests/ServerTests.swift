@@ -247,7 +247,7 @@ import Testing
     }
 
     @Test(
-        "WAIT: a publish is acknowledged with enough replicas, and in doubt with fewer",
+        "WAIT: a publish is acknowledged with enough replicas, and its outcome is unknown with fewer",
         .timeLimit(.minutes(5)),
         arguments: Server.here
     )

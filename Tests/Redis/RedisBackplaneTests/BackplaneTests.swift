@@ -275,7 +275,7 @@ import Testing
         )
     }
 
-    @Test("without Redis, only stored messages are acknowledged, and those in doubt are reported as such")
+    @Test("without Redis, only stored messages are acknowledged, and unknown outcomes are reported as such")
     func refusals() {
         let scene = Scene { $0.retryAttempts = 1 }
         scene.connect()

@@ -248,7 +248,7 @@ extension Scene {
         #expect(payloads(scene.hubMessages()) == ["4", "2", "3"])
     }
 
-    @Test("appends and duplicates are in doubt if the link, WAIT or the barrier fails")
+    @Test("the outcome of appends and duplicates is unknown if the link, WAIT or the barrier fails")
     func unconfirmedAppends() {
         let scene = Scene.joined { $0.waitReplicas = 1 }
         func appendWithDuplicate() {

@@ -43,7 +43,7 @@ final class KeyMirror {
     /// The row after which the comparison of all rows continues.
     private var review: [UInt8]?
     /// Everything has to be compared again when the comparison in progress has ended.
-    private var isInDoubt = true
+    private var needsRescan = true
     /// When the changes that the room has refused are looked for again.
     private var nextComparison = Instant.distantFuture
     private var asked: (number: UInt64, question: Question)?
@@ -57,12 +57,12 @@ final class KeyMirror {
     }
 
     var room: RoomName { settings.room }
-    var isComparing: Bool { isInDoubt || scan != nil || review != nil || asked != nil || !isChanged.isEmpty }
+    var isComparing: Bool { needsRescan || scan != nil || review != nil || asked != nil || !isChanged.isEmpty }
 
     func note(_ changes: KeyChanges) {
-        if changes.isEverything { isInDoubt = true }
+        if changes.isEverything { needsRescan = true }
         for key in changes.keys where key.starts(with: settings.prefix) {
-            if isChanged.count < KeyMirror.changedMax { note(key) } else { isInDoubt = true }
+            if isChanged.count < KeyMirror.changedMax { note(key) } else { needsRescan = true }
         }
     }
 
@@ -94,8 +94,8 @@ final class KeyMirror {
     // MARK: Questions
 
     private func ask(_ table: KeyedTable) {
-        if nextComparison <= context.now { (isInDoubt, nextComparison) = (true, .distantFuture) }
-        if isInDoubt, scan == nil, review == nil { (isInDoubt, scan, review) = (false, (0, Array("0".utf8)), []) }
+        if nextComparison <= context.now { (needsRescan, nextComparison) = (true, .distantFuture) }
+        if needsRescan, scan == nil, review == nil { (needsRescan, scan, review) = (false, (0, Array("0".utf8)), []) }
         // A comparison adds to the changed keys, so it only continues while these are few.
         if isChanged.count < KeyMirror.batchMax, let after = review {
             let page = table.page(after: after[...], limit: KeyMirror.batchMax, bytes: .max, at: 0)

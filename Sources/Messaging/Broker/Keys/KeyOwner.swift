@@ -120,8 +120,8 @@ final class KeyOwner: Owner {
 
     override func historyWasReset() {
         readState.historyWasReset()
-        let doubt = KeysChanged(partition: partition, changes: .everything)
-        for node in trackers { context.send(.keysChanged(doubt), to: node) }
+        let allChanged = KeysChanged(partition: partition, changes: .everything)
+        for node in trackers { context.send(.keysChanged(allChanged), to: node) }
     }
 
     override func ended() {

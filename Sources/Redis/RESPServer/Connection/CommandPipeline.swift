@@ -289,7 +289,7 @@ struct CommandPipeline {
         case transaction([Transaction.Queued], Batch, [UInt8])
         /// Write these replies. The command waits for a key, unless `takeServed` has its reply already.
         case block([UInt8])
-        /// Close the connection, because a write is in doubt. Sending no reply is safer than sending a wrong one.
+        /// Close the connection, because a write's outcome is unknown. No reply is safer than a wrong one.
         case close
     }
 

@@ -116,7 +116,7 @@ extension RESPConnection {
         guard case .replied(let replies)? = outcome else {
             if outcome == nil || batch.isReadOnly { return false }
             // The log has an entry that this version cannot apply.
-            closeInDoubt()
+            closeOnUnknownOutcome()
             return true
         }
         if shard.broker.hasWork { shard.calledBroker() }
@@ -175,7 +175,7 @@ extension RESPConnection {
         case .block(let replies):
             emit(replies)
             if let served = pipeline.takeServed() { handle(served) } else { finishIfEnded() }
-        case .close: closeInDoubt()
+        case .close: closeOnUnknownOutcome()
         }
         return false
     }
@@ -262,7 +262,7 @@ extension RESPConnection {
     }
 
     private func handle(_ served: CommandPipeline.Served) {
-        guard case .reply(let reply, let row, let ticket) = served else { return closeInDoubt() }
+        guard case .reply(let reply, let row, let ticket) = served else { return closeOnUnknownOutcome() }
         shard.endTicket(ticket)
         if leaves(insteadOf: reply) { return }
         shard.metrics.count(row, microseconds: 0, reply: reply)
@@ -310,7 +310,7 @@ extension RESPConnection {
         case .refused(let error):
             fail(keyErrorText(of: error))
             completeCommand()
-        case .unknown: closeInDoubt()
+        case .unknown: closeOnUnknownOutcome()
         }
     }
 

@@ -127,7 +127,7 @@ extension RESPConnection {
                 }
                 return true
             }
-            guard isWhole else { return self.closeInDoubt() }
+            guard isWhole else { return self.closeOnUnknownOutcome() }
             self.transaction.watch(here)
             self.askVersions(others)
         }

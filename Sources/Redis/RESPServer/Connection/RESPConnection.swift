@@ -430,8 +430,8 @@ final class RESPConnection: ByteStreamHandler {
         stream.close()
     }
 
-    /// Closes the connection because a write is in doubt. Sending no reply is safer than sending a wrong one.
-    func closeInDoubt() {
+    /// Closes the connection because a write's outcome is unknown. Sending no reply is safer than sending a wrong one.
+    func closeOnUnknownOutcome() {
         shard.metrics.unknownOutcomes += 1
         close()
     }

@@ -53,7 +53,7 @@ final class KeyQuery {
         case complete
         /// The only partition that was asked has certainly done nothing.
         case refused(RequestError)
-        /// The outcome is in doubt.
+        /// The outcome is unknown.
         case unknown
     }
 

@@ -116,8 +116,8 @@ extension RESPConnection {
 
     private func writePublishReplies() {
         while let (command, answer) = pipeline.nextPublish(&shard.budget) {
-            // Delivery is at most once. An error would make the client retry a publish that is in doubt.
-            if case .failure(let error) = answer, !error.isDefinite { return closeInDoubt() }
+            // Delivery is at most once. An error would make the client retry a publish whose outcome is unknown.
+            if case .failure(let error) = answer, !error.isDefinite { return closeOnUnknownOutcome() }
             write(answer)
             if mixedTransaction != nil {
                 currentCommand = command

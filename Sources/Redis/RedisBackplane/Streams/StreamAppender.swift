@@ -216,7 +216,7 @@ final class StreamAppender {
         while let append = room.appends.popExpired(at: context.now) { finish(append, .failure(.redisUnavailable)) }
     }
 
-    /// Appends that were sent are now in doubt. The others have had no effect, and wait for the next link unless the
+    /// The outcome of sent appends is unknown. The others have had no effect, and wait for the next link unless the
     /// node has fallen back to local delivery.
     func onLinkLost(inFlight: [Append]) {
         unsignalled.removeAll()

@@ -7,7 +7,7 @@ import Primitives
 /// has stopped using. A failing node is only *out* while another one vouches that it serves its own clients. So when a
 /// fault hits all nodes, the last one to notice it finds no witness, and the others follow it back.
 struct OutcomeJudge: Sendable {
-    /// The time between two rounds while the node is in doubt.
+    /// The time between two rounds while the node is suspect or failing.
     static let round = Interval.seconds(1)
     /// The period that `recent` covers.
     static let window = Interval.seconds(15)
@@ -24,7 +24,7 @@ struct OutcomeJudge: Sendable {
 
     /// One element per second with requests.
     private var seconds: [(start: Instant, outcomes: Outcomes)] = []
-    /// The outcomes since the last round. Only collected in doubt.
+    /// The outcomes since the last round. Only collected while `needsRounds`.
     private var unjudged = Outcomes()
     private var isSuspect = false
     private var strikes = 0
@@ -35,7 +35,7 @@ struct OutcomeJudge: Sendable {
     private var nextWitness = Instant.zero
 
     /// Rounds are only needed while this is true, so that a healthy node does nothing.
-    var isInDoubt: Bool { isSuspect || isFailing }
+    var needsRounds: Bool { isSuspect || isFailing }
     var needsProbe: Bool { unjudged.unanswered + unjudged[.served] == 0 }
 
     func recent(at now: Instant) -> Outcomes {
@@ -53,7 +53,7 @@ struct OutcomeJudge: Sendable {
             seconds.append((now, outcomes))
         }
         if outcomes.unanswered > 0 { isSuspect = true }
-        if isInDoubt {
+        if needsRounds {
             unjudged.add(outcomes)
         } else if outcomes[.served] > 0 {
             strikes = 0

@@ -12,11 +12,11 @@ final class OutcomeWatch: Sendable {
     private static let witnessTimeout = Interval.seconds(1)
 
     private let state = RankedLock(.registry, OutcomeJudge())
-    private let doubts: AsyncStream<Void>
+    private let suspicions: AsyncStream<Void>
     private let notifier: AsyncStream<Void>.Continuation
 
     init() {
-        (doubts, notifier) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        (suspicions, notifier) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
     }
 
     var judge: OutcomeJudge { state.withLock { $0 } }
@@ -32,8 +32,8 @@ final class OutcomeWatch: Sendable {
         for probe in backplane.diagnostics.probes {
             try? await probe.run { [self] in $0.watchOutcomes { self.note($0, at: $1) } }
         }
-        for await _ in doubts {
-            while judge.isInDoubt {
+        for await _ in suspicions {
+            while judge.needsRounds {
                 guard (try? await Task.sleep(for: .nanoseconds(OutcomeJudge.round.nanoseconds))) != nil else { return }
                 let before = judge
                 await runRound(setup, backplane)

@@ -104,7 +104,7 @@ struct TrackingTests {
     }
 
     @Test("When the keys are handed over, or the link to their owner breaks, nothing is missed")
-    func doubt() throws {
+    func lostOwner() throws {
         let (cluster, clients) = try TrackingTests.start()
         let owner = try #require(cluster.keyOwner())
         MiniClient.deliver(cluster, clients)

@@ -17,7 +17,7 @@ import Testing
         mutating func round(_ counts: Round, isProbeLost: Bool = false, hasWitness: Bool = true) {
             judge.note(Outcomes(counts), at: now)
             now = now + OutcomeJudge.round
-            guard judge.isInDoubt else { return }
+            guard judge.needsRounds else { return }
             judge.judge(isProbeLost: isProbeLost, at: now)
             if judge.needsWitness(at: now) { judge.hear(hasWitness: hasWitness, at: now) }
         }
@@ -43,11 +43,11 @@ import Testing
         #expect(states == "well well well well well out well")
     }
 
-    @Test func `refusals and faults that every node shares never raise a doubt`() {
+    @Test func `refusals and faults that every node shares never make a node suspect`() {
         var scene = Scene()
         let refusals: Round = [.refused(.apiKey): 9, .refused(.token): 9, .failed(.diskFull): 9, .failed(.redis): 9]
         let states = scene.play([refusals, refusals, refusals], isProbeLost: true)
-        #expect(states == "well well well" && !scene.judge.isInDoubt)
+        #expect(states == "well well well" && !scene.judge.needsRounds)
     }
 
     @Test func `without requests, the probe decides when a node leaves and returns`() {
@@ -55,7 +55,7 @@ import Testing
         scene.judge.suspect()
         let lost = scene.play([quiet, quiet, quiet, quiet], isProbeLost: true)
         let back = scene.play([quiet])
-        #expect(lost == "well well out out" && back == "well" && !scene.judge.isInDoubt)
+        #expect(lost == "well well out out" && back == "well" && !scene.judge.needsRounds)
     }
 
     @Test func `rare requests that all fail add up, unless they are more than a minute apart`() {
