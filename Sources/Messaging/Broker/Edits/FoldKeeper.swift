@@ -132,8 +132,8 @@ final class FoldKeeper {
     /// Calls back within the shard's budget, with nil if the log could not be read. It does not call back once the
     /// owner has stopped writing.
     private func read(_ room: RoomName, from: UInt64, then: @escaping ([Publication]?) -> Void) {
-        let tenure = owner.tenure
-        var isWanted: Bool { owner.acceptsWrites && owner.tenure == tenure }
+        let writePeriod = owner.writePeriod
+        var isWanted: Bool { owner.acceptsWrites && owner.writePeriod == writePeriod }
         func finish(_ page: [Publication]?) {
             context.hub.budget.enqueue(.replies) { [replica = owner.replica] _ in
                 if !replica.isRemoved, isWanted { then(page) }

@@ -164,8 +164,9 @@ final class CommandIntake {
     private func read(_ places: [SpillPlace], found: [SpillPlace: [UInt8]?] = [:]) {
         let wanted = Set(places.map(\.entry)).sorted()
         isReading = true
-        context.read(owner.replica, each: wanted, maxBytes: 1 << 20) { [self, tenure = owner.tenure] entries in
-            guard owner.acceptsWrites, owner.tenure == tenure else { return }
+        context.read(owner.replica, each: wanted, maxBytes: 1 << 20) {
+            [self, writePeriod = owner.writePeriod] entries in
+            guard owner.acceptsWrites, owner.writePeriod == writePeriod else { return }
             var found = found
             let data = Dictionary((entries ?? []).map { ($0.index, $0.data) }) { first, _ in first }
             // A body that a sweep has relocated in the meantime is looked up again, at its new place.

@@ -70,8 +70,8 @@ final class LogSweeper {
 
     private func read(_ next: LogSweep, upTo end: LogIndex) {
         context.read(owner.replica, from: next.index, upTo: end, maxBytes: 512 << 10) {
-            [self, tenure = owner.tenure] entries in
-            owner.perform(.cleanup) { [self] in owner.tenure == tenure ? proceed(next, entries?[...]) : 0 }
+            [self, writePeriod = owner.writePeriod] entries in
+            owner.perform(.cleanup) { [self] in owner.writePeriod == writePeriod ? proceed(next, entries?[...]) : 0 }
         }
     }
 
@@ -107,8 +107,8 @@ final class LogSweeper {
         } else if entries.isEmpty {
             read(part, upTo: end)
         } else {
-            owner.perform(.cleanup) { [self, part, entries, tenure = owner.tenure] in
-                owner.tenure == tenure ? proceed(part, entries) : 0
+            owner.perform(.cleanup) { [self, part, entries, writePeriod = owner.writePeriod] in
+                owner.writePeriod == writePeriod ? proceed(part, entries) : 0
             }
         }
         return units

@@ -5,7 +5,7 @@ import Rooms
 struct OwnedRoomSearch {
     private static let step = 1024
 
-    private var searched: [PartitionID: Owner.Tenure] = [:]
+    private var searched: [PartitionID: Owner.WritePeriod] = [:]
     private var unsearched: [RoomName] = []
 
     var isRunning: Bool { !unsearched.isEmpty }
@@ -13,10 +13,11 @@ struct OwnedRoomSearch {
     /// Call it at every tick. The shard may no longer own the rooms that it returns.
     mutating func next(in context: ShardContext) -> [RoomName] {
         for replica in context.replicas.all where unsearched.count < OwnedRoomSearch.step {
-            guard let owner = replica.roomOwner, owner.acceptsWrites, searched[owner.partition] != owner.tenure else {
+            guard let owner = replica.roomOwner, owner.acceptsWrites, searched[owner.partition] != owner.writePeriod
+            else {
                 continue
             }
-            searched[owner.partition] = owner.tenure
+            searched[owner.partition] = owner.writePeriod
             unsearched = owner.withState { $0.roomNames } + unsearched
         }
         let rooms = Array(unsearched.suffix(OwnedRoomSearch.step))

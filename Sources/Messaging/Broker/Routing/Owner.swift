@@ -24,12 +24,12 @@ class Owner {
     private final var resumptions = 0
 
     /// Identifies a period in which this owner accepts writes.
-    struct Tenure: Equatable {
+    struct WritePeriod: Equatable {
         var term: Term
         var resumptions: Int
     }
 
-    final var tenure: Tenure { Tenure(term: term, resumptions: resumptions) }
+    final var writePeriod: WritePeriod { WritePeriod(term: term, resumptions: resumptions) }
 
     /// Entries that Raft could not accept yet, in order.
     private final var queued: Deque<[UInt8]> = []
