@@ -16,7 +16,7 @@ struct OutcomeJudge: Sendable {
     private static let memory = Interval.seconds(60)
     private static let witnessInterval = Interval.seconds(3)
     /// How long a node stays out if it fails again soon after its return. A probe can pass where real requests fail.
-    private static let relapse = Backoff(first: .seconds(4), longest: .seconds(30))
+    private static let returnBackoff = Backoff(first: .seconds(4), longest: .seconds(30))
 
     private(set) var total = Outcomes()
     private(set) var isFailing = false
@@ -29,7 +29,7 @@ struct OutcomeJudge: Sendable {
     private var isSuspect = false
     private var strikes = 0
     private var lastStrike = Instant.zero
-    private var relapses = 0
+    private var repeatedFailures = 0
     private var lastReturn: Instant?
     private var staysOutUntil = Instant.zero
     private var nextWitness = Instant.zero
@@ -90,10 +90,10 @@ struct OutcomeJudge: Sendable {
         guard !isOut else { return }
         isOut = true
         if let lastReturn, now - lastReturn <= OutcomeJudge.memory {
-            staysOutUntil = now + OutcomeJudge.relapse.pause(doubled: relapses)
-            relapses = min(relapses + 1, 8)
+            staysOutUntil = now + OutcomeJudge.returnBackoff.pause(doubled: repeatedFailures)
+            repeatedFailures = min(repeatedFailures + 1, 8)
         } else {
-            relapses = 0
+            repeatedFailures = 0
         }
     }
 
