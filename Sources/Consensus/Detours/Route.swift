@@ -58,14 +58,14 @@ package struct Route: Sendable {
     /// - Parameters:
     ///   - timeout: the silence after which a link counts as blocked. All other times are derived from it.
     ///   - isDialler: this end dials the direct path.
-    package init(patience timeout: Interval, isDialler: Bool, now: Instant) {
+    package init(timeout: Interval, isDialler: Bool, now: Instant) {
         self.timeout = timeout
         self.isDialler = isDialler
         since = now
     }
 
     /// The timeout for `init`. A detour is the last resort, so it comes a quarter later than the peer is suspected.
-    package static func patience(suspectAfter: Interval) -> Interval {
+    package static func timeout(suspectAfter: Interval) -> Interval {
         Interval(nanoseconds: suspectAfter.nanoseconds / 4 * 5)
     }
 

@@ -6,7 +6,7 @@ import Testing
     private func at(_ milliseconds: UInt64) -> Instant { Instant.zero + .milliseconds(milliseconds) }
 
     private func route(_ path: Route.Path?, isDialler: Bool = true) -> Route {
-        var route = Route(patience: .milliseconds(500), isDialler: isDialler, now: at(0))
+        var route = Route(timeout: .milliseconds(500), isDialler: isDialler, now: at(0))
         if let path { route.linkCameUp(path, at: at(0)) }
         return route
     }
@@ -26,7 +26,7 @@ import Testing
         #expect(steps(route(.direct, isDialler: false)) == ["1000 takeDetour", "2000 takeDetour"])
         let later = Array(steps(route(.direct), until: 12_000).dropFirst(2))
         #expect(later == ["3500 takeDetour", "7500 takeDetour", "11500 takeDetour"])
-        #expect(Route.patience(suspectAfter: .milliseconds(400)) == .milliseconds(500))
+        #expect(Route.timeout(suspectAfter: .milliseconds(400)) == .milliseconds(500))
     }
 
     @Test("a peer without a link may just have restarted, so the direct path is tried first")
@@ -64,7 +64,7 @@ import Testing
         #expect(!route(.direct).needsDirectLink(heard: at(1000), at: at(1500)))
     }
 
-    @Test("each relapse of the direct path doubles the time on the detour, until that path has held for a minute")
+    @Test("each flap of the direct path doubles the time on the detour, until that path has held for a minute")
     func returning() {
         var (route, time) = (route(.direct), UInt64(0))
         let holds = [1, 1, 1, 1, 1, 1, 59, 60].map { (secondsDirect: UInt64) in

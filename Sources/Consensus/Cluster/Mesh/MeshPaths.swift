@@ -26,7 +26,7 @@ final class MeshPaths {
     private var random = Xoshiro256(seed: UInt64.random(in: .min ... .max))
 
     func addPeer(detourAfter: Interval?, isDialler: Bool) {
-        let route = detourAfter.map { Route(patience: $0, isDialler: isDialler, now: MonotonicClock.now()) }
+        let route = detourAfter.map { Route(timeout: $0, isDialler: isDialler, now: MonotonicClock.now()) }
         paths.append(PeerPath(route: route))
     }
 

@@ -25,7 +25,7 @@ package struct ErasureFinisher {
     private static let delay = Interval.seconds(5)
     /// A member that is down can hold up a round for days. The copies of newer erasures are erased this often
     /// meanwhile.
-    private static let patience = Interval.seconds(30)
+    private static let roundTimeout = Interval.seconds(30)
     /// The search takes at most a fifth of the time.
     private static let restPerSearch: UInt64 = 4
 
@@ -80,7 +80,7 @@ package struct ErasureFinisher {
             try await begin(&client, partitions: partitions, isStandby: isStandby)
         }
         guard var current = round.take() else { return }
-        let deadline = MonotonicClock.now() + ErasureFinisher.patience
+        let deadline = MonotonicClock.now() + ErasureFinisher.roundTimeout
         let obstacles = try await current.files.wait(for: &client, until: deadline, pause: .seconds(1))
         guard obstacles.isEmpty else {
             round = current

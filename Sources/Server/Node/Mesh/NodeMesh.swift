@@ -41,7 +41,7 @@ final class NodeMesh: Sendable {
             // A node that was removed from the cluster drains after it has been told.
             farewell: .milliseconds(configuration.drain.budget.milliseconds + 5000)
         )
-        settings.detourAfter = Route.patience(suspectAfter: configuration.liveness.suspect)
+        settings.detourAfter = Route.timeout(suspectAfter: configuration.liveness.suspect)
         settings.sharesSockets = inboxes.indices.count > 1
         let links = Mesh(
             shard: shard,

@@ -4,7 +4,7 @@ import Primitives
 
 /// What the mesh does when a link is blocked. `Route` decides, as in production.
 extension SimulatedCluster {
-    var patience: Interval { Route.patience(suspectAfter: swarm.broker.suspectAfter) }
+    var detourAfter: Interval { Route.timeout(suspectAfter: swarm.broker.suspectAfter) }
 
     /// Called on every tick.
     func followRoutes(of node: SimulatedNode) {
@@ -82,7 +82,7 @@ extension SimulatedCluster {
         log { "link \(a + 1)-\(b + 1) stays blocked" }
         for (from, to) in directions { cut(from: from, to: to) }
         defer { for (from, to) in directions { mend(from: from, to: to) } }
-        let isRouted = simulation.wait(patience * 16, "a blocked link takes a detour") {
+        let isRouted = simulation.wait(detourAfter * 16, "a blocked link takes a detour") {
             network.pairs[network.pair(a, b)].carrier != nil
         }
         return isRouted && body()

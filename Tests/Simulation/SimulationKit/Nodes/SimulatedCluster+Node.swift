@@ -99,7 +99,7 @@ extension SimulatedCluster {
         }
         let inFlight = (commands: SimulatedCount(), bytes: SimulatedCount())
         for broker in node.brokers { broker.hub.inFlight.share(commands: inFlight.commands, bytes: inFlight.bytes) }
-        node.routes = nodes.indices.map { Route(patience: patience, isDialler: node.index < $0, now: now) }
+        node.routes = nodes.indices.map { Route(timeout: detourAfter, isDialler: node.index < $0, now: now) }
         openGateway(node)
         log { "node \(node.id) started" }
         schedule(node, .tick, after: networkRandom.microseconds(1...10_000))
