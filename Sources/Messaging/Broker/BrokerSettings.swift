@@ -174,6 +174,8 @@ package struct BrokerSettings: Sendable {
     package var publishWindow = 16_384
     package var publishWindowBytes = BrokerSettings.defaultPublishWindowBytes
     package static let defaultPublishWindowBytes = 16 << 20
+    /// A larger command would never fit into that window, or into a log entry.
+    var largestRoomCommand: Int { min(publishWindowBytes, RoomEntryWriter.commandBytesMax) }
     /// Guaranteed publishes in flight from all shards of this node to all partitions.
     package var pendingPublishes = 65_536
     package var pendingBytes = 64 << 20

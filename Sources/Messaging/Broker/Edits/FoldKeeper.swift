@@ -75,8 +75,8 @@ final class FoldKeeper {
     }
 
     /// Gathers commands that contain the bodies of folded messages.
-    func write(_ subject: FoldWrites.Subject, _ add: (inout RoomEntryWriter) -> Void) {
-        owner.gather(add)
+    func write(_ subject: FoldWrites.Subject, bytes: Int, _ add: (inout RoomEntryWriter) -> Void) {
+        owner.gather(capacity: bytes, add)
         writes.add(subject, erasures: owner.withState { $0.erasures.count }, entries: owner.unproposedEntries)
     }
 
@@ -84,7 +84,11 @@ final class FoldKeeper {
     ///
     /// - Parameter subject: nil for a sweep, which never overlaps with the start of a rewrite.
     func write(_ record: SpillRecord, as subject: FoldWrites.Subject?) {
-        if let subject { write(subject) { $0.spill(record) } } else { owner.gather { $0.spill(record) } }
+        if let subject {
+            write(subject, bytes: record.bodyBytes) { $0.spill(record) }
+        } else {
+            owner.gather { $0.spill(record) }
+        }
         if record.bodyBytes >= FoldKeeper.smallRecordBytes, let entry = owner.takeOpenEntry() { owner.enqueue(entry) }
     }
 

@@ -61,7 +61,7 @@ final class MessageForwarder {
 
     private func take(_ entry: ForwardingQueue.Entry) {
         let room = context.settings.channelNames.room(of: entry.channel)
-        let largest = context.settings.publishWindowBytes - room.count - MessageForwarder.commandOverhead
+        let largest = context.settings.largestRoomCommand - room.count - MessageForwarder.commandOverhead
         guard !context.hub.keyedRooms.contains(room), entry.payload.count <= largest else {
             context.counters.publishesRefused += 1
             return finish(entry.number, .failure(entry.payload.count > largest ? .tooLong : .keyed))

@@ -115,11 +115,8 @@ final class CommandIntake {
                 guard case .gather(let loaded) = step(for: target, until: waiting.deadline) else { return false }
                 if let loaded = loaded?.fitting(beside: message.commands[end]) {
                     gather(waiting.next..<end, of: message)
-                    // Together they may need a whole entry.
-                    if message.commands[end].count > context.settings.batchBytes, let entry = owner.takeOpenEntry() {
-                        owner.enqueue(entry)
-                    }
-                    owner.folds.write(.load(target)) { [end] batch in
+                    owner.folds.write(.load(target), bytes: loaded.body.count + message.commands[end].count) {
+                        [end] batch in
                         batch.load(loaded)
                         CommandIntake.add(end, of: message, to: &batch)
                     }
@@ -200,12 +197,13 @@ final class CommandIntake {
         var left = numbers.reduce(8) { $0 + commands[$1].count + CommandIntake.publishOverhead }
         var next = numbers.lowerBound
         while next < numbers.upperBound, owner.acceptsWrites {
-            owner.gather(capacity: min(left, limit + 4096)) { batch in
+            owner.gather(capacity: max(commands[next].count, min(left, limit + 4096))) { batch in
                 repeat {
                     CommandIntake.add(next, of: message, to: &batch)
                     left -= commands[next].count + CommandIntake.publishOverhead
                     next += 1
                 } while next < numbers.upperBound && batch.byteCount < limit
+                    && commands[next].count <= RoomEntryWriter.largeCommandBytes
             }
         }
     }

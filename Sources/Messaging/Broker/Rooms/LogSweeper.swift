@@ -88,7 +88,13 @@ final class LogSweeper {
             return 0
         }
         var (part, bytes) = (begun, 0)
-        var isFull: Bool { part.bytes >= context.settings.moveBytes || part.roomCount >= LogSweeper.sweepStep }
+        var isFull: Bool {
+            // The messages of a large entry may need a whole entry again.
+            if part.index > part.start, entries.first?.data.count ?? 0 > RoomEntryWriter.largeCommandBytes {
+                return true
+            }
+            return part.bytes >= context.settings.moveBytes || part.roomCount >= LogSweeper.sweepStep
+        }
         do throws(DecodeError) {
             while !isFull, part.visits - begun.visits < LogSweeper.sweepStep, let entry = entries.popFirst() {
                 try part.consume(entry, owner.state)
@@ -102,7 +108,7 @@ final class LogSweeper {
         var units = (part.visits - begun.visits + WorkBudget.units(bytes: bytes)) / 4
         if isFull || part.index > end {
             for record in part.takeRelocations() { owner.folds.write(record, as: nil) }
-            owner.gather { part.write(into: &$0, owner.state) }
+            owner.gather(capacity: part.bytes) { part.write(into: &$0, owner.state) }
             units += part.roomCount
         } else if entries.isEmpty {
             read(part, upTo: end)

@@ -198,10 +198,11 @@ final class RoomOwner: Owner {
         return batch.flatMap { $0.isEmpty ? nil : $0.bytes }
     }
 
-    /// Adds commands to the entry that this turn will propose.
+    /// Adds commands to the entry that this turn will propose. With a large `capacity`, they begin an entry.
     func gather(capacity: Int = 512, _ add: (inout RoomEntryWriter) -> Void) {
         guard acceptsWrites else { return }
         closeOldEntry()
+        if capacity > RoomEntryWriter.largeCommandBytes, let entry = takeOpenEntry() { enqueue(entry) }
         if batch == nil { batch = RoomEntryWriter(timestamp: timeOfEntry(), capacity: capacity) }
         add(&batch!)
         if batch!.byteCount >= context.settings.batchBytes, let entry = takeOpenEntry() { enqueue(entry) }
@@ -433,7 +434,7 @@ final class RoomOwner: Owner {
             context.counters.scheduledLateness.add(.milliseconds(time - min(time, due)))
             return deliveryCost(of: release.command)
         }
-        for release in releases { gather { $0.release(release) } }
+        for release in releases { gather(capacity: release.command.body.count) { $0.release(release) } }
         if blockedCount > 0, now >= nextBlockedWarning {
             nextBlockedWarning = now + .seconds(600)
             context.output.events.append(.scheduleBlocked(partition))

@@ -185,8 +185,7 @@ final class RoomRelay: Relay {
             deadline: deadline,
             isCounted: isCounted
         )
-        // It would never fit into the stream.
-        let largest = context.settings.publishWindowBytes
+        let largest = context.settings.largestRoomCommand
         guard command.bytes.count <= largest else { return fail(command, .messageTooLarge(limit: largest)) }
         if token == .departure, context.acceptsWrites, !context.hub.inFlight.isFull,
             commandCount < context.settings.publishWindow

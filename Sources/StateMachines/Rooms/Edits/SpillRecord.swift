@@ -105,9 +105,9 @@ package struct LoadedMessage: Sendable {
         self.body = body
     }
 
-    /// A change and its message share a log entry, which has at most 16 MiB.
+    /// A change and its message share a log entry.
     static func fits(messageBytes: Int, beside change: PublishCommand) -> Bool {
-        messageBytes + change.body.count + 2 * change.room.count <= 16 << 20 - 1024
+        messageBytes + change.body.count + 2 * change.room.count + 1024 <= RoomEntryWriter.commandBytesMax
     }
 
     /// What of it goes into the log with a change. An edit replaces the payload, and so needs only the rest. Nil if the

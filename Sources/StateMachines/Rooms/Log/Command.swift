@@ -126,6 +126,10 @@ package struct PublishCommand: Equatable, Sendable {
 /// Format: version u8 = 1, timestamp varint, then commands, each with a tag u8 and its fields.
 package struct RoomEntryWriter {
     package static let version: UInt8 = 1
+    /// A log entry has at most 16 MiB. This leaves space for what surrounds a message, also when a sweep moves it.
+    package static let commandBytesMax = 16 << 20 - 128
+    /// A larger command gets an entry of its own.
+    package static let largeCommandBytes = 1 << 20
     /// Readers of the log reject longer names. No room has one, but a faulty node may send one.
     private static let roomBytesMax = 1024
     package private(set) var writer: ByteWriter

@@ -21,6 +21,8 @@ package struct LogSweep: Sendable {
         var runs: [MovedRoom.Run] = []
     }
 
+    /// The first entry that the sweep reads.
+    package let start: LogIndex
     /// The next entry that the sweep needs.
     package private(set) var index: LogIndex
     /// The log's time before that entry.
@@ -41,12 +43,14 @@ package struct LogSweep: Sendable {
         self.time = time
         if let spilled = state.folds.logStart, spilled.index < state.logStarts.first?.key ?? .max {
             (index, clock) = (spilled.index, spilled.clock)
+            start = index
             return
         }
         guard let first = state.logStarts.first else { return nil }
         let anchors = state.rooms[first.slot].anchors
         guard let start = anchors.first(where: { $0.index == first.key }) else { return nil }
         index = start.index
+        self.start = index
         // The anchor has the time of the message, which is older than the entry that it was moved to.
         clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
     }
