@@ -18,6 +18,8 @@ package final class PusherOccupancy {
         case adopting(beyond: UInt64, nextWrite: Instant)
         /// Until the change has been delivered.
         case changing(Change)
+        /// Until the rows of the former prefixes are gone. A busy node may refuse their removal.
+        case releasing([Row], nextWrite: Instant)
         case steady
     }
 
@@ -71,7 +73,7 @@ package final class PusherOccupancy {
         }
         switch state {
         case .idle, .adopting: forwarder.tick(isOwner: false)
-        case .changing, .steady: forwarder.tick(isOwner: true)
+        case .changing, .releasing, .steady: forwarder.tick(isOwner: true)
         }
     }
 
@@ -91,8 +93,10 @@ package final class PusherOccupancy {
             }
         case .changing(let change):
             guard forwarder.settledOffset >= change.offset else { return }
-            for row in change.formerRows { release(row) }
-            state = .steady
+            release(change.formerRows)
+        case .releasing(let former, let nextWrite):
+            guard nextWrite <= edge.context.loop.now, let table = table() else { return }
+            release(rows(in: table).filter { row in former.contains { $0 == row } })
         case .steady: break
         }
     }
@@ -131,10 +135,13 @@ package final class PusherOccupancy {
         state = .adopting(beyond: offset, nextWrite: edge.context.loop.now + PusherOccupancy.writePause)
     }
 
-    /// If this is lost, the next owner repeats the change.
-    private func release(_ row: Row) {
-        let message = MessageBody(removing: key(row.prefix), payload: event("prefix_released", row.prefix))
-        write(message, TableTerms([.unchanged(key(row.prefix), offset: row.offset)]))
+    /// If the owner changes before this is done, the next one repeats the change.
+    private func release(_ rows: [Row]) {
+        for row in rows {
+            let message = MessageBody(removing: key(row.prefix), payload: event("prefix_released", row.prefix))
+            write(message, TableTerms([.unchanged(key(row.prefix), offset: row.offset)]))
+        }
+        state = rows.isEmpty ? .steady : .releasing(rows, nextWrite: edge.context.loop.now + PusherOccupancy.writePause)
     }
 
     private func event(_ name: String, _ prefix: [UInt8]) -> ArraySlice<UInt8> {
