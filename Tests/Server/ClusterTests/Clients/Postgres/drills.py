@@ -330,15 +330,16 @@ def erased_failed_rows(shop: Shop) -> None:
     """The record of a failed row goes with the message that another room has of it, or with its room."""
     shop.open()
     broadcasts = [("broadcast", {"channels": ["orders", "table"], "data": text}) for text in ("private", "public")]
-    shop.insert(*broadcasts, ("publish", {"channel": "desk", "data": "invalid", "colour": "red"}))
-    until(lambda: len(messages(shop, FAILED)) == 3, "the failed rows")
+    invalid = {"data": "invalid", "unknown_member": 1}
+    shop.insert(*broadcasts, ("publish", invalid | {"channel": "desk"}), ("broadcast", invalid | {"channels": ["desk"]}))
+    until(lambda: len(messages(shop, FAILED)) == 4, "the failed rows")
     shop.await_empty()
 
     def left_after(*subject: str) -> list[str]:
         shop.run("vencejo", "erase", *subject)
         return [json.loads(row["payload"])["data"] for row in messages(shop, FAILED) if row]
 
-    same(sorted(left_after("--room", "orders", "--offset", "1")), ["invalid", "public"])
+    same(sorted(left_after("--room", "orders", "--offset", "1")), ["invalid", "invalid", "public"])
     same(left_after("--room", "desk", "--all"), ["public"])
 
 
