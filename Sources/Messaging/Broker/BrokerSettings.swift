@@ -172,8 +172,7 @@ package struct BrokerSettings: Sendable {
 
     /// Limits for guaranteed publishes in flight from this shard to one partition.
     package var publishWindow = 16_384
-    package var publishWindowBytes = BrokerSettings.defaultPublishWindowBytes
-    package static let defaultPublishWindowBytes = 16 << 20
+    package var publishWindowBytes = 16 << 20
     /// A larger command would never fit into that window, or into a log entry.
     var largestRoomCommand: Int { min(publishWindowBytes, RoomEntryWriter.commandBytesMax) }
     /// Guaranteed publishes in flight from all shards of this node to all partitions.

@@ -8,7 +8,7 @@ extension HubSettings {
     /// partition. Nil if it would be refused.
     package func command(forwarding entry: ForwardingQueue.Entry, from source: PartitionID) -> PublishCommand? {
         let room = channelNames.room(of: entry.channel)
-        guard !keyedRooms.contains(room), entry.payload.count < BrokerSettings.defaultPublishWindowBytes,
+        guard !keyedRooms.contains(room), entry.payload.count <= MessageForwarder.largestPayload(for: room),
             var body = try? MessageBody(decoding: KeyPublisher.body(of: entry.payload))
         else { return nil }
         body.timeToLive = namespaces.policy(for: room).messageTimeToLive

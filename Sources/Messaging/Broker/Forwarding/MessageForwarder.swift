@@ -59,9 +59,13 @@ final class MessageForwarder {
         decided = []
     }
 
+    static func largestPayload(for room: RoomName, in commandBytes: Int = RoomEntryWriter.commandBytesMax) -> Int {
+        commandBytes - room.count - commandOverhead
+    }
+
     private func take(_ entry: ForwardingQueue.Entry) {
         let room = context.settings.channelNames.room(of: entry.channel)
-        let largest = context.settings.largestRoomCommand - room.count - MessageForwarder.commandOverhead
+        let largest = MessageForwarder.largestPayload(for: room, in: context.settings.largestRoomCommand)
         guard !context.hub.keyedRooms.contains(room), entry.payload.count <= largest else {
             context.counters.publishesRefused += 1
             return finish(entry.number, .failure(entry.payload.count > largest ? .tooLong : .keyed))
