@@ -518,7 +518,7 @@ package final class Hub {
         switch operation {
         // The room may have been stored when the message was scheduled.
         case .cancel: break
-        case .finishErasures:
+        case .advanceErasures:
             guard featureLevel >= FeatureLevel.finishedErasures else { return refuse(.operationsUnsupported) }
         case .erase(let room, let scope, let epoch):
             // Live subscribers of an editable room expect to be told. Those of other rooms expect no changes.

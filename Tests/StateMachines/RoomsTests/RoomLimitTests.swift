@@ -81,7 +81,7 @@ import Testing
         }
         var ledger = ErasureLedger()
         ledger.add(record(5))
-        let fits: [Bool] = [ledger.hasSpace(for: record(6)), ledger.hasSpace(for: record(6, excess: 1))]
+        let fits: [Bool] = [0, 1].map { ledger.hasSpace(for: record(6, excess: $0), isFromSearch: false) }
         ledger.add(record(6))
         for (number, index): (UInt64, LogIndex) in [(2, 9), (2, 10), (3, 11)] {
             ledger.noteRewritten(number, at: index, floor: 20)

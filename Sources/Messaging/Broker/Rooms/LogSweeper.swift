@@ -54,7 +54,14 @@ final class LogSweeper {
         case .sweep:
             sweep.force(&owner.state, at: context.now)
             continueSweep(from: 0)
-        case .report(let erasure): owner.gather { $0.rewritten(after: erasure) }
+        case .report(let erasure):
+            owner.gather { batch in
+                // Once rewritten, a record could make way before the cluster has searched for its copies.
+                if context.featureLevel >= FeatureLevel.finishedErasures {
+                    batch.adopt(format: PartitionState.finishFormat)
+                }
+                batch.rewritten(after: erasure)
+            }
         }
         return true
     }

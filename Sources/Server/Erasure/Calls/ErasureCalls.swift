@@ -21,7 +21,7 @@ import Sessions
 /// | `GET /erasure/preview?partition=&SUBJECT[&epoch=]` | The same, but nothing is erased |
 /// | `GET /erasure/search?partition=&user=[&after=]` | A page of the user's messages |
 /// | `GET /erasure/letters?partition=[&after=]` | A page of all dead letters |
-/// | `POST /erasure/finish?partition=&number=&time=` | Nothing. See `RoomOperation.finishErasures`. |
+/// | `POST /erasure/finish?partition=&number=&time=[&searched]` | Nothing. See `RoomOperation.advanceErasures`. |
 /// | `GET /erasure/ledger?partition=` | The partition's erasures |
 ///
 /// A subject is `room=&offsets=1,2`, `room=&all` or `user=`. `room_hex` names a room that is not UTF-8.
@@ -134,7 +134,8 @@ package struct ErasureCalls: Sendable {
             return .invalid("number and time must be those of an erasure")
         }
         let mark = ErasureLedger.Mark(number: number, time: time)
-        return await perform(.finishErasures(map.someRoom(in: partition), upTo: mark))
+        let stage: ErasureLedger.Stage = parameters["searched"] == nil ? .finished : .searched
+        return await perform(.advanceErasures(map.someRoom(in: partition), to: stage, upTo: mark))
     }
 
     private func perform(_ operation: RoomOperation) async -> CommandOutcome {

@@ -105,6 +105,9 @@ package struct ErasureFinisher {
         }
         var sweep = ErasureSweep(partitions: partitions)
         if !isStandby { try await sweep.eraseLetters(with: nil, &client) }
+        for (partition, mark) in marks where !isStandby && mark.number != swept[partition] {
+            _ = try await client.ask("finish", "&number=\(mark.number)&time=\(mark.time)&searched", of: partition)
+        }
         swept = marks.mapValues(\.number)
         nextSweep = MonotonicClock.now() + (MonotonicClock.now() - start) * ErasureFinisher.restPerSearch
         await client.survey()

@@ -114,7 +114,7 @@ package enum ChangeRefusal: UInt8, Sendable {
     /// Readers would take the message for a change.
     case imitation
     case erased
-    /// The partition's pending erasures fill its `ErasureLedger`.
+    /// The partition's pending or unsearched erasures fill its `ErasureLedger`.
     case tooManyErasures
     /// The message has the tag that keeps its sender from changing it. Since feature level 6.
     case locked

@@ -4,8 +4,11 @@ import Primitives
 /// A partition's erasures, numbered from 1.
 ///
 /// An erasure is *pending* until the owner has rewritten the log without its messages. Until then, reads hide them.
-/// Afterwards, its record serves restores and the search for copies, and makes way for newer ones. It is *finished*
-/// once the cluster has erased those copies, and every member has confirmed that its files are clean.
+/// Afterwards, its record serves restores and the search for copies. It is *searched* once the cluster has erased those
+/// copies, and *finished* once every member has also confirmed that its files are clean.
+///
+/// Old records make way for new ones, unless they are pending. From feature level 6, they also stay until they are
+/// searched, because nothing else would lead to their copies.
 package struct ErasureLedger: Sendable {
     /// What makes an erasure of messages the same as another. Those of a room or a user are never the same, because
     /// they also reach what was written in between.
@@ -33,6 +36,9 @@ package struct ErasureLedger: Sendable {
         }
     }
 
+    /// How far the cluster has got with an erasure. Since feature level 6.
+    package enum Stage: UInt8, Sendable { case searched, finished }
+
     /// The limit for the weight of all records. It decides outcomes, so it may only change with a feature level.
     static let bytesMax = 2 << 20
 
@@ -40,8 +46,10 @@ package struct ErasureLedger: Sendable {
     package private(set) var count: UInt64 = 0
     /// Erasures up to this one are not pending.
     package private(set) var rewritten: UInt64 = 0
-    /// Erasures up to this one are finished. It is not part of `encoded`. Since feature level 6.
-    package internal(set) var finished: UInt64 = 0
+    /// Erasures up to this one are searched. Nil below feature level 6, where only a command searches.
+    private var searched: UInt64?
+    /// Erasures up to this one are finished. Since feature level 6.
+    package private(set) var finished: UInt64 = 0
     /// The index of the entry that last raised `rewritten`, or 0. The erased messages are only in entries below
     /// `floor`, and in older snapshots.
     package private(set) var rewrittenAt: LogIndex = 0
@@ -62,7 +70,17 @@ package struct ErasureLedger: Sendable {
 
     private var firstPending: Int { records.count - Int(count - rewritten) }
 
-    func hasSpace(for record: ErasureRecord) -> Bool { pendingBytes + record.weight <= ErasureLedger.bytesMax }
+    /// Whether the oldest record may make way.
+    private var mayForget: Bool { firstPending > 0 && count - UInt64(records.count) < searched ?? .max }
+
+    /// - Parameter isFromSearch: the search erases what it has found. If it had to wait for itself, it would never end.
+    func hasSpace(for record: ErasureRecord, isFromSearch: Bool) -> Bool {
+        guard pendingBytes + record.weight <= ErasureLedger.bytesMax else { return false }
+        return isFromSearch || bytes <= ErasureLedger.bytesMax || mayForget
+    }
+
+    /// From now on, a record stays until it is searched.
+    mutating func awaitSearches() { searched = searched ?? 0 }
 
     /// The number of the erasure that it repeats, if that is still on record.
     func number(of record: ErasureRecord) -> UInt64? { Subject(record).flatMap { subjects[$0] } }
@@ -79,11 +97,12 @@ package struct ErasureLedger: Sendable {
     package var newest: Mark? { records.last.map { Mark(number: count, time: $0.before) } }
 
     /// Returns false if the mark is from another history, or if its record has made way.
-    mutating func finish(upTo mark: Mark) -> Bool {
+    mutating func advance(to stage: Stage, upTo mark: Mark) -> Bool {
         guard mark.number <= count, count - mark.number < records.count,
             records[records.count - 1 - Int(count - mark.number)].before == mark.time
         else { return false }
-        finished = max(finished, mark.number)
+        searched = max(searched ?? 0, mark.number)
+        if stage == .finished { finished = max(finished, mark.number) }
         return true
     }
 
@@ -91,7 +110,7 @@ package struct ErasureLedger: Sendable {
         count += 1
         keep(record, as: count)
         notePending(record)
-        while bytes > ErasureLedger.bytesMax, firstPending > 0, let oldest = records.popFirst() {
+        while bytes > ErasureLedger.bytesMax, mayForget, let oldest = records.popFirst() {
             bytes -= oldest.weight
             if let subject = Subject(oldest) { subjects[subject] = nil }
             forgottenBefore = oldest.before
@@ -165,6 +184,14 @@ package struct ErasureLedger: Sendable {
     func encode(into writer: inout ByteWriter) {
         writer.writeVarints(count, rewritten, rewrittenAt, floor, forgottenBefore, UInt64(records.count))
         for record in records { record.encode(into: &writer) }
+    }
+
+    /// What feature level 6 adds to a snapshot.
+    func encodeStages(into writer: inout ByteWriter) { writer.writeVarints(searched ?? 0, finished) }
+
+    mutating func restoreStages(from reader: inout ByteReader) throws(DecodeError) {
+        searched = try reader.readVarint()
+        finished = try reader.readVarint()
     }
 
     package func encoded() -> [UInt8] {

@@ -13,6 +13,9 @@ package enum ErasureScope: Equatable, Sendable {
 
     package static let offsetsMax = 1024
 
+    /// Callers name one message, a room or a user. Only a search names several messages.
+    var isFromSearch: Bool { if case .messages(let offsets) = self { offsets.count > 1 } else { false } }
+
     func encode(into writer: inout ByteWriter) {
         switch self {
         case .messages(let offsets):

@@ -24,7 +24,9 @@ extension PartitionState {
                 return .changeRefused(.notAMessage)
             }
         }
-        guard erasures.hasSpace(for: record) || erasures.has(record) else { return .changeRefused(.tooManyErasures) }
+        guard erasures.hasSpace(for: record, isFromSearch: scope.isFromSearch) || erasures.has(record) else {
+            return .changeRefused(.tooManyErasures)
+        }
         let retained: UInt64 = scope == .room ? end.next - end.first : UInt64(record.offsets.count)
         return .removed(retained + UInt64(scheduledIDs(erasedBy: record).count))
     }
@@ -51,9 +53,9 @@ extension PartitionState {
         return result
     }
 
-    mutating func finishErasures(upTo mark: ErasureLedger.Mark) -> PublishOutcome {
+    mutating func advanceErasures(to stage: ErasureLedger.Stage, upTo mark: ErasureLedger.Mark) -> PublishOutcome {
         adopt(PartitionState.finishFormat)
-        return erasures.finish(upTo: mark) ? .erasureFinished : .changeRefused(.unknown)
+        return erasures.advance(to: stage, upTo: mark) ? .erasureFinished : .changeRefused(.unknown)
     }
 
     private func makeRecord(_ scope: ErasureScope, in room: RoomName) -> ErasureRecord {

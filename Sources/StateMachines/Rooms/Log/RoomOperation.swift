@@ -18,9 +18,9 @@ package enum RoomOperation: Equatable, Sendable {
     /// Erases messages, unless the room lacks the epoch, of which 0 accepts any. The outcome is `removed`, or
     /// `changeRefused`. For one message whose erasure is finished, it is `erasureFinished`. Since feature level 5.
     case erase(RoomName, ErasureScope, epoch: UInt64)
-    /// Notes that the erasures of the room's partition are finished up to this one. The outcome is `erasureFinished`,
-    /// or `changeRefused`. Since feature level 6.
-    case finishErasures(RoomName, upTo: ErasureLedger.Mark)
+    /// Notes that the erasures of the room's partition have reached a stage, up to this one. The outcome is
+    /// `erasureFinished`, or `changeRefused`. Since feature level 6.
+    case advanceErasures(RoomName, to: ErasureLedger.Stage, upTo: ErasureLedger.Mark)
 
     /// The first byte of the encoding. No `PublishCommand` or `RoomPart` starts with one of these.
     private enum Tag: UInt8 {
@@ -30,13 +30,13 @@ package enum RoomOperation: Equatable, Sendable {
         case clearTable = 0x84
         case stream = 0x85
         case erase = 0x86
-        case finishErasures = 0x87
+        case advanceErasures = 0x87
     }
 
     package var room: RoomName {
         switch self {
         case .schedule(let room, _, _), .cancel(let room, _), .clear(let room), .clearTable(let room),
-            .stream(let room, _), .erase(let room, _, _), .finishErasures(let room, _):
+            .stream(let room, _), .erase(let room, _, _), .advanceErasures(let room, _, _):
             room
         }
     }
@@ -55,7 +55,7 @@ package enum RoomOperation: Equatable, Sendable {
                 return change.terms != nil && MessageBody.isRemoval(change.body)
             }
             switch try? RoomOperation(decoding: raw) {
-            case .cancel, .clear, .clearTable, .erase, .finishErasures: return true
+            case .cancel, .clear, .clearTable, .erase, .advanceErasures: return true
             case .stream(_, let command): return command.action == .delete
             default: return false
             }
@@ -86,8 +86,9 @@ package enum RoomOperation: Equatable, Sendable {
             begin(.erase)
             writer.writeVarint(epoch)
             scope.encode(into: &writer)
-        case .finishErasures(_, let mark):
-            begin(.finishErasures)
+        case .advanceErasures(_, let stage, let mark):
+            begin(.advanceErasures)
+            writer.write(stage.rawValue)
             writer.writeVarints(mark.number, mark.time)
         }
         return writer.bytes
@@ -110,8 +111,12 @@ package enum RoomOperation: Equatable, Sendable {
         case .erase:
             let epoch = try reader.readVarint()
             self = .erase(room, try ErasureScope(from: &reader), epoch: epoch)
-        case .finishErasures:
-            self = .finishErasures(room, upTo: try .init(number: reader.readVarint(), time: reader.readVarint()))
+        case .advanceErasures:
+            guard let stage = ErasureLedger.Stage(rawValue: try reader.readByte()) else {
+                throw .malformed("stage of an erasure")
+            }
+            let mark = try ErasureLedger.Mark(number: reader.readVarint(), time: reader.readVarint())
+            self = .advanceErasures(room, to: stage, upTo: mark)
         case nil: throw .unknown(field: "room operation", value: UInt64(tag))
         }
         try reader.expectEnd()

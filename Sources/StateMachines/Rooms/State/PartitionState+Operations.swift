@@ -37,7 +37,7 @@ extension PartitionState {
         case .clearTable(let room): return .removed(UInt64(clearTable(of: room)))
         case .clear(let room): return .removed(roomIndex[room].map { clearMessages(of: $0) } ?? 0)
         case .erase(let room, let scope, let epoch): return erase(scope, in: room, epoch: epoch)
-        case .finishErasures(_, let mark): return finishErasures(upTo: mark)
+        case .advanceErasures(_, let stage, let mark): return advanceErasures(to: stage, upTo: mark)
         case .stream: preconditionFailure("`StreamWrite` decides these")
         }
     }

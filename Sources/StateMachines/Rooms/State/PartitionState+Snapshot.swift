@@ -141,7 +141,7 @@ extension PartitionState {
         case .messages:
             if mayHaveChanges { folds.encode(into: &writer, format: format) }
             if format >= PartitionState.erasureFormat { erasures.encode(into: &writer) }
-            if format >= PartitionState.finishFormat { writer.writeVarint(erasures.finished) }
+            if format >= PartitionState.finishFormat { erasures.encodeStages(into: &writer) }
             if format >= PartitionState.originFormat {
                 writer.writeVarint(UInt64(roomsWithCopies.count))
                 for room in roomsWithCopies.sorted(by: RoomName.precedes) { writer.writeBytes(room.bytes) }
@@ -262,7 +262,7 @@ extension PartitionState {
         }
         if mayHaveChanges { folds = try FoldedRooms(from: &reader, of: rooms, format: format) }
         if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
-        if format >= PartitionState.finishFormat { erasures.finished = try reader.readVarint() }
+        if format >= PartitionState.finishFormat { try erasures.restoreStages(from: &reader) }
         if format >= PartitionState.originFormat {
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms with copies")) {
                 roomsWithCopies.insert(RoomName(try reader.readBytes(limit: 1024, "room")))

@@ -41,8 +41,8 @@ package struct PartitionState: Sendable {
     static let outboxCreationFormat: UInt8 = 11
     /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
     static let editorFormat: UInt8 = 12
-    /// From this format on, the `ErasureLedger` knows which erasures are finished. The first of them adopts it.
-    static let finishFormat: UInt8 = 13
+    /// From this format on, the `ErasureLedger` knows the stages of erasures. The first rewrite for one adopts it.
+    package static let finishFormat: UInt8 = 13
     /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
     package static let spillFormat: UInt8 = 14
     /// From this format on, the state has `roomsWithCopies`. A partition adopts it with its first copy.
@@ -351,6 +351,7 @@ package struct PartitionState: Sendable {
         }
         let couldSpill = canSpill
         format = newer
+        if format >= PartitionState.finishFormat { erasures.awaitSearches() }
         if canSpill, !couldSpill { for slot in rooms.indices { reopenFold(of: slot) } }
     }
 

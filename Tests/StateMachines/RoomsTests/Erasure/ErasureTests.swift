@@ -51,7 +51,7 @@ extension Partition {
         let mark = try #require(partition.state.erasures.newest)
         try partition.erase(.messages([2]))
         func finish(_ mark: ErasureLedger.Mark) throws -> PublishOutcome? {
-            try partition.send(RoomOperation.finishErasures(room, upTo: mark).encoded())
+            try partition.send(RoomOperation.advanceErasures(room, to: .finished, upTo: mark).encoded())
         }
         #expect(try finish(.init(number: 1, time: mark.time + 1)) == refused(.unknown))
         #expect(try finish(.init(number: 3, time: mark.time)) == refused(.unknown))
@@ -184,6 +184,26 @@ extension Partition {
         try partition.rewrite()
         #expect(try partition.erase(scopes[count]) == .removed(size))
         #expect(partition.state.erasures.lacksRecords(after: older))
+    }
+
+    @Test func `a record stays until its copies are searched, and only the search can add to a full ledger`() throws {
+        var partition = try Partition()
+        try partition.entry { $0.adopt(format: PartitionState.finishFormat) }
+        try partition.publish("a", (1...1024).map { "\($0)" })
+        for round in 0..<300 as Range<UInt64> {
+            let offsets = Array((1...1024).filter { $0 != round + 1 })
+            if round == 200 { try partition.rewrite() }
+            #expect(try partition.erase(.messages(offsets)) == .removed(1023))
+        }
+        try partition.rewrite()
+        try partition.restart()
+        #expect(partition.state.erasures.remembered.count == 300)
+        #expect(try partition.erase(.messages([1])) == refused(.tooManyErasures))
+        let mark = try #require(partition.state.erasures.newest)
+        _ = try partition.send(RoomOperation.advanceErasures(room, to: .searched, upTo: mark).encoded())
+        #expect(try partition.erase(.messages([1])) == .removed(1))
+        #expect(partition.state.erasures.remembered.count < 300)
+        #expect(partition.state.erasures.finished == 0)
     }
 
     @Test("dead letters are recognized by their message, its room or its sender, also inside other letters")

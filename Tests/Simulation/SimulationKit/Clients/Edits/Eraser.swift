@@ -57,7 +57,8 @@ final class Eraser: Client {
             request { broker, _ in
                 // An earlier erasure counts as finished, so that replicas and the standby have to agree on that too.
                 if let mark = broker.partitionState(broker.partition(of: room))?.erasures.newest {
-                    broker.hub.perform(.nobody, .finishErasures(room, upTo: mark))
+                    let stage: ErasureLedger.Stage = mark.number.isMultiple(of: 2) ? .searched : .finished
+                    broker.hub.perform(.nobody, .advanceErasures(room, to: stage, upTo: mark))
                 }
                 for row in broker.keyPurgeProgress {
                     broker.purgeKeys(of: PartitionID(UInt32(row.partition)), messages: row.published, erasures: 0)
