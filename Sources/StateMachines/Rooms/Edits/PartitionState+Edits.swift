@@ -36,9 +36,8 @@ extension PartitionState {
             {
                 message.content = .resident(loaded.body)
             }
-            if let place = message.place, change.kind == .append,
-                !LoadedMessage.fits(messageBytes: place.size, beside: command)
-            {
+            // The owner could not write the message together with this change, so a retry would not help.
+            if let place = message.place, !LoadedMessage.fits(messageBytes: place.size, beside: command) {
                 return .changeRefused(.tooLarge, number: UInt64(rules.maxBytes))
             }
             return message.refusal(

@@ -107,7 +107,7 @@ package struct LoadedMessage: Sendable {
 
     /// A change and its message share a log entry.
     static func fits(messageBytes: Int, beside change: PublishCommand) -> Bool {
-        messageBytes + change.body.count + 2 * change.room.count + 1024 <= RoomEntryWriter.commandBytesMax
+        messageBytes + change.body.count + 2 * change.room.count + 256 <= RoomEntryWriter.commandBytesMax
     }
 
     /// What of it goes into the log with a change. An edit replaces the payload, and so needs only the rest. Nil if the

@@ -24,7 +24,8 @@ package struct ErasedMessages: Equatable, Sendable {
             let message = try? MessageBody(decoding: publication.body)
         else { return false }
         if let change = message.change, offsets.contains(change.message) { return true }
-        guard !senders.isEmpty else { return false }
+        // A copy is found by its origin.
+        guard !senders.isEmpty, message.origin?.isOfCopy != true else { return false }
         if let user = message.unnamedSender, publication.timestamp < senders[user] ?? 0 { return true }
         let name = readsPayload ? message.senderName : message.sender.map { Array($0.user) }
         guard let user = name, let end = senders[UserKey(user: user)] else { return false }

@@ -90,6 +90,9 @@ import Testing
         var erased = ErasedMessages()
         erased.senders = [ann: 10]
         #expect(erased.covers(Publication(offset: 1, timestamp: 5, body: renamed.encoded()[...])))
-        #expect(reaches(copy(of: renamed), .user(ann)))
+        var copy = self.copy(of: renamed)
+        #expect(reaches(copy, .user(ann)))
+        copy.sender = MessageBody.Sender(user: ArraySlice("ann".utf8), client: [], info: [])
+        #expect(!erased.covers(Publication(offset: 1, timestamp: 5, body: copy.encoded()[...])), "it counts as a copy")
     }
 }
