@@ -1,6 +1,7 @@
 import Admin
 import BackupEngine
 import Broker
+import Cluster
 import ClusterConfiguration
 import EventLoops
 import Hubs
@@ -43,7 +44,7 @@ extension NodeService {
         try await shards.start()
         shards.followReloads(of: node)
         let first = loops[0]
-        try await first.loop.submit { storage.watermarks.begin(on: first, mesh) }.get()
+        try await first.loop.submit { storage.watermarks.begin(on: first) { mesh?.links.announce($0) } }.get()
         let carrier = mesh.map { MeshEmulationCarrier(mesh: $0.links, members: members) }
         let emulation = EmulationRelay(shards.runtimes.map(\.gateway), carrier: carrier)
         try await emulation.open()
@@ -51,7 +52,12 @@ extension NodeService {
         let relay = try await mesh?.open(node, shards, emulation)
         if let mesh {
             try await first.loop.submit {
-                setup.quotas.startReporting(on: first, mesh.links, members) { setup.clusterQuotas != nil }
+                setup.quotas.startReporting(
+                    on: first,
+                    mesh.links,
+                    featureLevel: { members.list.featureLevel },
+                    while: { setup.clusterQuotas != nil }
+                )
             }.get()
         }
 
@@ -85,7 +91,7 @@ extension NodeService {
         return NodeBackplane(
             edges: shards.edges,
             events: events,
-            diagnostics: NodeDiagnostics(setup, probes, events),
+            diagnostics: NodeDiagnostics(setup, setup.live, probes, events),
             stopRequest: stopRequest,
             report: report,
             redisHealth: {

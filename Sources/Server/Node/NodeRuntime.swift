@@ -50,7 +50,7 @@ struct NodeRuntime: Sendable {
         )
         records = NodeRecords(storage, inboxes, events, setup.logger)
         takeover = NodeTakeover(setup, storage, records, inboxes, events)
-        agreement = SettingsAgreement(setup, storage, events)
+        agreement = SettingsAgreement(setup, agreed: storage.agreed, storage.writer, events)
         journal = BrokerJournal(
             name: setup.own.id,
             members: members,

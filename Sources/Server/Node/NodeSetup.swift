@@ -9,14 +9,14 @@ import Logging
 import NIOCore
 import Primitives
 import Synchronization
+import SystemOpenSSL
 
 /// The parameters of a node's start, which all its parts share. It is a class because each copy of the configuration
 /// takes kilobytes of code, which the compiler would generate again for every type that holds one.
-final class NodeSetup: Sendable {
+final class NodeSetup: NodeStart {
     let configuration: ClusterConfiguration
     let own: ClusterConfiguration.Node
     let addresses: OwnAddresses
-    /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
     let join: [String]
     let live: LiveSettings
     let reload: ConfigurationReload?
@@ -36,7 +36,6 @@ final class NodeSetup: Sendable {
     let refusalLog: RefusalLog
     let audit: AuditTrail
     let logger: Logger
-    /// The node only serves a backup for inspection, so it does not publish scheduled messages.
     let showsBackup: Bool
     /// Nil unless `vencejo cluster` has started the node.
     let demo: ChatDemo?
@@ -44,7 +43,6 @@ final class NodeSetup: Sendable {
     let usage = NodeUsage()
     let run = RunID(UInt64.random(in: 0...UInt64.max))
     let started = MonotonicClock.now()
-    /// The maximum number of files and sockets that the process may have open.
     let descriptorLimit = DescriptorLimit.raise().soft
 
     init(
@@ -89,7 +87,6 @@ final class NodeSetup: Sendable {
 
     func quotas(under running: ClusterConfiguration) -> ClusterQuotas { ClusterQuotas(running, after: quotas) }
 
-    /// The node has granted a `FoundingRequest`.
     var mayFound: Bool { isFoundingGranted.load(ordering: .acquiring) }
 
     func grantFounding() { isFoundingGranted.store(true, ordering: .releasing) }
@@ -97,12 +94,23 @@ final class NodeSetup: Sendable {
     /// The address on which the node listens, except for its admin port.
     var host: String { addresses.listening }
 
-    /// Whether the node joins a cluster, instead of founding one, if its data directory is empty.
-    var joinsIfEmpty: Bool { !mayFound && (!join.isEmpty || configuration.discoveryName != nil) }
+    /// The certificates in use that are about to expire.
+    var expiryWarnings: [String] {
+        NodeWarnings.expiry(clients: certificates?.tls.current.expiry, mesh: meshCertificates?.current.expiry)
+    }
 
-    /// The logs whose entries may be acknowledged before they are synced.
-    var laxLogs: LogDoubt {
-        configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
+    /// The time until the first of the certificates for clients and for the mesh expires. Nil without any.
+    var certificateSecondsLeft: Int64? {
+        let expiries: [CertificateExpiry?] = [certificates?.tls.current.expiry, meshCertificates?.current.expiry]
+        return expiries.compactMap { $0?.secondsLeft }.min()
+    }
+
+    /// Writes `expiryWarnings` to the log once a day.
+    func warnOfExpiry() async throws {
+        while true {
+            for warning in expiryWarnings { logger.warning("\(warning)") }
+            try await Task.sleep(for: .seconds(86_400))
+        }
     }
 
     /// Starts the node's event loops.

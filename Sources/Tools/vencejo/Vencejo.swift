@@ -15,7 +15,7 @@ struct Vencejo: AsyncParsableCommand {
 
             Exit codes: 0 done, 1 failed, 64 invalid arguments, 78 invalid configuration.
             """,
-        version: NodeReport.version,
+        version: BuildInfo.version,
         groupedSubcommands: [
             CommandGroup(
                 name: "Setup",

@@ -97,7 +97,7 @@ final class ClusterSessions: Sendable {
 
     private func record(_ answers: [EdgeAnswer]) -> NodeRecord {
         var record = NodeRecord()
-        (record.identity, record.name, record.version) = (identity, setup.own.id, NodeReport.version)
+        (record.identity, record.name, record.version) = (identity, setup.own.id, BuildInfo.version)
         record.clients = answers.reduce(0) { $0 + $1.report.matched }
         record.users = Set(answers.flatMap(\.users)).count
         record.rooms = Set(answers.flatMap(\.rooms)).count

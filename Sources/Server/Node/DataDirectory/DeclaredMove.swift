@@ -14,7 +14,7 @@ package struct DeclaredMove: Sendable {
     private let directory: String
     private var path: String { directory + "/MOVED" }
 
-    package init(_ directory: String) { self.directory = NodeDirectory.absolute(directory) }
+    package init(_ directory: String) { self.directory = WorkingDirectory.absolute(directory) }
 
     var isPresent: Bool {
         guard let birth = try? FileBirth(path) else { return false }

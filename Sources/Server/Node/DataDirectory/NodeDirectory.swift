@@ -19,7 +19,7 @@ final class NodeDirectory: Sendable {
 
     init(_ verdict: DirectoryVerdict, path: String, _ writer: LogWriter, _ logger: Logger) {
         isUndecided = Atomic(verdict.isUndecided)
-        self.path = NodeDirectory.absolute(path)
+        self.path = WorkingDirectory.absolute(path)
         state = RankedLock(.registry, verdict.record)
         self.writer = writer
         self.logger = logger
@@ -111,12 +111,6 @@ final class NodeDirectory: Sendable {
         await withCheckedContinuation { continuation in
             writer.writeMeta(DirectoryRecord.file, record.encoded) { _ in continuation.resume() }
         }
-    }
-
-    static func absolute(_ path: String) -> String {
-        guard !path.hasPrefix("/") else { return path }
-        let relative = path.hasPrefix("./") ? String(path.dropFirst(2)) : path
-        return WorkingDirectory.path + "/" + relative
     }
 }
 

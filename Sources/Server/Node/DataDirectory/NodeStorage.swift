@@ -42,7 +42,7 @@ struct NodeStorage: Sendable {
     /// Opens the data directory, and returns the recovered state of each replica. `onFlush` is called on the log's
     /// thread with the entries that have been moved to segments.
     static func open(
-        _ setup: NodeSetup,
+        _ setup: any NodeStart,
         onFlush: @escaping @Sendable ([FlushedGroup]) -> Void
     ) throws -> (storage: NodeStorage, recovery: Recovery) {
         try NewDirectory.checkFinished(setup.own.dataDirectory)
@@ -67,7 +67,7 @@ struct NodeStorage: Sendable {
         return (storage, recovery)
     }
 
-    private static func openLog(_ setup: NodeSetup) throws -> (LogStore<PosixDisk>, Recovery) {
+    private static func openLog(_ setup: any NodeStart) throws -> (LogStore<PosixDisk>, Recovery) {
         try VacantDirectory(setup.own.dataDirectory)?.check(setup.configuration, join: setup.join)
         var settings = LogSettings(setup.configuration)
         settings.flushStepFiles = DescriptorWatch.flushFiles(limit: setup.descriptorLimit)
@@ -99,7 +99,7 @@ struct NodeStorage: Sendable {
     }
 
     private init(
-        _ setup: NodeSetup,
+        _ setup: any NodeStart,
         _ store: LogStore<PosixDisk>,
         _ recovery: inout Recovery,
         _ onFlush: @escaping @Sendable ([FlushedGroup]) -> Void
@@ -137,7 +137,7 @@ struct NodeStorage: Sendable {
         (self.members, self.isElsewhere) = (members, isElsewhere)
         let wasRelocated = try store.readMeta(MemberAddresses.file) != nil
         addresses = MemberAddresses(listed: listed, isRelocated: isElsewhere || wasRelocated)
-        let path = NodeDirectory.absolute(setup.own.dataDirectory)
+        let path = WorkingDirectory.absolute(setup.own.dataDirectory)
         if let wanted = ClusterID(setup.configuration.cluster.id), setup.configuration.mode == .cluster,
             let cluster = record.cluster ?? NodeStorage.cluster(in: recovery), cluster != wanted
         {
@@ -149,7 +149,7 @@ struct NodeStorage: Sendable {
         if let members { try NodeStorage.checkMode(setup, members, formation, path) }
         keyring = try store.readMeta(GossipKeyring.file)
         records = setup.showsBackup ? ClusterRecords() : try RecordsFile.read(in: store)
-        agreed = try NodeStorage.agreed(in: store)
+        agreed = try SettingsAgreement.load(from: store)
         try NodeWatermarks.Start.check(store)
         // Every reason to refuse the directory comes before this.
         try store.beginWriting(&recovery.report)
@@ -179,18 +179,20 @@ struct NodeStorage: Sendable {
         return (try? ReplicaReader(.control, stored, base: Membership(voters: [])))?.control.cluster
     }
 
+    static func flushWarning(for error: StorageError) -> String { "cannot flush or merge the log's segments: \(error)" }
+
     /// Logs at most one line a minute, because a flush is retried every second.
     private static func flushErrorLog(_ logger: Logger) -> @Sendable (StorageError) -> Void {
         let lines = RankedLock(.registry, LogThrottle())
         return { error in
             guard lines.withLock({ $0.take(at: MonotonicClock.now()) }) != nil else { return }
-            logger.error("\(NodeWarnings.flush(error))")
+            logger.error("\(NodeStorage.flushWarning(for: error))")
         }
     }
 
     /// Throws if the directory's cluster is not the kind that the node was started for.
     private static func checkMode(
-        _ setup: NodeSetup,
+        _ setup: any NodeStart,
         _ members: MemberList,
         _ formation: Formation?,
         _ path: String

@@ -132,12 +132,12 @@ final class NodeWatermarks: Sendable {
 
     /// Starts sending and saving watermarks periodically. Called on shard 0's loop, once the node has entered its
     /// cluster.
-    func begin(on shard: Shard, _ mesh: NodeMesh?) {
+    func begin(on shard: Shard, announce: @escaping ([UInt8]) -> Void) {
         var due = Instant.zero
         shard.atEveryTick { [self] now, _ in
             guard now >= due else { return }
             due = now + DiskWatermark.interval
-            mesh?.links.announce(own.encoded)
+            announce(own.encoded)
             save(at: now)
         }
     }

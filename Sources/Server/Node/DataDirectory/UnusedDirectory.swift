@@ -17,7 +17,7 @@ extension NodeStorage {
 
     /// Returns why the node starts over with an empty directory, or nil if it keeps what it has.
     static func reasonToErase(
-        _ setup: NodeSetup,
+        _ setup: any NodeStart,
         _ store: LogStore<PosixDisk>,
         _ recovery: Recovery
     ) throws -> String? {
@@ -31,7 +31,8 @@ extension NodeStorage {
 
     /// Returns whether the directory belongs to a cluster of this node alone that never held anything, although the
     /// configuration has other nodes, too.
-    private static func isUnused(_ setup: NodeSetup, _ store: LogStore<PosixDisk>, _ recovery: Recovery) throws -> Bool
+    private static func isUnused(_ setup: any NodeStart, _ store: LogStore<PosixDisk>, _ recovery: Recovery) throws
+        -> Bool
     {
         let configuration = setup.configuration
         guard configuration.mode == .cluster, configuration.nodes.count > 1 || !setup.join.isEmpty else { return false }

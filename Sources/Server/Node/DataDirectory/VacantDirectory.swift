@@ -36,6 +36,6 @@ package struct VacantDirectory {
             let cluster = ClusterID(configuration.cluster.id)
         else { return }
         try NewDirectory.checkFinished(path)
-        throw .emptyDirectory(NodeDirectory.absolute(path), cluster: "\(cluster)")
+        throw .emptyDirectory(WorkingDirectory.absolute(path), cluster: "\(cluster)")
     }
 }

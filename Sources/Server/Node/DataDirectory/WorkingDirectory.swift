@@ -7,4 +7,10 @@ enum WorkingDirectory {
         defer { free(text) }
         return String(cString: text)
     }()
+
+    static func absolute(_ path: String) -> String {
+        guard !path.hasPrefix("/") else { return path }
+        let relative = path.hasPrefix("./") ? String(path.dropFirst(2)) : path
+        return WorkingDirectory.path + "/" + relative
+    }
 }

@@ -10,7 +10,8 @@ import Tracing
 actor NodeDiagnostics {
     private static let surveysMax = 8
 
-    private let setup: NodeSetup
+    private let setup: any NodeStart
+    private let live: LiveSettings
     /// One for each shard.
     let probes: [ShardProbe]
     /// Nil if the node exports no spans.
@@ -22,8 +23,11 @@ actor NodeDiagnostics {
     private var surveys = 0
     private var recentSurveys = RecentSurveys()
 
-    init(_ setup: NodeSetup, _ probes: [ShardProbe], _ events: EventLog) {
-        (self.setup, self.probes, self.events) = (setup, probes, events)
+    init(_ setup: any NodeStart, _ live: LiveSettings, _ probes: [ShardProbe], _ events: EventLog) {
+        self.setup = setup
+        self.live = live
+        self.probes = probes
+        self.events = events
         clientEvents = EventLog(setup, file: .clients)
         spans = SpanExporter.start(setup, probes)
     }
@@ -65,7 +69,7 @@ actor NodeDiagnostics {
             case .rooms(let order, let limit, let pattern): return try await rooms(order, limit: limit, pattern)
             case .events(let filter):
                 return .done(AdminJSON.encode(EventList(events.history + clientEvents.history, filter)))
-            case .settings: return .done(AdminJSON.encode(["settings": setup.live.running.lines]))
+            case .settings: return .done(AdminJSON.encode(["settings": live.running.lines]))
             }
         } catch {
             return .unavailable("the node is stopping")

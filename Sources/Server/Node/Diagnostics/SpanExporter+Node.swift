@@ -8,7 +8,7 @@ import Logging
 
 extension SpanExporter {
     /// Starts to export the spans of all shards, or returns nil if the node exports none.
-    static func start(_ setup: NodeSetup, _ probes: [ShardProbe]) -> SpanExporter? {
+    static func start(_ setup: any NodeStart, _ probes: [ShardProbe]) -> SpanExporter? {
         let (section, logger) = (setup.configuration.openTelemetry, setup.logger)
         guard let export = section.export, let url = HTTPURL(export.url.text), let shard = probes.first?.shard else {
             return nil
@@ -16,7 +16,7 @@ extension SpanExporter {
         var settings = Settings()
         settings.headers = export.headers.map { (name: $0.key, value: $0.value.text) }
         settings.resource = export.resource.merging(
-            ["service.name": "vencejo", "service.version": NodeReport.version, "service.instance.id": setup.own.id]
+            ["service.name": "vencejo", "service.version": BuildInfo.version, "service.instance.id": setup.own.id]
         ) { given, _ in given }
         (settings.timeout, settings.delay) = (export.timeout, export.delay)
         (settings.queueSize, settings.batchSize) = (export.queueSize, export.batchSize)

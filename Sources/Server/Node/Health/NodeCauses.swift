@@ -106,7 +106,7 @@ struct NodeCauses {
 
     // MARK: Work that waits
 
-    func outboxes(_ samples: [NodeOutbox.Sample]) -> [Cause] {
+    func outboxes(_ samples: [OutboxSample]) -> [Cause] {
         samples.flatMap { outbox -> [Cause] in
             var causes: [Cause] = []
             let subject = "PostgreSQL outbox \(outbox.name)"
@@ -183,7 +183,7 @@ struct NodeCauses {
         }
         if let flushError {
             let text =
-                "\(node) \(NodeWarnings.flush(flushError)). Its memory grows until that path is writable and has space"
+                "\(node) \(NodeStorage.flushWarning(for: flushError)). Its memory grows until that path is writable and has space"
             causes.append(Cause(.warning, text, see: "FlushFailing"))
         }
         return causes
@@ -273,8 +273,8 @@ struct NodeCauses {
             ]
         }
         let texts: [String] = flapping.map { "\($0.name)'s link to \(node) loses packets or keeps breaking. \(cure)" }
-        let detours = NodeMesh.problems(of: links.filter(\.isDetour), at: node)
-        let lost = NodeMesh.problems(of: links.filter { !$0.isDetour && !stopped.contains($0.name) }, at: node)
+        let detours = NodeWarnings.unreachablePeers(links.filter(\.isDetour), at: node)
+        let lost = NodeWarnings.unreachablePeers(links.filter { !$0.isDetour && !stopped.contains($0.name) }, at: node)
         return (texts + detours).map { Cause(.warning, $0, see: "LinkDegraded") }
             + lost.map { Cause(.warning, $0, see: "NodeUnreachable") }
             + stopped.map {

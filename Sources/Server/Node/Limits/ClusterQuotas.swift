@@ -121,13 +121,17 @@ final class ClusterQuotas: ClusterQuota {
     // MARK: Peers
 
     /// Starts to report to the other nodes. Called on the loop of the mesh.
-    func startReporting(on shard: Shard, _ mesh: Mesh, _ members: ClusterMembers, while isWanted: @escaping () -> Bool)
-    {
+    func startReporting(
+        on shard: Shard,
+        _ mesh: Mesh,
+        featureLevel: @escaping () -> UInt16,
+        while isWanted: @escaping () -> Bool
+    ) {
         var due = Instant.zero
         shard.atEveryTick { [self] now, _ in
             guard due <= now else { return }
             due = max(due + QuotaLedger.reportInterval, now)
-            guard members.list.featureLevel >= ClusterQuotas.featureLevel, isWanted() else { return }
+            guard featureLevel() >= ClusterQuotas.featureLevel, isWanted() else { return }
             for (node, usage) in counts.ledger.withLock({ $0.reports(at: now) }) {
                 mesh.send(to: node, PeerMessage.quotaUsage(usage))
             }

@@ -12,7 +12,7 @@ import SWIM
 /// to the mesh, and saves them for the node's next start.
 ///
 /// The properties under "Queries" can be read from any thread. Everything else is confined to shard 0's loop.
-final class ClusterMembers: @unchecked Sendable {
+final class ClusterMembers: MemberView, @unchecked Sendable {
     private struct Known {
         var list: MemberList
         /// The nodes that gossip knew at the last update.

@@ -66,7 +66,7 @@ final class NodeGossip: @unchecked Sendable {
             adminPort: UInt16(clamping: own.adminPort),
             zone: own.zone,
             weight: UInt8(clamping: own.weight),
-            version: NodeReport.version,
+            version: BuildInfo.version,
             featureLevel: FeatureLevel.newest,
             isJoining: !node.members.hasThisNode
         )

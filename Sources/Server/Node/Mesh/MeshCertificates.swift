@@ -47,28 +47,3 @@ final class MeshCertificates: Sendable {
         }
     }
 }
-
-extension ClusterConfiguration.Mesh {
-    fileprivate var files: [String] { [tlsAuthorities, tlsCertificate, tlsKey] }
-}
-
-extension NodeSetup {
-    /// The certificates in use that are about to expire.
-    var expiryWarnings: [String] {
-        NodeWarnings.expiry(clients: certificates?.tls.current.expiry, mesh: meshCertificates?.current.expiry)
-    }
-
-    /// The time until the first of the certificates for clients and for the mesh expires. Nil without any.
-    var certificateSecondsLeft: Int64? {
-        let expiries: [CertificateExpiry?] = [certificates?.tls.current.expiry, meshCertificates?.current.expiry]
-        return expiries.compactMap { $0?.secondsLeft }.min()
-    }
-
-    /// Writes `expiryWarnings` to the log once a day.
-    func warnOfExpiry() async throws {
-        while true {
-            for warning in expiryWarnings { logger.warning("\(warning)") }
-            try await Task.sleep(for: .seconds(86_400))
-        }
-    }
-}

@@ -136,7 +136,7 @@ final class NodeMesh: Sendable {
             case .enter: return (nil, search.loss)
             case .found(let founders): return (founders, nil)
             case .refuse(let reason):
-                throw NodeError.refused(reason, directory: NodeDirectory.absolute(setup.own.dataDirectory))
+                throw NodeError.refused(reason, directory: WorkingDirectory.absolute(setup.own.dataDirectory))
             case .wait(let names):
                 let now = MonotonicClock.now()
                 let reason = NodeMesh.reasonToWait(for: names, search, setup.own.id, storage)
@@ -149,22 +149,13 @@ final class NodeMesh: Sendable {
                 if admin == nil, search.introduction.standing == .copy || now - began > NodeMesh.shortWait {
                     admin = try await NodeAdmin.startWaiting(setup, storage.records) { [bootstrap, links, loop] in
                         let sentences = loop.submit {
-                            [bootstrap.excuse] + NodeMesh.problems(of: links.linkStatistics, at: setup.own.id)
+                            [bootstrap.excuse] + NodeWarnings.unreachablePeers(links.linkStatistics, at: setup.own.id)
                         }
                         return (try? await sentences.get())?.joined(separator: ". ") ?? excuse
                     }
                 }
             }
             try await Task.sleep(for: .milliseconds(20))
-        }
-    }
-
-    /// A sentence for each peer that the node `name` cannot reach.
-    static func problems(of links: [LinkStatistics], at name: String) -> [String] {
-        links.compactMap { link in
-            guard link.isDetour else { return link.problem.map { "\(name) cannot reach \(link.name): \($0)" } }
-            return "\(name) cannot reach \(link.name) directly, and routes through a third node"
-                + (link.problem.map { ": \($0)" } ?? ". Check the network between the two")
         }
     }
 

@@ -9,7 +9,7 @@ import Primitives
 struct BrokerJournal: Sendable {
     /// This node's name.
     let name: String
-    let members: ClusterMembers
+    let members: any MemberView
     let events: EventLog
     let audit: AuditLog?
     let logger: Logger
@@ -92,7 +92,7 @@ struct BrokerJournal: Sendable {
             let names = busiest.prefix(3).map { "\($0.shownName) \($0.rate)/s" }
             let text =
                 "\(load.partition) is hot: \(load.operations) operations and \(load.bytes) bytes a second, "
-                + "\(NodeReport.percent(share)) of this node's load"
+                + "\(LoadReport.percent(share)) of this node's load"
                 + (names.isEmpty ? "" : "; busiest in it: \(names.joined(separator: ", "))")
             events.append(kind: "load", text)
             logger.warning("\(text)")
@@ -105,11 +105,11 @@ struct BrokerJournal: Sendable {
             logger.info("partition is not hot any more", metadata: ["partition": "\(partition)"])
         case .loadUneven(let imbalance, let most):
             let most = members.name(of: most)
-            let text = "the load is uneven: \(most) is \(NodeReport.percent(imbalance)) above the mean"
+            let text = "the load is uneven: \(most) is \(LoadReport.percent(imbalance)) above the mean"
             events.append(kind: "load", text)
             logger.warning("\(text)")
         case .loadEven(let imbalance):
-            let text = "the load is even: no node is more than \(NodeReport.percent(imbalance)) above the mean"
+            let text = "the load is even: no node is more than \(LoadReport.percent(imbalance)) above the mean"
             events.append(kind: "load", text)
             logger.notice("\(text)")
         case .leadershipMoved(let move):
@@ -144,7 +144,7 @@ struct BrokerJournal: Sendable {
             events.append(kind: "member", "\(node) asks to join as \(name), \(reason)")
             logger.error("\(node) asks to join as \(name), \(reason)")
         case .clockWrong(let milliseconds):
-            let text = "this node's clock is \(NodeReport.skew(milliseconds)) the cluster's time"
+            let text = "this node's clock is \(LoadReport.skew(milliseconds)) the cluster's time"
             events.append(kind: "clock", text)
             logger.warning("\(text)", metadata: ["advice": "is a time service (chrony, systemd-timesyncd) running?"])
         case .clockRight:

@@ -10,7 +10,7 @@ struct ClusterMetrics {
     private static let seriesLimit = 256
 
     let shards: [BrokerStatus]
-    let members: ClusterMembers
+    let members: any MemberView
     var id: String?
 
     private var owned: [BrokerStatus.Partition] { shards.flatMap(\.partitions).filter { $0.load != nil } }

@@ -25,8 +25,8 @@ final class EventLog: Sendable {
     private let uncleanStarts: [Timestamp]
     private let entries = RankedLock(.registry, [StatusReport.Event]())
 
-    init(_ setup: NodeSetup, file name: File = .cluster) {
-        let path = "\(NodeDirectory.absolute(setup.own.dataDirectory))/\(name.rawValue)"
+    init(_ setup: any NodeStart, file name: File = .cluster) {
+        let path = "\(WorkingDirectory.absolute(setup.own.dataDirectory))/\(name.rawValue)"
         file = EventFile(path: path)
         let earlier = file?.read(last: EventLog.capacity) ?? []
         let wasOrderly = earlier.isEmpty || earlier.last { $0.kind == "node" }?.text == EventLog.shutdown
@@ -36,7 +36,7 @@ final class EventLog: Sendable {
         guard name == .cluster else { return }
         // In Redis mode, the data directory is optional.
         if file == nil { setup.logger.info("events will not survive a restart: cannot write \(path)") }
-        append(kind: "node", "started, version \(NodeReport.version)" + (wasOrderly ? "" : EventLog.unclean))
+        append(kind: "node", "started, version \(BuildInfo.version)" + (wasOrderly ? "" : EventLog.unclean))
     }
 
     /// How often the node has started after a crash or a kill in the ten minutes before `time`.

@@ -6,7 +6,7 @@ import Primitives
 import Rooms
 
 /// Formats load figures for the status, the metrics and the events.
-extension NodeReport {
+enum LoadReport {
     static func load(_ brokers: [BrokerStatus], _ configuration: ClusterConfiguration) -> StatusReport.Load {
         let loads = brokers.flatMap(\.partitions).compactMap(\.load).filter { $0.weight > 0 }
         let total = loads.reduce(0) { $0 + $1.weight }

@@ -13,56 +13,13 @@ import Rooms
 import Sessions
 import SystemOpenSSL
 
-/// All metrics of a node. Each record is a metric family of `/metrics` and a row of docs/reference/metrics.md. A test
-/// compares the two.
-package enum NodeMetrics {
-    /// The tables of docs/reference/metrics.md.
-    package static var sections: [(title: String, metrics: [MetricDescription])] {
-        [
-            (
-                "The node",
-                [
-                    node.map(\.description), drain.map(\.description), certificates.map(\.description),
-                    meshCertificates.map(\.description),
-                    audit.map(\.description), loops.map(\.description),
-                ]
-                .flatMap { $0 }
-            ),
-            (
-                "Health",
-                [
-                    HealthMetrics.all.map(\.description), HealthMetrics.settings.map(\.description),
-                    Outcomes.metrics.map(\.description),
-                    TrafficJudge.metrics.map(\.description),
-                ]
-                .flatMap { $0 }
-            ),
-            ("The process", ProcessMetrics.all.map(\.description) + ProcessMetrics.memory.map(\.description)),
-            ("Clients", gateway.map(\.description) + roles.map(\.description) + rooms.map(\.description)),
-            ("Sessions", SessionMetrics.all.map(\.description) + SocketHealth.metrics.map(\.description)),
-            ("Quotas", QuotaReport.metrics.map(\.description)),
-            (
-                "Rooms and partitions",
-                fanOut.map(\.description) + partitions.map(\.description) + differences.map(\.description)
-            ),
-            ("Replication", ClusterMetrics.replication.map(\.description)),
-            ("Regions", RegionMetrics.all.map(\.description)),
-            ("PostgreSQL outboxes", NodeOutbox.metrics.map(\.description)),
-            ("Backups", ClusterMetrics.backups.map(\.description)),
-            ("The log", log.map(\.description)),
-            ("Keys", keys.map(\.description) + HealthMetrics.keys.map(\.description)),
-            ("Redis clients", redisClients.map(\.description) + RedisInfoMetrics.all.map(\.description)),
-            ("Links between nodes", links.map(\.description)),
-            ("Gossip", gossip.map(\.description) + GossipFaults.metrics.map(\.description)),
-            ("OpenTelemetry", SpanExporter.metrics.map(\.description)),
-            ("An external Redis", RedisBridge.metrics.map(\.description)),
-        ]
-    }
-
+/// The metrics of a node's main parts. Each record is a metric family of `/metrics` and a row of
+/// docs/reference/metrics.md.
+enum NodeMetrics {
     static var node: [Metric<ClusterConfiguration>] {
         [
             Metric("node_info", .gauge, "Always 1. The labels give the mode and version.", by: ["mode", "version"]) {
-                [([$0.mode.rawValue, NodeReport.version], 1)]
+                [([$0.mode.rawValue, BuildInfo.version], 1)]
             },
             Metric("log_lines_dropped_total", .counter, "Log lines dropped because standard error was blocked.") { _ in
                 LogOutput.standardError.droppedLines

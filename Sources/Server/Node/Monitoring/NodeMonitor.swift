@@ -63,7 +63,7 @@ struct NodeMonitor: Sendable {
         }
         if let region = await backplane.region?.inspect() { metrics.add(RegionMetrics.all, of: region) }
         let outboxes = await outboxSamples()
-        if !outboxes.isEmpty { metrics.add(NodeOutbox.metrics, of: outboxes) }
+        if !outboxes.isEmpty { metrics.add(OutboxSample.metrics, of: outboxes) }
         if let gossip = await backplane.gossip?.figures() { metrics.add(NodeMetrics.gossip, of: gossip) }
         if let faults = await backplane.gossip?.faults { metrics.add(GossipFaults.metrics, of: faults) }
         let causes = HealthMetrics(
@@ -102,7 +102,7 @@ struct NodeMonitor: Sendable {
         RecordUsage(users: backplane.recordUsage?() ?? 0, revocations: backplane.revocations()?.table.usage ?? 0)
     }
 
-    private func outboxSamples() async -> [NodeOutbox.Sample] { await backplane.outboxes?.samples() ?? [] }
+    private func outboxSamples() async -> [OutboxSample] { await backplane.outboxes?.samples() ?? [] }
 
     private func doorTroubles(_ recent: Outcomes) async -> [Door.Trouble] {
         var door = Door(recent: recent, differences: backplane.agreement?.differingSettings ?? [], hasClients: false)

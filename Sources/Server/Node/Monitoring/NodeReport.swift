@@ -16,13 +16,11 @@ import SWIM
 import Sessions
 
 /// Collects the state of the shards for the admin port.
-package struct NodeReport: NodeReporting {
+struct NodeReport: NodeReporting {
     let node: NodeRuntime
     let shards: Shards
     /// The Redis pool of a node whose rooms do not go through Redis.
     let redis: RedisBridge?
-
-    package static let version = "0.6.0"
 
     private struct ShardReport: Sendable {
         var broker: BrokerStatus
@@ -200,7 +198,7 @@ package struct NodeReport: NodeReporting {
         var report = StatusReport(
             node: node.name,
             mode: configuration.mode.rawValue,
-            version: NodeReport.version,
+            version: BuildInfo.version,
             cluster: configuration.cluster.name,
             uptimeSeconds: Int((MonotonicClock.now() - node.setup.started).seconds),
             ready: readiness.isHealthy,
@@ -256,9 +254,9 @@ package struct NodeReport: NodeReporting {
                 + node.agreement.warnings + NodeWarnings.blocked(messages: reports.sum(\.broker.blockedMessages))
                 + node.setup.expiryWarnings
         )
-        if let error = node.writer.flushError { report.warnings.append(NodeWarnings.flush(error)) }
+        if let error = node.writer.flushError { report.warnings.append(NodeStorage.flushWarning(for: error)) }
         report.warnings += OverloadReport.warnings(of: node.name, reports.map(\.broker))
-        report.warnings += NodeMesh.problems(of: reports.flatMap(\.links), at: node.name)
+        report.warnings += NodeWarnings.unreachablePeers(reports.flatMap(\.links), at: node.name)
         if await node.takeover.record() != nil {
             report.warnings.append(
                 "the rooms are still in Redis: when all nodes have joined, run vencejo takeover finish"
@@ -284,7 +282,7 @@ package struct NodeReport: NodeReporting {
                 "\(node.name) needs a third node to reach \($0.name)"
             }
         )
-        report.load = NodeReport.load(reports.map(\.broker), configuration)
+        report.load = LoadReport.load(reports.map(\.broker), configuration)
         let stopped: [String] = members.filter { state($0.id) == "down" && node.members.isDraining($0.id) }.map(\.name)
         for (index, member) in report.nodes.enumerated() where stopped.contains(member.name) {
             report.nodes[index].hasStopped = true

@@ -1,4 +1,5 @@
 import Broker
+import Cluster
 import ClusterConfiguration
 import EventLoops
 import Glibc
@@ -98,7 +99,14 @@ package enum NodeWarnings {
         ]
     }
 
-    static func flush(_ error: StorageError) -> String { "cannot flush or merge the log's segments: \(error)" }
+    /// A sentence for each peer that the node `name` cannot reach.
+    static func unreachablePeers(_ links: [LinkStatistics], at name: String) -> [String] {
+        links.compactMap { link in
+            guard link.isDetour else { return link.problem.map { "\(name) cannot reach \(link.name): \($0)" } }
+            return "\(name) cannot reach \(link.name) directly, and routes through a third node"
+                + (link.problem.map { ": \($0)" } ?? ". Check the network between the two")
+        }
+    }
 
     /// How long a cluster counts as new.
     private static let newFor: UInt64 = 3600 * 1000

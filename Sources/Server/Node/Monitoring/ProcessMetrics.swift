@@ -14,7 +14,7 @@ struct ProcessMetrics {
     /// Nil if /proc cannot be read, as when the node has no file descriptors left.
     private var resident: UInt64? { usage.residentBytes > 0 ? usage.residentBytes : nil }
 
-    init(_ setup: NodeSetup, _ metrics: MetricSnapshot, usage: ProcessStatistics = ProcessStatistics.read()) {
+    init(_ setup: any NodeStart, _ metrics: MetricSnapshot, usage: ProcessStatistics = ProcessStatistics.read()) {
         self.usage = usage
         uptime = MonotonicClock.now() - setup.started
         connections = (metrics.sum("active_connections") ?? 0) + (metrics.sum("resp_clients") ?? 0)

@@ -15,13 +15,6 @@ import Sessions
 /// Runs the reader of one `[[postgres_outbox]]` on the shard of its room for failed rows. Confined to that shard's
 /// loop, except for `start`, `stop` and `sample`.
 final class NodeOutbox: @unchecked Sendable {
-    struct Sample: Sendable {
-        let name: String
-        let figures: OutboxReader.Figures
-        /// Why rows have had to wait in the last seconds.
-        var delay: String?
-    }
-
     /// A starting node does not know the cluster's feature level yet.
     private static let patience = Interval.seconds(5)
 
@@ -58,14 +51,14 @@ final class NodeOutbox: @unchecked Sendable {
         }
     }
 
-    func sample() async -> Sample? { try? await runtime.shard.loop.submit { self.currentSample }.get() }
+    func sample() async -> OutboxSample? { try? await runtime.shard.loop.submit { self.currentSample }.get() }
 
-    private var currentSample: Sample? {
+    private var currentSample: OutboxSample? {
         guard var figures = reader?.figures else { return nil }
         let now = MonotonicClock.now()
         if let idleSince, now - idleSince > NodeOutbox.patience { figures.lag = now - idleSince }
         let delay = lastDelay.flatMap { now - $0.time < .seconds(40) ? $0.reason : nil }
-        return Sample(name: section.name, figures: figures, delay: delay)
+        return OutboxSample(name: section.name, figures: figures, delay: delay)
     }
 
     private func begin() {
@@ -127,33 +120,6 @@ final class NodeOutbox: @unchecked Sendable {
                 ]
             )
         }
-    }
-
-    static var metrics: [Metric<[Sample]>] {
-        func metric<Number: MetricNumber>(
-            _ name: String,
-            _ kind: PrometheusText.Kind,
-            _ help: String,
-            _ value: @escaping (OutboxReader.Figures) -> Number
-        ) -> Metric<[Sample]> {
-            Metric("postgres_outbox_" + name, kind, help, by: "outbox") { (all: [Sample]) -> [(String, Number)] in
-                all.map { ($0.name, value($0.figures)) }
-            }
-        }
-        return [
-            metric("reading", .gauge, "1 on the node that reads the table.") { figures -> Int in
-                figures.isReading ? 1 : 0
-            },
-            metric("rows_total", .counter, "Rows that this node has published.") { $0.rows },
-            metric("failed_rows_total", .counter, "Rows that can never be published.") { $0.failedRows },
-            metric("errors_total", .counter, "Attempts to read or publish that must be repeated.") { $0.errors },
-            metric("lag_seconds", .gauge, "Age of the oldest waiting row. Grows if reads fail, or no node reads.") {
-                $0.lag.seconds
-            },
-            metric("shared", .gauge, "1 while something outside this cluster reads the table too.") { figures -> Int in
-                figures.hasOtherReader ? 1 : 0
-            },
-        ]
     }
 }
 

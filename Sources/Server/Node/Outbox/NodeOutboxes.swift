@@ -38,8 +38,8 @@ final class NodeOutboxes: Sendable {
         }
     }
 
-    func samples() async -> [NodeOutbox.Sample] {
-        var samples: [NodeOutbox.Sample] = []
+    func samples() async -> [OutboxSample] {
+        var samples: [OutboxSample] = []
         for outbox in running.withLock({ $0 }) ?? [] {
             if let sample = await outbox.sample() { samples.append(sample) }
         }

@@ -147,7 +147,7 @@ final class NodeRESPServer: Sendable {
         settings.syncsOnDemand = configuration.log.sync == .always
         settings.appendfsync = configuration.keys.sync.rawValue == "never" ? "no" : configuration.keys.sync.rawValue
         settings.nodeName = own.id
-        settings.version = NodeReport.version
+        settings.version = BuildInfo.version
         settings.runID = name(of: id)
         settings.processID = getpid()
         settings.channelNames = ChannelNames(configuration)

@@ -118,7 +118,7 @@ extension NodeService {
         return NodeBackplane(
             edges: runtimes.map { NodeDrain.Edge(shard: $0.shard, gateway: $0.gateway) },
             events: events,
-            diagnostics: NodeDiagnostics(setup, probes, events),
+            diagnostics: NodeDiagnostics(setup, setup.live, probes, events),
             stopRequest: await StopRequest(logger),
             report: RedisNodeReport(
                 name: setup.own.id,

@@ -83,7 +83,7 @@ struct RedisNodeReport: NodeReporting {
         var report = StatusReport(
             node: name,
             mode: configuration.mode.rawValue,
-            version: NodeReport.version,
+            version: BuildInfo.version,
             cluster: configuration.cluster.name,
             uptimeSeconds: Int((MonotonicClock.now() - started).seconds),
             ready: readiness.isHealthy,

@@ -52,7 +52,7 @@ struct TakeoverFence: Sendable {
 
     /// Throws if this node has taken part in a takeover.
     func checkDirectory() throws(NodeError) {
-        let directory = NodeDirectory.absolute(setup.own.dataDirectory)
+        let directory = WorkingDirectory.absolute(setup.own.dataDirectory)
         if access("\(directory)/meta/\(TakeoverFence.file)", F_OK) == 0 {
             throw .takenOver(evidence: "the data directory \(directory)", key: keyText)
         }

@@ -32,12 +32,3 @@ extension RegionLinkSettings {
         peers = try region.peers.map { try GossipSeed($0, defaultPort: ClusterConfiguration.Region.defaultPort) }
     }
 }
-
-extension ClusterConfiguration.Region {
-    var files: [String] { [tlsAuthorities, tlsCertificate, tlsKey] }
-
-    /// Reads the certificate files.
-    package func makeTLS() throws(NodeError) -> TLSContext {
-        try .mutual(section: "region", authorities: tlsAuthorities, certificate: tlsCertificate, key: tlsKey)
-    }
-}

@@ -121,20 +121,20 @@ extension BrokerSettings {
     init(
         _ configuration: ClusterConfiguration,
         node: NodeID,
-        cluster: KnownCluster,
+        nodes: [ClusterNode],
+        controlVoters: [NodeID],
         shard: Int,
         shards: Int,
         shared: SharedSettings? = nil
     ) throws {
         self.init(
             node: node,
-            nodes: cluster.nodes,
-            controlVoters: cluster.voters,
+            nodes: nodes,
+            controlVoters: controlVoters,
             hub: HubSettings(configuration, shard: shard, map: PartitionMap(configuration, shards: shards)),
             replicationFactor: configuration.replicationFactor,
             seed: try SecureRandom.number()
         )
-        isJoining = cluster.isJoining
         let raft = configuration.raft
         let memory = MemoryBudget(configuration)
         func ticks(_ interval: Interval) -> Int { max(1, Int(interval.nanoseconds / raft.tick.nanoseconds)) }
@@ -195,26 +195,12 @@ extension BrokerSettings {
 }
 
 extension GatewayConfiguration {
-    /// The settings with which a shard starts.
-    init(_ setup: NodeSetup, node: NodeID, shard: Int) {
-        self.init(setup.configuration, setup, setup.quotas)
-        self.node = node
-        self.shard = shard
-        publishQuota = setup.publishQuota
-        addressQuota = setup.addressQuota
-    }
-
-    /// The settings that all shards have in common.
-    init(_ configuration: ClusterConfiguration, _ setup: NodeSetup, _ quotas: ClusterQuotas) {
+    /// The settings that follow from the configuration alone.
+    init(_ configuration: ClusterConfiguration) {
         self.init()
         let limits = configuration.limits
-        nodeName = setup.own.id
-        run = setup.run
-        version = "vencejo \(NodeReport.version)"
+        version = "vencejo \(BuildInfo.version)"
         maxConnections = limits.maxConnections
-        nodeConnections = setup.usage.connections
-        nodeRefusedConnections = setup.usage.refusedConnections
-        nodeUpgrades = setup.usage.upgrades
         redirectAbove = Int((Double(maxConnections) * limits.redirectAbove).rounded(.up))
         reservedConnections = Int((Double(maxConnections) * limits.reservedShare).rounded(.up))
         reservedRoles = limits.reservedRoles
@@ -247,17 +233,14 @@ extension GatewayConfiguration {
             pingTimeout = profile.pingTimeout
         }
         broadcastRoom = configuration.gateway.broadcastRoom
-        lifecycleRoom = setup.showsBackup ? nil : configuration.lifecycleRoom
+        lifecycleRoom = configuration.lifecycleRoom
         ownRooms = Set(
             [configuration.lifecycleRoom].compactMap { $0 } + configuration.mirrors.map { RoomName($0.room) }
         )
         deadLetterRooms = Set(configuration.allWebhooks.map { RoomForwarder.deadLetterRoom(of: $0.name) })
         pusherApps = configuration.servedPusherApps
-        audit = setup.audit.rooms
-        denials = setup.audit.denials
         allowsAnonymous = configuration.namespaces.contains { $0.anonymousSubscribe || $0.anonymousPublish }
         deniesByDefault = configuration.auth.deniesByDefault
-        tokens = setup.tokens?.keys
         hasAuthorizer = !configuration.auth.connectURL.isEmpty
         refreshHook = HookEndpoint(.refresh, configuration.auth.refreshURL)
         refreshLeavesRooms = configuration.auth.refreshLeavesRooms
@@ -278,16 +261,11 @@ extension GatewayConfiguration {
         takesProxyHeaders = configuration.gateway.takesProxyHeaders
         hasStrictStreams = configuration.gateway.hasStrictStreams
         protectsStreams = configuration.gateway.protectsStreams
-        quota = setup.quota
-        clusterQuota = quotas.isUsed ? quotas : nil
-        refusalLog = setup.refusalLog
         needsTokenAtUpgrade = configuration.auth.stage == .upgrade
         tokenCookie = Array(configuration.auth.tokenCookie.utf8)
         apiKey = Array(configuration.auth.apiKey.text.utf8)
         apiErrorsInBody = configuration.auth.apiErrorMode == .reply
         origins = OriginPatterns(configuration.auth.origins)
-        files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: AssetFiles.outbox)]
-        setup.demo?.install(in: &self, under: configuration)
     }
 }
 

@@ -11,7 +11,7 @@ import Primitives
 ///
 /// May be used on any thread.
 final class SettingsAgreement: Sendable {
-    static let file = "settings"
+    private static let file = "settings"
     /// An outdated file may differ in hundreds of namespaces.
     private static let shownMax = 20
     /// The compared settings with which clients, backends and nodes prove who they are.
@@ -28,14 +28,27 @@ final class SettingsAgreement: Sendable {
     private let events: EventLog
     private let logger: Logger
 
-    init(_ setup: NodeSetup, _ storage: NodeStorage, _ events: EventLog) {
-        known = RankedLock(.registry, storage.agreed)
+    init(_ setup: any NodeStart, agreed: AgreedSettings?, _ writer: LogWriter, _ events: EventLog) {
+        known = RankedLock(.registry, agreed)
         file = RankedLock(.registry, SharedSettings(setup.configuration))
         name = setup.own.id
         path = setup.configuration.path
-        writer = storage.writer
+        self.writer = writer
         self.events = events
         logger = setup.logger
+    }
+
+    /// Returns the agreed settings that this node last knew.
+    static func load<D: Disk>(from store: LogStore<D>) throws -> AgreedSettings? {
+        guard let bytes = try store.readMeta(SettingsAgreement.file) else { return nil }
+        do {
+            return try bytes.withUnsafeBytes { raw in
+                var reader = ByteReader(raw)
+                return try AgreedSettings(from: &reader)
+            }
+        } catch {
+            throw NodeError.damagedMeta(SettingsAgreement.file)
+        }
     }
 
     /// What this node's file says.
@@ -121,20 +134,5 @@ extension SharedSettings.Difference {
     fileprivate func text(in path: String) -> String {
         let values = values ?? ("?", "?")
         return "\(path) says \(setting) = \(values.file), and the cluster follows \(values.cluster)"
-    }
-}
-
-extension NodeStorage {
-    /// Returns the agreed settings that this node last knew.
-    static func agreed<D: Disk>(in store: LogStore<D>) throws -> AgreedSettings? {
-        guard let bytes = try store.readMeta(SettingsAgreement.file) else { return nil }
-        do {
-            return try bytes.withUnsafeBytes { raw in
-                var reader = ByteReader(raw)
-                return try AgreedSettings(from: &reader)
-            }
-        } catch {
-            throw NodeError.damagedMeta(SettingsAgreement.file)
-        }
     }
 }

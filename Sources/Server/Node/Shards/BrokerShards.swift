@@ -18,11 +18,13 @@ struct BrokerShards: Sendable {
             var settings = try BrokerSettings(
                 node.configuration,
                 node: node.identity.node,
-                cluster: cluster,
+                nodes: cluster.nodes,
+                controlVoters: cluster.voters,
                 shard: shard.index,
                 shards: loops.count,
                 shared: node.agreement.own
             )
+            settings.isJoining = cluster.isJoining
             settings.run = node.setup.run
             settings.region = RegionSettings(node.configuration.region)
             settings.nodeSyncs = node.setup.usage.syncs

@@ -83,7 +83,7 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            var job = BackupJob(to: to, command: toCommand, keys: keyOptions.source, version: NodeReport.version)
+            var job = BackupJob(to: to, command: toCommand, keys: keyOptions.source, version: BuildInfo.version)
             (job.since, job.interval, job.metricsFile) = (since, interval, metricsFile)
             (job.keep, job.keepDaily) = (keep, keepDaily)
             guard job.isDirectory || (keep == nil && keepDaily == nil && since != "last") else {

@@ -30,7 +30,7 @@ struct BundleCommand: AsyncParsableCommand {
     private struct Manifest: Encodable {
         let path: String
         let created: String
-        let version = NodeReport.version
+        let version = BuildInfo.version
         var files: [String] = []
         /// The reasons, by file or node.
         var missing: [String: String] = [:]

@@ -52,7 +52,7 @@ extension RealProcesses {
                 )
                 let metrics = try await cluster.admin(0).get("/metrics").text
                 #expect(metrics.contains("standalone"))
-                let documented = Set(NodeMetrics.sections.flatMap(\.metrics).map(\.name))
+                let documented = Set(MetricsCatalogue.sections.flatMap(\.metrics).map(\.name))
                 for line in metrics.split(separator: "\n") where line.hasPrefix("# TYPE ") {
                     #expect(documented.contains(String(line.split(separator: " ")[2])))
                 }

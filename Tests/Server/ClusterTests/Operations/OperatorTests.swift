@@ -278,7 +278,7 @@ private final class OldAdminPort: Sendable {
 
     @Test("vencejo events accepts every kind that nodes record, and lists them for an unknown kind")
     func kinds() async throws {
-        let folder = Checkout.root + "/Sources/Server/Node"
+        let folder = Checkout.root + "/Sources/Server"
         let files = try FileManager.default.subpathsOfDirectory(atPath: folder).filter { $0.hasSuffix(".swift") }
         var written = Set(ClientIncidents.Kind.allCases.map(\.rawValue))
         for file in files {

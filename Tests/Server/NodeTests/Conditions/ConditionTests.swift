@@ -25,7 +25,7 @@ import Testing
 
     @Test("conditions only read metrics that exist", .enabled(if: MetricsPageTests.isWhole))
     func metrics() {
-        let known = NodeMetrics.sections.flatMap(\.metrics).flatMap { metric -> [String] in
+        let known = MetricsCatalogue.sections.flatMap(\.metrics).flatMap { metric -> [String] in
             metric.kind == .histogram ? ["_bucket", "_sum", "_count"].map { metric.name + $0 } : [metric.name]
         }
         let read = Set(ConditionCatalogue.all.flatMap(\.signal.inputs).map(\.name))

@@ -108,7 +108,7 @@ struct TrafficJudgeTests {
 
     @Test("every measure reads metrics and labels that exist", .enabled(if: MetricsPageTests.isWhole))
     func metrics() {
-        let known = NodeMetrics.sections.flatMap(\.metrics)
+        let known = MetricsCatalogue.sections.flatMap(\.metrics)
         for measure in TrafficMeasure.all {
             for name in measure.metrics {
                 let metric = known.first { $0.name == name || $0.name + "_count" == name }

@@ -57,14 +57,7 @@ import Testing
     private func components(_ configuration: ClusterConfiguration) throws -> String {
         let (id, own, logger) = (NodeID(1), configuration.nodes[0], Logger(label: "test"))
         let nodes = [ClusterNode(id: id, name: "n1", host: "127.0.0.1", meshPort: 1, zone: "", weight: 1)]
-        let cluster = KnownCluster(
-            members: MemberList(nodes: nodes),
-            nodes: nodes,
-            voters: [id],
-            isJoining: false,
-            restoreNotice: nil
-        )
-        var broker = try BrokerSettings(configuration, node: id, cluster: cluster, shard: 0, shards: 1)
+        var broker = try BrokerSettings(configuration, node: id, nodes: nodes, controlVoters: [id], shard: 0, shards: 1)
         // The digests only compare the files of nodes.
         (broker.seed, broker.digests) = (0, [:])
         let live = LiveSettings(configuration)

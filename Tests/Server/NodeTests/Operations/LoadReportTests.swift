@@ -69,7 +69,7 @@ import Testing
         ]
         shards[0].hot = [PartitionID(8)]
         shards[1].imbalance = 0.5
-        let load = NodeReport.load(shards, configuration)
+        let load = LoadReport.load(shards, configuration)
         let rows: [String] = load.partitions.map { row in
             let rooms: String = row.rooms.map(\.name).joined()
             let keys: String = (row.keys ?? []).map(\.name).joined()
@@ -77,7 +77,7 @@ import Testing
         }
         #expect(rows == ["8 keys 0.75 true [] [key]", "7 rooms 0.25 false [a\u{fffd}b] []"])
         #expect(load.imbalance == 0.5)
-        let texts: [String] = [NodeReport.percent(0.256), NodeReport.skew(-1500), NodeReport.skew(2000)]
+        let texts: [String] = [LoadReport.percent(0.256), LoadReport.skew(-1500), LoadReport.skew(2000)]
         #expect(texts == ["26 %", "1.5 s behind", "2.0 s ahead of"])
     }
 

@@ -6,7 +6,7 @@ import Testing
 /// docs/reference/metrics.md: an introduction, and tables generated from the metric definitions.
 @Suite struct MetricsPageTests {
     private static var tables: String {
-        NodeMetrics.sections.map { title, metrics in
+        MetricsCatalogue.sections.map { title, metrics in
             let rows = metrics.map { metric in
                 let labels = metric.labels.map { "`\($0)`" }.joined(separator: ", ")
                 return "| `\(metric.name)` | \(metric.kind) | \(labels) | \(metric.help) |\n"
@@ -16,7 +16,7 @@ import Testing
     }
 
     /// A build without the Redis adapter does not have all metrics.
-    static let isWhole = NodeMetrics.sections.allSatisfy { !$0.metrics.isEmpty }
+    static let isWhole = MetricsCatalogue.sections.allSatisfy { !$0.metrics.isEmpty }
 
     @Test("docs/reference/metrics.md lists every metric with its current description", .enabled(if: isWhole))
     func page() throws {
