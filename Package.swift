@@ -12,14 +12,13 @@ let hot: Set = [
 /// Release builds: these run once or mostly wait, so that optimizing them would only lengthen the build.
 let cold: Set = [
     "AdminClient", "Backup", "ClusterConfiguration", "CommandKit", "Doctor", "ErasureTool", "Import", "Provisioning",
-    "Restore",
-    "S3", "vencejo",
+    "Restore", "S3", "vencejo",
 ]
 /// Debug builds with VENCEJO_OPTIMIZES: the full test run saves more time in these than optimizing them takes.
 let busy: Set = [
     "Broker", "Detours", "DiskSimulation", "EventLoops", "FanOut", "HistoryChecker", "Hubs", "Keys", "LogFormat",
-    "LogStorage",
-    "PeerProtocol", "Placement", "Primitives", "RESP", "RESPServer", "Raft", "Rooms", "SWIM", "SimulationKit",
+    "LogStorage", "PeerProtocol", "Placement", "Primitives", "RESP", "RESPServer", "Raft", "Rooms", "SWIM",
+    "SimulationKit",
 ]
 /// Debug builds: these are compiled file by file, which costs more the first time, but only seconds after an edit.
 let large: Set = ["Broker", "Keys", "Sessions"]
@@ -173,13 +172,13 @@ targets["Sources/Server"] = [
     shell("Erasure", ["Admin", "Broker", "ClientProtocol", "ClusterConfiguration", "LogStorage", "Sessions"]),
     shell("RedisTakeover", ["Admin", "Broker", "ClusterConfiguration", "RedisBackplane"]),
     shell("Postgres", ["EventLoops", "PostgresOutbox"]),
-    shell(
-        "Node",
-        [
-            "Assets", "BackupEngine", "Cluster", "Erasure", "Gateway", "Postgres", "RESPGateway", "RedisAdapter",
-            "RedisTakeover",
-        ]
-    ),
+    shell("NodeKit", ["Admin", "Broker", "ClusterConfiguration"]),
+    shell("NodeLimits", ["Cluster", "Gateway", "LogStorage", "NodeKit", "RESPGateway"]),
+    shell("NodeSettings", ["NodeLimits"]),
+    shell("NodeAccess", ["NodeSettings"]),
+    shell("NodeData", ["BackupEngine", "NodeSettings"]),
+    shell("NodeMonitoring", ["NodeAccess", "NodeData"]),
+    shell("Node", ["Assets", "Erasure", "NodeMonitoring", "Postgres", "RedisAdapter", "RedisTakeover"]),
 ]
 targets["Sources/Tools"] = [
     shell("CommandKit", ["LogStorage"]),
@@ -189,10 +188,10 @@ targets["Sources/Tools"] = [
     shell("Import", ["AdminClient", "CommandKit", "RedisImport"]),
     shell("S3", ["ClusterConfiguration", "CommandKit", "HTTPClient"]),
     shell("Backup", ["AdminClient", "BackupEngine", "CommandKit", "S3"]),
-    shell("Doctor", ["Import", "Node"]),
+    shell("Doctor", ["Import", "NodeMonitoring", "Postgres"]),
     shell("ErasureTool", ["AdminClient", "CommandKit", "Erasure"]),
     shell("Restore", ["Backup", "ErasureTool", "Import"]),
-    program("vencejo", ["ArgumentParser", "Doctor", "Provisioning", "Restore"]),
+    program("vencejo", ["ArgumentParser", "Doctor", "Node", "Provisioning", "Restore"]),
 ]
 
 targets["Tests/Foundations"] = [
@@ -325,9 +324,10 @@ let wanted = closure(suites ?? Array(uses.keys))
 /// No target may have the name of one in an app that uses `VencejoClient`, even if the library does not need it. These
 /// get a prefix, and an alias lets our sources import them without it. Add each new target that is not a suite.
 let prefixed: Set = [
-    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure", "ErasureTool", "HTTP",
-    "Harnesses", "JSON", "Postgres",
-    "PostgresOutbox", "RESPGateway", "S3", "TestKit",
+    "Assets", "BackupLogs", "CTestLimits", "Channels", "CommandKit", "Detours", "Erasure",
+    "ErasureTool", "HTTP", "Harnesses", "JSON", "NodeAccess", "NodeData", "NodeKit", "NodeLimits", "NodeMonitoring",
+    "NodeSettings",
+    "Postgres", "PostgresOutbox", "RESPGateway", "S3", "TestKit",
 ]
 @MainActor func fullName(_ name: String) -> String { prefixed.contains(name) ? "Vencejo" + name : name }
 

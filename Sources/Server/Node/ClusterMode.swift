@@ -8,6 +8,10 @@ import Hubs
 import Locks
 import Logging
 import NIOCore
+import NodeData
+import NodeKit
+import NodeLimits
+import NodeMonitoring
 import Synchronization
 
 extension NodeService {

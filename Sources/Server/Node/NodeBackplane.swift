@@ -3,6 +3,10 @@ import Admin
 import BackupEngine
 import EventLoops
 import LogStorage
+import NodeData
+import NodeKit
+import NodeMonitoring
+import NodeSettings
 
 /// What serves a node's hubs (the brokers of a cluster, or Redis), as seen by the client listeners and the admin port.
 struct NodeBackplane: Sendable {

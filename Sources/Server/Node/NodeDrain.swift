@@ -5,6 +5,8 @@ import EventLoops
 import Gateway
 import Logging
 import NIOCore
+import NodeKit
+import NodeSettings
 import Primitives
 import RESPGateway
 import RESPServer

@@ -3,6 +3,12 @@ import ClusterConfiguration
 import EventLoops
 import LogStorage
 import Logging
+import NodeAccess
+import NodeData
+import NodeKit
+import NodeLimits
+import NodeMonitoring
+import NodeSettings
 
 /// What the shards of a node share.
 struct NodeRuntime: Sendable {

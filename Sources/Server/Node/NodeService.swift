@@ -4,6 +4,12 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import Logging
+import NodeAccess
+import NodeData
+import NodeKit
+import NodeLimits
+import NodeMonitoring
+import NodeSettings
 import Primitives
 
 /// Runs a node from start to stop.

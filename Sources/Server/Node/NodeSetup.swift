@@ -7,6 +7,11 @@ import Gateway
 import Locks
 import Logging
 import NIOCore
+import NodeAccess
+import NodeKit
+import NodeLimits
+import NodeMonitoring
+import NodeSettings
 import Primitives
 import Synchronization
 import SystemOpenSSL

@@ -2,6 +2,7 @@ import Admin
 import Dispatch
 import Glibc
 import Logging
+import NodeKit
 
 /// A request to stop the node: SIGTERM, SIGINT, the cancellation of its task, or its removal from the cluster. A second
 /// signal exits immediately, without waiting for clients.
@@ -35,14 +36,4 @@ struct StopRequest: Sendable {
 
     /// Returns once a stop has been requested, even if that was earlier.
     func requested() async { for await _ in requests { return } }
-}
-
-extension Logger {
-    /// Exits immediately, because continuing could break a guarantee.
-    func endProcess(_ reason: String, status: Int32 = 70) -> Never {
-        critical("stopping at once", metadata: ["reason": "\(reason)"])
-        LogOutput.standardError.flush()
-        // `exit` would tear down OpenSSL under the other threads, and is not safe when several shards call it.
-        _exit(status)
-    }
 }

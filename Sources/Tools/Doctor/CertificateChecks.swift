@@ -1,5 +1,5 @@
 import ClusterConfiguration
-import Node
+import NodeAccess
 import SystemOpenSSL
 
 /// Tries the node's certificates in handshakes with itself, which verify their chains, dates, usages and names.

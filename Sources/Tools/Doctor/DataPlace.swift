@@ -1,5 +1,5 @@
 import Glibc
-import Node
+import NodeData
 
 /// Where a data directory is or will be, and how to make it writable.
 struct DataPlace {

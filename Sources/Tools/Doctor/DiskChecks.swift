@@ -2,7 +2,7 @@ import ClusterConfiguration
 import CommandKit
 import EventLoops
 import Glibc
-import Node
+import NodeData
 import Primitives
 
 /// Measures the file system of a data directory, without creating the directory or touching its files.

@@ -4,7 +4,8 @@ import ClusterConfiguration
 import CommandKit
 import EventLoops
 import Glibc
-import Node
+import NodeAccess
+import NodeMonitoring
 import Primitives
 
 /// Runs all checks of `vencejo doctor` for one node, on its machine.

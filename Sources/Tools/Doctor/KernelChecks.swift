@@ -1,7 +1,7 @@
 import ClusterConfiguration
 import EventLoops
 import Glibc
-import Node
+import NodeMonitoring
 
 /// Compares the kernel's limits with what the configuration needs.
 struct KernelChecks {

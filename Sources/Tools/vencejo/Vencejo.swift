@@ -1,6 +1,6 @@
 import ArgumentParser
 import Glibc
-import Node
+import NodeKit
 
 /// The command line: one file per subcommand.
 @main

@@ -9,6 +9,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeMonitoring
 
 @Suite(.ownThread) struct GossipTests {
     @Test("five nodes join through one seed, updates reach all of them, and leaving is not a failure")

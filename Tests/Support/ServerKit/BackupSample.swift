@@ -4,6 +4,7 @@ import ClusterConfiguration
 import Foundation
 import LogFormat
 import Node
+import NodeData
 import PeerProtocol
 import Placement
 import Primitives

@@ -1,4 +1,6 @@
 import Admin
+import NodeAccess
+import NodeSettings
 
 /// Answers `/explain`: `vencejo explain` with the settings and signing keys of the running node.
 enum AccessQuery {

@@ -4,6 +4,7 @@ import EventLoops
 import Gateway
 import Locks
 import NIOCore
+import NodeSettings
 import Sessions
 
 /// The keys between a node and its backends, in both directions. They follow reloads of the configuration.

@@ -6,6 +6,8 @@ import Gateway
 import Locks
 import LogStorage
 import Logging
+import NodeData
+import NodeKit
 import PeerProtocol
 import Primitives
 import RESPServer

@@ -4,6 +4,7 @@ import EventLoops
 import Gateway
 import HTTP
 import HTTPClient
+import NodeSettings
 import Sessions
 
 /// The backends that the configuration names, for one client edge. Made on any thread, and then used on the shard's

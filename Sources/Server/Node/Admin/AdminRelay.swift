@@ -3,6 +3,7 @@ import Broker
 import Cluster
 import EventLoops
 import NIOCore
+import NodeData
 import PeerProtocol
 import Primitives
 import SWIM

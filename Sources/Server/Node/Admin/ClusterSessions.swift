@@ -7,6 +7,7 @@ import Gateway
 import JSON
 import Locks
 import NIOCore
+import NodeKit
 import PeerProtocol
 import Primitives
 import Rooms

@@ -8,6 +8,10 @@ import EventLoops
 import Gateway
 import Locks
 import Logging
+import NodeAccess
+import NodeKit
+import NodeLimits
+import NodeMonitoring
 import PeerProtocol
 import Primitives
 

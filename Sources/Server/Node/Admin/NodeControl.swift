@@ -2,6 +2,7 @@ import Admin
 import Broker
 import ClusterConfiguration
 import EventLoops
+import NodeData
 import PeerProtocol
 import Primitives
 

@@ -4,6 +4,7 @@ import ClientProtocol
 import ClusterConfiguration
 import HTTP
 import JSON
+import NodeMonitoring
 import Primitives
 import Rooms
 import Sessions

@@ -3,6 +3,7 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import NIOCore
+import NodeSettings
 import PeerProtocol
 import Primitives
 import Rooms

@@ -1,6 +1,7 @@
 import Admin
 import Broker
 import ClientProtocol
+import NodeData
 import PeerProtocol
 import Primitives
 

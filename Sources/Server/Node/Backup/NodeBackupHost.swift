@@ -3,6 +3,7 @@ import Broker
 import ClusterConfiguration
 import Hubs
 import LogStorage
+import NodeData
 import PeerProtocol
 import Primitives
 

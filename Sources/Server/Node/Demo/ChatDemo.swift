@@ -1,6 +1,7 @@
 import ClusterConfiguration
 import Glibc
 import JSON
+import NodeSettings
 import Sessions
 
 /// The chat that the nodes of `vencejo cluster` serve. Its page is an ordinary anonymous client: it gets no token, and

@@ -2,6 +2,7 @@ import Admin
 import ClusterConfiguration
 import EventLoops
 import Logging
+import NodeData
 import SWIM
 import Synchronization
 

@@ -1,5 +1,6 @@
 import Broker
 import Cluster
+import NodeData
 import PeerProtocol
 import Primitives
 import Sessions

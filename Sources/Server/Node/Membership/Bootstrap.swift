@@ -4,6 +4,8 @@ import Cluster
 import EventLoops
 import LogStorage
 import Logging
+import NodeData
+import NodeKit
 import PeerProtocol
 import Primitives
 

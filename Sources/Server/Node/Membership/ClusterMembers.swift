@@ -5,6 +5,9 @@ import EventLoops
 import Locks
 import LogStorage
 import Logging
+import NodeData
+import NodeKit
+import NodeMonitoring
 import Primitives
 import SWIM
 

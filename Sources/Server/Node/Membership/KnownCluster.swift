@@ -1,6 +1,8 @@
 import Broker
 import ClusterConfiguration
 import Logging
+import NodeData
+import NodeKit
 import Primitives
 
 /// The cluster as a node knows it when its brokers start.

@@ -8,6 +8,10 @@ import Locks
 import LogStorage
 import Logging
 import NIOCore
+import NodeData
+import NodeKit
+import NodeMonitoring
+import NodeSettings
 import Placement
 import Primitives
 import SWIM

@@ -3,6 +3,7 @@ import ClusterConfiguration
 import EventLoops
 import Logging
 import NIOCore
+import NodeKit
 import Primitives
 
 /// The IP addresses behind a node's `bind` and `host`.

@@ -1,4 +1,5 @@
 import Broker
+import NodeData
 import Primitives
 import SWIM
 

@@ -1,6 +1,9 @@
 import Cluster
 import ClusterConfiguration
 import NIOCore
+import NodeAccess
+import NodeKit
+import NodeSettings
 import Primitives
 import SystemOpenSSL
 

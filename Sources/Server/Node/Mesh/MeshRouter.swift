@@ -4,6 +4,9 @@ import EventLoops
 import Hubs
 import Locks
 import Logging
+import NodeData
+import NodeKit
+import NodeLimits
 import PeerProtocol
 import Primitives
 

@@ -6,6 +6,10 @@ import Detours
 import EventLoops
 import Logging
 import NIOCore
+import NodeData
+import NodeKit
+import NodeLimits
+import NodeMonitoring
 import PeerProtocol
 import Primitives
 

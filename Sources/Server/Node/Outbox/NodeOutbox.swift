@@ -6,6 +6,8 @@ import Gateway
 import Hubs
 import Logging
 import NIOCore
+import NodeKit
+import NodeMonitoring
 import Postgres
 import PostgresOutbox
 import Primitives

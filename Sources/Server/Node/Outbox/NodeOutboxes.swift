@@ -2,6 +2,8 @@ import Broker
 import ClusterConfiguration
 import Hubs
 import Locks
+import NodeMonitoring
+import NodeSettings
 import Rooms
 
 /// Runs a `NodeOutbox` for each `[[postgres_outbox]]` of the running configuration.

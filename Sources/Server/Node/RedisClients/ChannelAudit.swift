@@ -2,6 +2,8 @@ import Admin
 import ClusterConfiguration
 import Hubs
 import Locks
+import NodeAccess
+import NodeSettings
 import Primitives
 import RESPServer
 import Rooms

@@ -7,6 +7,10 @@ import Glibc
 import Keys
 import Locks
 import Logging
+import NodeAccess
+import NodeKit
+import NodeLimits
+import NodeSettings
 import Primitives
 import RESP
 import RESPGateway

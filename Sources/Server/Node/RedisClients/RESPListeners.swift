@@ -4,6 +4,9 @@ import Gateway
 import Glibc
 import Logging
 import NIOCore
+import NodeAccess
+import NodeKit
+import NodeSettings
 import RESPGateway
 import RESPServer
 

@@ -3,6 +3,8 @@ import Broker
 import ClusterConfiguration
 import Hubs
 import Logging
+import NodeData
+import NodeKit
 import PeerProtocol
 import Primitives
 import RESP

@@ -5,6 +5,8 @@ import Hubs
 import Locks
 import Logging
 import NIOCore
+import NodeKit
+import NodeSettings
 import Primitives
 import RESP
 import RedisAdapter

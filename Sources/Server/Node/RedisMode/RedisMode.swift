@@ -4,6 +4,10 @@ import EventLoops
 import Hubs
 import Logging
 import NIOCore
+import NodeKit
+import NodeLimits
+import NodeMonitoring
+import NodeSettings
 import Primitives
 import RedisAdapter
 import RedisBackplane
@@ -42,7 +46,7 @@ extension NodeService {
                 shard: shard,
                 hub: hub,
                 gateway: gateway,
-                descriptors: DescriptorWatch(limit: setup.descriptorLimit, logger: logger)
+                descriptors: DescriptorReserve(limit: setup.descriptorLimit, logger: logger)
             )
         }
         let settings = try RedisBridge.settings(configuration, own: setup.own, seed: SecureRandom.number())

@@ -4,6 +4,9 @@ import ClusterConfiguration
 import EventLoops
 import Gateway
 import Hubs
+import NodeKit
+import NodeMonitoring
+import NodeSettings
 import Primitives
 import RedisAdapter
 import RedisBackplane

@@ -2,6 +2,7 @@ import EventLoops
 import Gateway
 import Hubs
 import NIOCore
+import NodeLimits
 import Primitives
 import RedisBackplane
 import Sessions
@@ -20,7 +21,7 @@ final class RedisShard: @unchecked Sendable {
     let hub: Hub
     let gateway: GatewayShard
     let inbox: Inbox<Message>
-    private var descriptors: DescriptorWatch
+    private var descriptors: DescriptorReserve
     /// Messages from Redis since the hub's last turn.
     private var told: [HubMessage] = []
     private var hold = RevocationHold(at: MonotonicClock.now())
@@ -28,7 +29,7 @@ final class RedisShard: @unchecked Sendable {
     var revocations: RedisRevocations?
 
     /// Can be called on any thread. Everything else happens on the loop, beginning with `start`.
-    init(shard: Shard, hub: Hub, gateway configuration: GatewayConfiguration, descriptors: DescriptorWatch) {
+    init(shard: Shard, hub: Hub, gateway configuration: GatewayConfiguration, descriptors: DescriptorReserve) {
         self.shard = shard
         self.hub = hub
         self.descriptors = descriptors

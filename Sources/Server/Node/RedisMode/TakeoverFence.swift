@@ -3,6 +3,8 @@ import EventLoops
 import Glibc
 import LogStorage
 import Logging
+import NodeData
+import NodeKit
 import Primitives
 import RESP
 import RedisAdapter

@@ -4,6 +4,8 @@ import Cluster
 import ClusterConfiguration
 import EventLoops
 import Logging
+import NodeKit
+import NodeMonitoring
 import Primitives
 import SystemOpenSSL
 

@@ -5,6 +5,10 @@ import EventLoops
 import Hubs
 import Logging
 import NIOCore
+import NodeAccess
+import NodeData
+import NodeKit
+import NodeSettings
 import PeerProtocol
 import Primitives
 import SystemOpenSSL

@@ -1,6 +1,7 @@
 import Broker
 import Cluster
 import ClusterConfiguration
+import NodeAccess
 import SystemOpenSSL
 
 // Converts the `[region]` section into the settings of the brokers and the links.

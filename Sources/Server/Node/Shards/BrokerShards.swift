@@ -4,6 +4,9 @@ import EventLoops
 import Hubs
 import LogStorage
 import NIOCore
+import NodeData
+import NodeLimits
+import NodeSettings
 import PeerProtocol
 import Primitives
 

@@ -7,6 +7,8 @@ import HTTPClient
 import Hubs
 import Keys
 import Logging
+import NodeKit
+import NodeSettings
 import Primitives
 import RESP
 import Rooms

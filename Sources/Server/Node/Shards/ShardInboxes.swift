@@ -1,5 +1,6 @@
 import EventLoops
 import Logging
+import NodeKit
 
 /// The inboxes of a node's shards. They exist before the `ShardRuntime`s, so that the log, the mesh and the shards can
 /// be created with access to them. Messages that arrive early wait in the inbox.

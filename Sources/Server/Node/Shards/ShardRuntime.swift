@@ -13,6 +13,10 @@ import LogFormat
 import LogStorage
 import Logging
 import NIOCore
+import NodeData
+import NodeKit
+import NodeLimits
+import NodeMonitoring
 import PeerProtocol
 import Primitives
 import RESPGateway
@@ -79,7 +83,7 @@ final class ShardRuntime: @unchecked Sendable {
     }
 
     private var lateness = LoopLateness()
-    private var descriptors: DescriptorWatch
+    private var descriptors: DescriptorReserve
     /// The broker's requests that `step` is carrying out. Empty at other times.
     private var output = BrokerOutput()
     private var outgoing: ShardInboxes.Batch
@@ -101,7 +105,7 @@ final class ShardRuntime: @unchecked Sendable {
             broker: broker.hub
         )
         resp = RESPShard(node: node.respServer.node, loop: shard, broker: broker)
-        descriptors = DescriptorWatch(limit: node.setup.descriptorLimit, logger: node.logger)
+        descriptors = DescriptorReserve(limit: node.setup.descriptorLimit, logger: node.logger)
         gateway.descriptorCeiling = descriptors.ceiling
         gateway.lastDescriptor = descriptors.last
         resp.descriptorCeiling = descriptors.ceiling

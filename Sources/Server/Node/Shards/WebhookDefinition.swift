@@ -1,5 +1,6 @@
 import ClusterConfiguration
 import Gateway
+import NodeSettings
 import Rooms
 import Sessions
 

@@ -5,6 +5,8 @@ import Hubs
 import LogStorage
 import Logging
 import NIOCore
+import NodeData
+import NodeKit
 import Primitives
 import Rooms
 

@@ -1,6 +1,7 @@
 import Broker
 import ClusterConfiguration
 import LogStorage
+import NodeData
 import PeerProtocol
 import Primitives
 

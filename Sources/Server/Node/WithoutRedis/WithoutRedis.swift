@@ -4,6 +4,7 @@ import ClusterConfiguration
 import EventLoops
 import Hubs
 import LogStorage
+import NodeKit
 import Rooms
 
 /// Replaces the Redis adapter in a build without it (see Package.swift). It has no instances.

@@ -1,7 +1,7 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import Node
+import NodeData
 
 /// `vencejo adopt`.
 struct AdoptCommand: ParsableCommand {

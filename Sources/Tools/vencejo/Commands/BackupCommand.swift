@@ -2,7 +2,7 @@ import ArgumentParser
 import Backup
 import ClusterConfiguration
 import Glibc
-import Node
+import NodeKit
 import Primitives
 
 /// `vencejo backup`.

@@ -1,7 +1,8 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import Node
+import NodeAccess
+import NodeMonitoring
 
 /// `vencejo config`.
 struct ConfigCommand: AsyncParsableCommand {

@@ -1,7 +1,8 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import Node
+import NodeAccess
+import NodeKit
 
 /// `vencejo explain`.
 struct ExplainCommand: AsyncParsableCommand {

@@ -4,7 +4,7 @@ import ClusterConfiguration
 import CommandKit
 import Glibc
 import LogStorage
-import Node
+import NodeData
 import Primitives
 import Restore
 

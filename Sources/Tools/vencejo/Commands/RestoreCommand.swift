@@ -6,6 +6,8 @@ import CommandKit
 import EventLoops
 import Logging
 import Node
+import NodeData
+import NodeSettings
 import Restore
 
 /// `vencejo restore`.

@@ -7,6 +7,9 @@ import Glibc
 import LogStorage
 import Logging
 import Node
+import NodeData
+import NodeKit
+import NodeSettings
 
 /// `vencejo serve`: runs one node in the foreground.
 struct ServeCommand: AsyncParsableCommand {

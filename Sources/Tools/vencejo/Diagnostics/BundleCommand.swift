@@ -5,7 +5,7 @@ import ClusterConfiguration
 import CommandKit
 import EventLoops
 import Glibc
-import Node
+import NodeKit
 
 /// `vencejo bundle`.
 struct BundleCommand: AsyncParsableCommand {

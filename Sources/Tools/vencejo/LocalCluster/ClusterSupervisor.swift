@@ -2,7 +2,7 @@ import ArgumentParser
 import ClusterConfiguration
 import Glibc
 import NIOCore
-import Node
+import NodeKit
 import Primitives
 
 /// Keeps the nodes of a configuration running as child processes: starts and stops them, passes on their output, and

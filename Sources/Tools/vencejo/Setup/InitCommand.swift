@@ -1,7 +1,7 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import Node
+import NodeAccess
 import Provisioning
 
 /// `vencejo init`.

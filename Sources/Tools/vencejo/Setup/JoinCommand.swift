@@ -1,7 +1,7 @@
 import ArgumentParser
 import ClusterConfiguration
 import CommandKit
-import Node
+import NodeData
 import Primitives
 import Restore
 

@@ -2,6 +2,7 @@ import AdminClient
 import Foundation
 import HistoryChecker
 import Node
+import NodeMonitoring
 import SystemOpenSSL
 import TestKit
 import Testing

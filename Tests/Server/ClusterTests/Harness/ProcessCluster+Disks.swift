@@ -4,6 +4,7 @@ import Foundation
 import LogFormat
 import LogStorage
 import Node
+import NodeData
 import Primitives
 import TestKit
 import Testing

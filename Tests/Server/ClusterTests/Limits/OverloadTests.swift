@@ -5,6 +5,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeLimits
 @testable import vencejo
 
 extension RealProcesses {

@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import HistoryChecker
 import Node
+import NodeKit
 import Primitives
 import TestKit
 import Testing

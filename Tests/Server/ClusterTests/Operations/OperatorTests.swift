@@ -13,6 +13,9 @@ import Testing
 import Tracing
 
 @testable import Node
+@testable import NodeData
+@testable import NodeMonitoring
+@testable import NodeSettings
 @testable import vencejo
 
 extension RealProcesses {

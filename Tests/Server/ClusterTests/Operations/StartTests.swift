@@ -6,6 +6,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeSettings
 
 extension RealProcesses {
     @Suite struct StartTests {

@@ -2,6 +2,7 @@ import Admin
 import Foundation
 import Glibc
 import Node
+import NodeKit
 import TestKit
 import Testing
 import VencejoClient

@@ -1,6 +1,7 @@
 import ClusterConfiguration
 import Foundation
 import Node
+import NodeAccess
 import TestKit
 import Testing
 

@@ -3,6 +3,7 @@ import Primitives
 import Testing
 
 @testable import Node
+@testable import NodeMonitoring
 @testable import Rooms
 
 @Suite struct ConsumerJudgeTests {

@@ -6,6 +6,7 @@ import Sessions
 import Testing
 
 @testable import Node
+@testable import NodeMonitoring
 
 @Suite struct DoorTests {
     private func reasons(

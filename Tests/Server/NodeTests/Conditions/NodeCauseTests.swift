@@ -13,6 +13,11 @@ import Testing
 @testable import BackupEngine
 @testable import Broker
 @testable import Node
+@testable import NodeData
+@testable import NodeKit
+@testable import NodeLimits
+@testable import NodeMonitoring
+@testable import NodeSettings
 @testable import SWIM
 
 /// What a node finds out about its own troubles, and how it words them.
@@ -156,7 +161,7 @@ import Testing
     }
 
     @Test func `a node is out of descriptors when the next one would be in the reserve`() {
-        #expect(DescriptorWatch.isExhausted(limit: 1) && !DescriptorWatch.isExhausted(limit: 1 << 30))
+        #expect(DescriptorReserve.isExhausted(limit: 1) && !DescriptorReserve.isExhausted(limit: 1 << 30))
     }
 
     @Test func `three unclean restarts are a loop for ten minutes`() throws {

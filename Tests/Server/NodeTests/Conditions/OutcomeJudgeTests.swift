@@ -3,6 +3,7 @@ import Primitives
 import Testing
 
 @testable import Node
+@testable import NodeMonitoring
 
 @Suite struct OutcomeJudgeTests {
     typealias Round = [Outcomes.Kind: UInt64]

@@ -2,6 +2,7 @@ import Admin
 import Testing
 
 @testable import Node
+@testable import NodeMonitoring
 
 struct TrafficJudgeTests {
     private struct Scene {

@@ -7,6 +7,9 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeData
+@testable import NodeKit
+@testable import NodeSettings
 @testable import SWIM
 
 /// The parts of the node n1 in this process: with a real data directory, but without listeners or peers.

@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import Node
+@testable import NodeLimits
 
 @Suite struct LoopLatenessTests {
     @Test("a late tick counts only while the loop finds no time to sleep")

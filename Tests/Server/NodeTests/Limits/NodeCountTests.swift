@@ -5,13 +5,14 @@ import Testing
 
 @testable import Broker
 @testable import Node
+@testable import NodeLimits
 
 @Suite struct NodeCountTests {
     @Test func `an eighth of the descriptors, and at most 256, are kept from clients`() throws {
         let logger = try NodeScene().setup().logger
         let shares: [[Int]] = [16, 1024, 65_536].map { (limit: UInt64) in
-            let watch = DescriptorWatch(limit: limit, logger: logger)
-            return [Int(watch.ceiling), Int(watch.last), DescriptorWatch.flushFiles(limit: limit)]
+            let watch = DescriptorReserve(limit: limit, logger: logger)
+            return [Int(watch.ceiling), Int(watch.last), DescriptorReserve.flushFiles(limit: limit)]
         }
         #expect(shares == [[14, 15, 1], [896, 960, 32], [65_280, 65_408, 64]])
     }

@@ -9,6 +9,7 @@ import Sessions
 import Testing
 
 @testable import Node
+@testable import NodeLimits
 
 @Suite struct QuotaLedgerTests {
     /// Three ledgers in virtual time.

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import Node
+@testable import NodeLimits
 
 @Suite struct SpareMemoryTests {
     @Test("after a burst, the log is sealed once and memory is released a few times, but not during writes")

@@ -5,6 +5,7 @@ import SWIM
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 /// Where a node looks for the other members.
 @Suite struct MemberAddressesTests {

@@ -4,6 +4,7 @@ import SWIM
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 /// The member list that a node saves for its next start.
 @Suite struct MemberListTests {

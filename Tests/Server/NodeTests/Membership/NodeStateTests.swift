@@ -9,6 +9,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 /// What a node concludes from its peers, its disk and its role.
 @Suite(.ownThread) struct NodeStateTests {

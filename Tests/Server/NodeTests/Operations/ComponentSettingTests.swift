@@ -9,6 +9,7 @@ import Testing
 import Tokens
 
 @testable import Node
+@testable import NodeSettings
 @testable import Sessions
 
 /// `HandOverTests` is content if a setting changes any component. These settings have several readers, are converted
@@ -25,8 +26,7 @@ import Tokens
     }
 
     private func broker(_ file: ClusterConfiguration, shard: Int = 0, of shards: Int = 1) throws -> BrokerSettings {
-        let none = KnownCluster(members: .init(nodes: []), nodes: [], voters: [], isJoining: true, restoreNotice: nil)
-        return try BrokerSettings(file, node: NodeID(1), cluster: none, shard: shard, shards: shards)
+        try BrokerSettings(file, node: NodeID(1), nodes: [], controlVoters: [], shard: shard, shards: shards)
     }
 
     private func gateway(_ file: ClusterConfiguration) throws -> GatewayConfiguration {

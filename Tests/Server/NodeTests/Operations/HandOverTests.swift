@@ -9,6 +9,7 @@ import Testing
 
 @testable import ClusterConfiguration
 @testable import Node
+@testable import NodeSettings
 
 /// A setting that is parsed and validated but never passed to a component would be silently ignored.
 @Suite struct HandOverTests {

@@ -9,6 +9,8 @@ import Testing
 @testable import Broker
 @testable import Keys
 @testable import Node
+@testable import NodeData
+@testable import NodeMonitoring
 
 /// How the figures of a node's shards are shown to operators.
 @Suite struct LoadReportTests {

@@ -7,6 +7,7 @@ import Testing
 import Tokens
 
 @testable import Node
+@testable import NodeKit
 
 /// How a node answers operators and its supervisor.
 @Suite(.ownThread) struct NodeCommandTests {

@@ -11,6 +11,8 @@ import Testing
 @testable import BackupEngine
 @testable import Broker
 @testable import Node
+@testable import NodeKit
+@testable import NodeMonitoring
 @testable import Sessions
 
 /// The metrics, events and warnings of a node show the figures that their names promise.

@@ -10,6 +10,9 @@ import Testing
 import Tokens
 
 @testable import Node
+@testable import NodeAccess
+@testable import NodeMonitoring
+@testable import NodeSettings
 
 /// What a node makes of its settings, at its start and at a reload.
 @Suite(.ownThread) struct NodeSettingTests {

@@ -5,6 +5,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 @Suite struct RecordsFileTests {
     @Test("a restart finds every saved revocation, although most writes have only the changes", arguments: [5, 6])

@@ -8,6 +8,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 /// What a node keeps in its data directory, and what it concludes from it.
 @Suite(.ownThread) struct NodeDirectoryTests {

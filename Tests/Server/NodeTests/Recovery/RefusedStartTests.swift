@@ -8,6 +8,7 @@ import TestKit
 import Testing
 
 @testable import Node
+@testable import NodeData
 
 /// A supervisor repeats a refused start every second, so it must leave the directory as it was.
 @Suite(.ownThread) struct RefusedStartTests {

@@ -1,0 +1,58 @@
+import ClusterConfiguration
+import EventLoops
+import Gateway
+import Locks
+import NIOCore
+import NodeAccess
+import NodeLimits
+import NodeSettings
+import Sessions
+
+/// Gives the client edges their backends, and then the settings of each reload.
+final class EdgeSettings: Sendable {
+    private let setup: NodeSetup
+    private let shards: [GatewayShard]
+    private let keys: NodeAPIKeys
+    /// By shard.
+    private let hooks: RankedLock<[ShardHooks]>
+
+    /// Call it before the edges have clients.
+    init(_ setup: NodeSetup, _ shards: [GatewayShard]) async throws {
+        self.setup = setup
+        self.shards = shards
+        let keys = NodeAPIKeys(setup, shards)
+        var installed: [ShardHooks] = []
+        for shard in shards {
+            let backends = try ShardHooks(setup.configuration, shard.configuration.hookEndpoints, keys, for: shard)
+            try await shard.loop.loop.submit { backends.install() }.get()
+            installed.append(backends)
+        }
+        self.keys = keys
+        hooks = RankedLock(.registry, installed)
+    }
+
+    func followReloads() { setup.live.follow { [self] running, _ in try prepare(running) } }
+
+    private func prepare(_ running: ClusterConfiguration) throws -> @Sendable () -> Void {
+        try running.prepareHTTPClients(nil)
+        try setup.audit.openRooms(for: running)
+        let quotas = setup.quotas(under: running)
+        var gateway = GatewayConfiguration(running, setup, quotas)
+        gateway.publishQuota = UserRates(running)
+        gateway.addressQuota = AddressRates(running)
+        let endpoints = gateway.hookEndpoints
+        let backends = try zip(shards, hooks.withLock { $0 }).map { shard, former in
+            try ShardHooks(running, endpoints, keys, for: shard, after: former)
+        }
+        return { [self, gateway] in
+            setup.quotas = quotas
+            hooks.withLock { $0 = backends }
+            for (shard, backends) in zip(shards, backends) {
+                shard.loop.loop.execute {
+                    backends.install()
+                    shard.edge.adopt(gateway)
+                }
+            }
+        }
+    }
+}

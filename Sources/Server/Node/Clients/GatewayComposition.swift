@@ -1,0 +1,37 @@
+import ClusterConfiguration
+import Gateway
+import NodeAccess
+import NodeLimits
+import NodeSettings
+import Primitives
+import Sessions
+
+extension GatewayConfiguration {
+    /// The settings with which a shard starts.
+    init(_ setup: NodeSetup, node: NodeID, shard: Int) {
+        self.init(setup.configuration, setup, setup.quotas)
+        self.node = node
+        self.shard = shard
+        publishQuota = setup.publishQuota
+        addressQuota = setup.addressQuota
+    }
+
+    /// The settings that all shards have in common: those of the configuration, and the parts that the shards share.
+    init(_ configuration: ClusterConfiguration, _ setup: NodeSetup, _ quotas: ClusterQuotas) {
+        self.init(configuration)
+        nodeName = setup.own.id
+        run = setup.run
+        if setup.showsBackup { lifecycleRoom = nil }
+        nodeConnections = setup.usage.connections
+        nodeRefusedConnections = setup.usage.refusedConnections
+        nodeUpgrades = setup.usage.upgrades
+        audit = setup.audit.rooms
+        denials = setup.audit.denials
+        tokens = setup.tokens?.keys
+        quota = setup.quota
+        clusterQuota = quotas.isUsed ? quotas : nil
+        refusalLog = setup.refusalLog
+        files = [StaticFile(path: "/outbox.js", type: "text/javascript; charset=utf-8", body: AssetFiles.outbox)]
+        setup.demo?.install(in: &self, under: configuration)
+    }
+}

@@ -1,0 +1,106 @@
+import Admin
+import BackupEngine
+import Broker
+import EventLoops
+import Hubs
+import Keys
+import Locks
+import NodeMonitoring
+import Primitives
+import RESP
+
+/// Looks at some of the Redis keys when a condition holds that they may explain: queues that grow, and times to live.
+final class KeySampler: Sendable {
+    private typealias Command = (database: Int, words: [[UInt8]])
+
+    private static let kinds = [
+        "redis_workers", "redis_commands", "cache_hits", "cache_misses", "expiries", "keys", "keys_memory",
+    ]
+    /// The lookups count as hits, so they are few and rare.
+    private static let lookupsMax = 30
+    private static let interval = Interval.seconds(120)
+    private static let shownMax = 3
+
+    private let inboxes: ShardInboxes
+    private let partitions: Int
+    private let current = RankedLock(.registry, KeySample?.none)
+
+    init(_ inboxes: ShardInboxes, partitions: Int) { (self.inboxes, self.partitions) = (inboxes, partitions) }
+
+    var finding: KeySample? { current.withLock { $0 } }
+
+    func sample(for conditions: [ActiveCondition]) async {
+        let condition = conditions.first {
+            $0.name.hasPrefix("KeysMemory") || KeySampler.kinds.contains($0.labels["kind"] ?? "")
+        }
+        guard let condition else { return current.withLock { $0 = nil } }
+        let now = MonotonicClock.now()
+        if let finding, now - finding.time < KeySampler.interval { return }
+        let lengths = await ask("LLEN", ofKeysIn: "COUNT 10000 TYPE list")
+        let text = KeySampler.describe(lengths: lengths, timesToLive: await ask("PTTL", ofKeysIn: "COUNT 30"))
+        current.withLock { $0 = KeySample(condition: condition.name, text: text, time: now) }
+    }
+
+    /// Only the prefixes of other keys than lists are shown, because their names may hold secrets.
+    static func describe(lengths: [(key: [UInt8], value: Int64)], timesToLive: [(key: [UInt8], value: Int64)]) -> String
+    {
+        func name(_ bytes: some Collection<UInt8>) -> String { String(decoding: bytes.prefix(64), as: UTF8.self) }
+        let lists = lengths.filter { $0.value >= 100 }.sorted { $0.value > $1.value }
+        var parts = lists.prefix(shownMax).map { "the list \(name($0.key)) has \($0.value) elements" }
+        var groups: [String: [Int64]] = [:]
+        // -2 stands for a key that is gone, and -1 for one without a TTL.
+        for (key, time) in timesToLive where time >= -1 && !lengths.contains(where: { $0.key == key }) {
+            let end = key.firstIndex(of: UInt8(ascii: ":"))
+            groups[end.map { "keys under \(name(key[...$0]))" } ?? "keys without a prefix", default: []].append(time)
+        }
+        let largest = groups.sorted { ($1.value.count, $0.key) < ($0.value.count, $1.key) }
+        for (group, times) in largest.prefix(shownMax) {
+            let median = times.sorted()[times.count / 2]
+            let left = median < 10_000 ? "\(median) ms" : "\(median / 1000) s"
+            parts.append("\(group) \(median < 0 ? "have no TTL" : "have about \(left) to live")")
+        }
+        return parts.joined(separator: "; ")
+    }
+
+    /// Runs a command for each key on the first page of a `SCAN` of each database.
+    private func ask(_ command: String, ofKeysIn options: String) async -> [(key: [UInt8], value: Int64)] {
+        let scan = "SCAN 0 \(options)".split(separator: " ").map { Array($0.utf8) }
+        var found: [(key: [UInt8], value: Int64)] = []
+        for partition in 0..<partitions where found.count < KeySampler.lookupsMax {
+            let pages = await read((0..<Keyspace.databaseCount).map { ($0, scan) }, in: partition)
+            var lookups: [Command] = []
+            for (database, page) in pages.enumerated() {
+                let keys = page.elements?.last?.elements?.compactMap(\.bytes) ?? []
+                lookups += keys.map { (database, [Array(command.utf8), $0]) }
+            }
+            lookups = Array(lookups.prefix(KeySampler.lookupsMax - found.count))
+            found += zip(lookups, await read(lookups, in: partition)).map { ($0.words[1], $1.number ?? -2) }
+        }
+        return found
+    }
+
+    /// Returns no replies if the partition's owner does not answer.
+    private func read(_ commands: [Command], in partition: Int) async -> [RESPValue] {
+        guard !commands.isEmpty else { return [] }
+        var batch = KeyBatch(kind: .commands)
+        batch.items = commands.map { .command(database: $0.database, arguments: $0.words) }
+        let bytes: [UInt8] = await withCheckedContinuation { [batch = batch.encoded()] continuation in
+            inboxes.post(
+                .call { runtime in
+                    runtime.operatorRequests.ask(runtime.broker.hub, count: 1) { token in
+                        runtime.broker.execute(token, keyPartition: partition, batch: batch, isReadOnly: true)
+                    } done: { answers in
+                        guard case .keys(_, .success(.replied(let bytes)))? = answers?.first else {
+                            return continuation.resume(returning: [])
+                        }
+                        continuation.resume(returning: bytes)
+                    }
+                },
+                to: 0
+            )
+        }
+        var (parser, position, replies) = (RESPReplyParser(), 0, [RESPValue]())
+        while let reply = bytes.withUnsafeBytes({ try? parser.next($0, from: &position) }) { replies.append(reply) }
+        return replies
+    }
+}

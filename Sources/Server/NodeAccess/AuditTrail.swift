@@ -1,0 +1,55 @@
+import Admin
+import ClusterConfiguration
+import Locks
+import Logging
+import NodeKit
+
+/// The audit logs of a node. Each has its own files, so that a flood of client events cannot rotate out the log of
+/// admin commands. A log that is turned off is nil.
+package final class AuditTrail: Sendable {
+    package let commands: AuditLog?
+    package let keys: AuditLog?
+    package let denials: AuditLog?
+    private let openedRooms = RankedLock<AuditLog?>(.registry, nil)
+    private let open: @Sendable (_ suffix: String, _ countsRepeats: Bool) throws(NodeError) -> AuditLog?
+
+    package init(_ configuration: ClusterConfiguration, node: String, _ logger: Logger) throws(NodeError) {
+        let admin = configuration.admin
+        open = { (suffix, countsRepeats) throws(NodeError) in
+            guard !admin.auditLog.isEmpty else { return nil }
+            do throws(AuditLog.Failure) {
+                return try AuditLog(
+                    path: admin.auditLog + suffix,
+                    node: node,
+                    sizeMax: admin.auditSize,
+                    filesMax: admin.auditFiles,
+                    retention: admin.auditRetention,
+                    countsRepeats: countsRepeats
+                ) { logger.error("cannot write the audit log: \($0)") }
+            } catch {
+                throw .audit("admin.audit_log: \(error)")
+            }
+        }
+        commands = try open("", false)
+        keys = admin.auditedKeys.isEmpty ? nil : try open(".keys", true)
+        var denials: AuditLog?
+        do throws(NodeError) {
+            if admin.auditsDenials { denials = try open(".denials", true) }
+        } catch {
+            // This file is on by default, so a node that may write only the others must still start.
+            logger.error("denials are not audited: \(error); create the file, or set admin.audit_denials = false")
+        }
+        self.denials = denials
+        try openRooms(for: configuration)
+    }
+
+    package var rooms: AuditLog? { openedRooms.withLock { $0 } }
+    package var all: [AuditLog] { [commands, rooms, keys, denials].compactMap { $0 } }
+
+    /// Opens the log of rooms once a namespace needs it.
+    package func openRooms(for configuration: ClusterConfiguration) throws(NodeError) {
+        guard configuration.auditsRooms, rooms == nil else { return }
+        let log = try open(".rooms", false)
+        openedRooms.withLock { $0 = $0 ?? log }
+    }
+}

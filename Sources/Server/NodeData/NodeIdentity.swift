@@ -1,0 +1,114 @@
+import Broker
+import LogStorage
+import NodeKit
+import Primitives
+import SystemOpenSSL
+
+/// The identity of this node: a random UUID in its data directory. A node whose directory was wiped is a different
+/// node.
+package struct NodeIdentity: Sendable, Equatable {
+    package let uuid: [UInt8]
+
+    /// The part of the UUID that consensus uses.
+    package var node: NodeID {
+        NodeID(uuid.prefix(8).reduce(0) { $0 << 8 | UInt64($1) } | 1 << 63)
+    }
+
+    package var text: String {
+        var text = ""
+        for (index, byte) in uuid.enumerated() {
+            if [4, 6, 8, 10].contains(index) { text.append("-") }
+            text += Hex.text([byte])
+        }
+        return text
+    }
+
+    static let file = "identity"
+
+    /// Reads the identity, or creates one in an empty directory (UUID version 4, RFC 9562).
+    package static func load<D: Disk>(from store: LogStore<D>) throws -> NodeIdentity {
+        if let bytes = try store.readMeta(file) {
+            guard bytes.count == 16 else { throw NodeError.damagedMeta(file) }
+            return NodeIdentity(uuid: bytes)
+        }
+        var uuid = try SecureRandom.bytes(count: 16)
+        uuid[6] = uuid[6] & 0x0f | 0x40
+        uuid[8] = uuid[8] & 0x3f | 0x80
+        try store.writeMeta(file, uuid)
+        return NodeIdentity(uuid: uuid)
+    }
+}
+
+/// The number of times that the node has started. Peers use it to tell a new process from the one that it replaces.
+enum Incarnation {
+    static let file = "incarnation"
+
+    static func last<D: Disk>(in store: LogStore<D>) throws -> UInt64 {
+        guard let bytes = try store.readMeta(file) else { return 0 }
+        guard bytes.count == 8 else { throw NodeError.damagedMeta(file) }
+        return bytes.reduce(0) { $0 << 8 | UInt64($1) }
+    }
+
+    static func next<D: Disk>(in store: LogStore<D>, _ history: StartHistory) throws -> UInt64 {
+        let next = history.number(after: try last(in: store))
+        try store.writeMeta(file, encode(next))
+        return next
+    }
+
+    private static func encode(_ number: UInt64) -> [UInt8] {
+        (0..<8).map { UInt8(truncatingIfNeeded: number >> UInt64(56 - 8 * $0)) }
+    }
+}
+
+/// The nodes that formed the cluster, by name. Written once, when all of them have met, and never changed, because the
+/// control group's log begins with them. Afterwards, a known name with another identity is refused.
+package struct Formation: Sendable, Equatable {
+    package let members: [String: NodeID]
+    /// In the order of cluster.toml. The first five vote in the control group.
+    package let expected: [String]
+
+    static let file = "formation"
+
+    package init(_ members: [String: NodeID], order: [String]) {
+        self.members = members
+        expected = order.filter { members[$0] != nil }
+    }
+
+    /// Returns nil if this node did not form a cluster.
+    package static func load<D: Disk>(
+        from store: LogStore<D>,
+        own name: String,
+        node: NodeID
+    ) throws -> Formation? {
+        guard let bytes = try store.readMeta(file) else { return nil }
+        var members: [String: NodeID] = [:]
+        var order: [String] = []
+        do {
+            try bytes.withUnsafeBytes { raw in
+                var reader = ByteReader(raw)
+                for _ in 0..<(try reader.readCount(limit: 4096, "formation")) {
+                    let member = try reader.readString(limit: 255, "node name")
+                    order.append(member)
+                    members[member] = NodeID(try reader.read(UInt64.self))
+                }
+                try reader.expectEnd()
+            }
+        } catch is DecodeError {
+            throw NodeError.damagedMeta(file)
+        }
+        guard members[name] == node else {
+            throw NodeError.foreignDirectory(name: name, owner: members.first { $0.value == node }?.key)
+        }
+        return Formation(members, order: order)
+    }
+
+    var encoded: [UInt8] {
+        var writer = ByteWriter()
+        writer.writeVarint(UInt64(expected.count))
+        for name in expected {
+            writer.writeString(name)
+            writer.write(members[name]?.rawValue ?? 0)
+        }
+        return writer.bytes
+    }
+}

@@ -1,0 +1,75 @@
+import LogStorage
+import NodeKit
+import PeerProtocol
+import Primitives
+
+/// Decides what a node writes to have the cluster's records at its next start.
+///
+/// One file has all records. Rewriting it for each of many revocations would cost more and more, so from feature level
+/// 6, a second file has the changes since the first was written.
+package struct RecordsFile {
+    static let name = "records"
+    private static let changesName = "records-changes"
+    private static let changedBytesMax = 128 << 10
+
+    /// The revision and the size of the first file. Nil if it has to be written.
+    private var base: (revision: UInt64, bytes: Int)?
+    private var changed: [[UInt8]: ClusterRecords.Change.Row] = [:]
+    private var changedBytes = 0
+    /// The files have the last change, or it is on its way there.
+    package private(set) var isSaved = true
+
+    package init() {}
+
+    static func read<D: Disk>(in store: LogStore<D>) throws -> ClusterRecords {
+        guard let all = try store.readMeta(name) else { return ClusterRecords() }
+        guard var records = try? all.decoded({ reader throws(DecodeError) in try ClusterRecords(from: &reader) }) else {
+            throw NodeError.damagedMeta(name)
+        }
+        guard let bytes = try store.readMeta(changesName) else { return records }
+        let changes = try? bytes.decoded { reader throws(DecodeError) in
+            try (base: reader.readVarint(), change: ClusterRecords.Change(from: &reader))
+        }
+        guard let (base, change) = changes else { throw NodeError.damagedMeta(changesName) }
+        if base == records.revision { records.advance(to: change.revision, by: change.rows) }
+        return records
+    }
+
+    /// - Parameter rows: the result of `changes(since: former)`.
+    package mutating func note(
+        _ records: ClusterRecords,
+        since former: ClusterRecords,
+        _ rows: [ClusterRecords.Change.Row]
+    ) {
+        isSaved = false
+        let growth = abs(records.revocations.byteCount - former.revocations.byteCount)
+        guard base != nil, records.revision > former.revision, growth < RecordsFile.changedBytesMax else {
+            return base = nil
+        }
+        let revocations = records.revocations.changes(since: former.revocations)
+        for row in rows + revocations.map({ .revocation(of: $0.user, $0.record) }) {
+            changed[row.name] = row
+            changedBytes += row.name.count + (row.value?.count ?? 0)
+        }
+    }
+
+    /// The next write has all records.
+    package mutating func noteFailure() { base = nil }
+
+    package mutating func nextWrite(_ records: ClusterRecords, at level: UInt16) -> (name: String, bytes: [UInt8]) {
+        var writer = ByteWriter()
+        let hasChangesFile = level >= FeatureLevel.manyRevocations
+        if hasChangesFile, let base, changedBytes <= min(base.bytes, RecordsFile.changedBytesMax) {
+            writer.writeVarint(base.revision)
+            ClusterRecords.Change(revision: records.revision, rows: Array(changed.values)).encode(into: &writer)
+            isSaved = true
+            return (RecordsFile.changesName, writer.bytes)
+        }
+        records.encode(into: &writer)
+        // The former changes are overwritten next, because a cluster that has lost changes uses revisions again.
+        isSaved = !hasChangesFile
+        base = (records.revision, writer.count)
+        (changed, changedBytes) = ([:], 0)
+        return (RecordsFile.name, writer.bytes)
+    }
+}

@@ -1,0 +1,32 @@
+import Broker
+import ClusterConfiguration
+import Logging
+import Primitives
+
+/// How a node was started. The parts of a node get this instead of the node, so that they cannot reach each other.
+package protocol NodeStart: Sendable {
+    /// The configuration at the start, without later reloads.
+    var configuration: ClusterConfiguration { get }
+    /// This node's entry in the configuration.
+    var own: ClusterConfiguration.Node { get }
+    /// Gossip addresses of the cluster that the node is to join. Empty if it does not join one.
+    var join: [String] { get }
+    /// The node has granted a request of `vencejo bootstrap` to found a cluster.
+    var mayFound: Bool { get }
+    /// The node only serves a backup for inspection, so it does not publish scheduled messages.
+    var showsBackup: Bool { get }
+    var started: Instant { get }
+    /// The maximum number of files and sockets that the process may have open.
+    var descriptorLimit: UInt64 { get }
+    var logger: Logger { get }
+}
+
+extension NodeStart {
+    /// Whether the node joins a cluster, instead of founding one, if its data directory is empty.
+    package var joinsIfEmpty: Bool { !mayFound && (!join.isEmpty || configuration.discoveryName != nil) }
+
+    /// The logs whose entries may be acknowledged before they are synced.
+    package var laxLogs: LogDoubt {
+        configuration.log.sync != .always ? .all : configuration.keys.sync != .always ? .keys : .none
+    }
+}

@@ -1,0 +1,53 @@
+import Admin
+import Locks
+import Primitives
+import Rooms
+
+/// Finds the node's busiest room while a condition holds that this room may explain.
+package final class BusyRoomWatch: Sendable {
+    package struct Finding: Sendable {
+        let condition: String
+        let room: RoomName
+        /// In one second.
+        let messages: Int
+        let bytes: Int
+        var isUnheard = false
+    }
+
+    private let current = RankedLock(.registry, Finding?.none)
+
+    package init() {}
+
+    package var busiest: Finding? { current.withLock { $0 } }
+
+    /// Takes a second if it has to measure.
+    package func measure(_ probes: [ShardProbe], for conditions: [ActiveCondition]) async {
+        let condition = conditions.first {
+            $0.command == ConditionCatalogue.busyRoomsCommand
+                || TrafficMeasure.ofRooms.contains($0.labels["kind"] ?? "")
+        }
+        guard let condition else {
+            return current.withLock { $0 = nil }
+        }
+        let id = UInt64.random(in: 0...UInt64.max)
+        for probe in probes { try? await probe.run { $0.startMeasuring(id) } }
+        try? await Task.sleep(for: .seconds(1))
+        var traffic = ShardProbe.Traffic()
+        for probe in probes {
+            let part = try? await probe.run { $0.finishMeasuring(id) }
+            traffic.merge(part ?? [:]) {
+                ShardProbe.Flow(messages: $0.messages + $1.messages, bytes: $0.bytes + $1.bytes)
+            }
+        }
+        let finding = traffic.max { $0.value.bytes < $1.value.bytes }.map {
+            Finding(
+                condition: condition.name,
+                room: $0.key,
+                messages: $0.value.messages,
+                bytes: $0.value.bytes,
+                isUnheard: $0.value.isUnheard
+            )
+        }
+        current.withLock { $0 = finding }
+    }
+}

@@ -1,0 +1,119 @@
+import Admin
+import NodeSettings
+
+/// The known causes of trouble as numbers, for the conditions.
+package struct HealthMetrics {
+    var isFailing: Bool
+    var isOutOfDescriptors: Bool
+    var uncleanRestarts: Int
+    var failedReloads: Int
+    var turnedAway: [Door.Reason]
+    var stalledConsumers: Int
+    var records: RecordUsage
+    /// The lines, spans and events that were meant for operators and got lost, by their kind.
+    var droppedTelemetry: [(String, UInt64)]
+
+    package init(
+        isFailing: Bool,
+        isOutOfDescriptors: Bool,
+        uncleanRestarts: Int,
+        failedReloads: Int,
+        turnedAway: [Door.Reason] = [],
+        stalledConsumers: Int = 0,
+        records: RecordUsage = RecordUsage(),
+        droppedTelemetry: [(String, UInt64)] = []
+    ) {
+        self.isFailing = isFailing
+        self.isOutOfDescriptors = isOutOfDescriptors
+        self.uncleanRestarts = uncleanRestarts
+        self.failedReloads = failedReloads
+        self.turnedAway = turnedAway
+        self.stalledConsumers = stalledConsumers
+        self.records = records
+        self.droppedTelemetry = droppedTelemetry
+    }
+
+    package static var all: [Metric<HealthMetrics>] {
+        [
+            Metric("node_failing", .gauge, "1 while the node cannot serve clients for this reason.", by: "reason") {
+                node -> [(String, Int)] in
+                [("unanswered_requests", node.isFailing ? 1 : 0), ("descriptors", node.isOutOfDescriptors ? 1 : 0)]
+            },
+            Metric("unclean_restarts", .gauge, "Starts after a crash or a kill in the last ten minutes.") {
+                $0.uncleanRestarts
+            },
+            Metric("reloads_failing", .gauge, "Certificates, signing keys and configuration that failed to reload.") {
+                $0.failedReloads
+            },
+            Metric("clients_turned_away", .gauge, "1 while the node refuses nearly all new clients.", by: "reason") {
+                node -> [(String, Int)] in
+                Door.Reason.allCases.map { ($0.rawValue, node.turnedAway.contains($0) ? 1 : 0) }
+            },
+            Metric("consumers_stalled", .gauge, "Named consumers of rooms owned here that exceed slo.consumer_idle.") {
+                $0.stalledConsumers
+            },
+            Metric("records_usage_ratio", .gauge, "Share of the limit for Redis users or revocations.", by: "kind") {
+                node -> [(String, Double)] in
+                [("users", node.records.users), ("revocations", node.records.revocations)]
+            },
+            Metric(
+                "telemetry_dropped_total",
+                .counter,
+                "Log lines, audit lines, spans and lifecycle events lost.",
+                by: "kind"
+            ) {
+                $0.droppedTelemetry
+            },
+        ]
+    }
+
+    package static var keys: [Metric<KeyMemory>] {
+        [
+            Metric("keys_memory_usage_ratio", .gauge, "Share of maxmemory or of the node's memory. At 1, writes fail.")
+            {
+                $0.usage
+            }
+        ]
+    }
+
+    /// Of the names of the settings that differ from those of most nodes.
+    package static var settings: [Metric<[String]>] {
+        let help = "1 for each secret that differs from that of most nodes. Absent in Redis mode."
+        return [
+            Metric("secret_differs", .gauge, help, by: "setting") { settings -> [(String, Int)] in
+                settings.filter { SettingsAgreement.secrets.contains($0) }.map { ($0, 1) }
+            },
+            Metric("settings_differing", .gauge, "Other settings that differ from those of most nodes.") {
+                settings -> Int in
+                settings.count { !SettingsAgreement.secrets.contains($0) }
+            },
+        ]
+    }
+}
+
+/// How near the cluster's records are to their limits.
+package struct RecordUsage {
+    /// Below feature level 6, this includes the revocations.
+    var users: Double
+    var revocations: Double
+
+    package init(users: Double = 0, revocations: Double = 0) {
+        self.users = users
+        self.revocations = revocations
+    }
+}
+
+/// How near the keys are to the two limits at which writes are refused.
+package struct KeyMemory {
+    /// See `BrokerStatus.Keys.limitUsage`.
+    var ofSetting: Double
+    /// See `MemoryWatch.usage`.
+    var ofNode: Double
+
+    package init(ofSetting: Double, ofNode: Double) {
+        self.ofSetting = ofSetting
+        self.ofNode = ofNode
+    }
+
+    var usage: Double { max(ofSetting, ofNode) }
+}

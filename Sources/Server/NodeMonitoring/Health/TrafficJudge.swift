@@ -1,0 +1,139 @@
+import Admin
+
+/// Notices when a node's steady traffic collapses or multiplies, or when a kind of error sets in.
+///
+/// Many incidents exceed no fixed limit, or happen outside the cluster: a backend stops, an ingress breaks, a release
+/// renames its rooms. All that the node sees is that a figure has changed.
+package struct TrafficJudge: Sendable {
+    package struct Change: Sendable {
+        let measure: TrafficMeasure
+        /// The value of the measure's label.
+        let detail: String
+        let usual: Double
+        var current: Double
+        fileprivate let since: Int
+
+        var isFall: Bool { current < usual }
+    }
+
+    /// Returns the current values of a metric, each with the value of the label.
+    typealias Reader = (_ metric: String, _ label: String?) -> [(detail: String, value: Double)]
+
+    private struct Series: Hashable, Comparable, Sendable {
+        /// In `TrafficMeasure.all`.
+        let row: Int
+        let detail: String
+
+        var measure: TrafficMeasure { TrafficMeasure.all[row] }
+
+        static func < (a: Series, b: Series) -> Bool { (a.row, a.detail) < (b.row, b.detail) }
+    }
+
+    /// Has no zeros.
+    private typealias Values = [Series: Double]
+
+    private static let factor = 5.0
+    /// Traffic is steady if it has stayed about level for this many minutes. A short job must not count as an outage
+    /// when it ends.
+    private static let steadyMinutes = 3
+    /// In seconds, like all times here.
+    private static let memory = 8 * 60
+    /// After this time, a changed level is the usual one.
+    private static let patience = 15 * 60
+    /// A backend that stops changes many figures at once.
+    private static let reportedMax = 8
+
+    private var samples: [(uptime: Int, values: Values)] = []
+    private var ownerships: [Double] = []
+    private var open: [Series: Change] = [:]
+
+    package init() {}
+
+    /// Errors come first.
+    var changes: [Change] {
+        let all = open.sorted { $0.key < $1.key }.map(\.value)
+        return all.filter(\.measure.isError) + all.filter { !$0.measure.isError }
+    }
+
+    mutating func observe(isReady: Bool, uptime: Int, _ read: Reader) {
+        var values = Values()
+        for (row, measure) in TrafficMeasure.all.enumerated() {
+            for (detail, value) in measure.metrics.flatMap({ read($0, measure.label) })
+            where value > 0 && measure.includes(detail) {
+                values[Series(row: row, detail: detail), default: 0] += value
+            }
+        }
+        let wasReset = samples.last?.values.contains { $0.key.measure.isRate && $0.value > values[$0.key] ?? 0 }
+        let owned = ["partitions_owned", "ownerships_won_total"].flatMap { read($0, nil) }.map(\.value)
+        // Traffic is meant to move with a drain, and with the ownership of partitions.
+        if !isReady || wasReset == true || owned != ownerships { self = TrafficJudge() }
+        ownerships = owned
+        samples.removeAll { $0.uptime < uptime - TrafficJudge.memory }
+        samples.append((uptime, values))
+        let minutes = stride(from: uptime, to: uptime - TrafficJudge.memory, by: -60).compactMap(levels)
+        for series in Set(minutes.flatMap(\.keys)).union(open.keys) {
+            open[series] = change(of: series, minutes.map { $0[series] ?? 0 }, at: uptime)
+        }
+    }
+
+    /// - Parameter levels: one for each minute, the latest first.
+    private func change(of series: Series, _ levels: [Double], at uptime: Int) -> Change? {
+        guard let current = levels.first else { return nil }
+        let measure = series.measure
+        if var known = open[series] {
+            let isBack = known.isFall ? current * 2 >= known.usual : current <= max(known.usual * 2, 1)
+            known.current = current
+            return isBack || uptime - known.since > TrafficJudge.patience ? nil : known
+        }
+        let periods: [(low: Double, high: Double)] = levels.indices.dropFirst().compactMap { start in
+            let period = levels[start...].prefix(TrafficJudge.steadyMinutes).sorted()
+            return period.count == TrafficJudge.steadyMinutes ? (period[0], period[period.count - 1]) : nil
+        }
+        func change(from usual: Double) -> Change {
+            Change(measure: measure, detail: series.detail, usual: usual, current: current, since: uptime)
+        }
+        if let floor = measure.fallsFrom, let usual = periods.filter({ $0.high <= 1.5 * $0.low }).map(\.low).max(),
+            usual >= floor, current * TrafficJudge.factor < usual
+        {
+            return change(from: usual)
+        }
+        guard let floor = measure.risesTo, let usual = periods.map(\.high).min(), current >= floor,
+            current > usual * TrafficJudge.factor
+        else { return nil }
+        return change(from: usual)
+    }
+
+    /// The levels in the minute before `end`. Nil if the samples do not cover it.
+    private func levels(until end: Int) -> Values? {
+        guard let first = samples.lastIndex(where: { $0.uptime <= end - 60 }),
+            let last = samples.lastIndex(where: { $0.uptime <= end }), first < last
+        else { return nil }
+        var levels = Values()
+        let minutes = Double(samples[last].uptime - samples[first].uptime) / 60
+        for (series, value) in samples[last].values where series.measure.isRate {
+            levels[series] = (value - (samples[first].values[series] ?? 0)) / minutes
+        }
+        for sample in samples[(first + 1)...last] {
+            for (series, value) in sample.values where !series.measure.isRate { levels[series, default: 0] += value }
+        }
+        for series in levels.keys where !series.measure.isRate { levels[series]? /= Double(last - first) }
+        return levels
+    }
+
+    package static var metrics: [Metric<[Change]>] {
+        func metric(_ name: String, _ help: String, _ isWanted: @escaping (Change) -> Bool) -> Metric<[Change]> {
+            Metric(name, .gauge, help, by: ["kind", "what"]) { (changes: [Change]) -> [([String], Int)] in
+                changes.filter(isWanted).prefix(reportedMax).map { ([$0.measure.name, $0.measure.text($0.detail)], 1) }
+            }
+        }
+        return [
+            metric("traffic_fell", "1 for each kind of steady traffic that has fallen below a fifth.") { $0.isFall },
+            metric("traffic_rose", "1 for each kind of traffic that has risen fivefold.") {
+                !$0.isFall && !$0.measure.isError
+            },
+            metric("errors_rose", "1 for each kind of error that has set in, or risen fivefold.") {
+                $0.measure.isError
+            },
+        ]
+    }
+}

@@ -1,0 +1,95 @@
+import Admin
+import ClusterConfiguration
+import Locks
+import Logging
+
+/// Rereads the file of a running node, for SIGHUP, for `vencejo reload`, or because it has changed.
+package final class ConfigurationReload: Sendable {
+    private let node: String
+    private let live: LiveSettings
+    private let logger: Logger
+    private let load: @Sendable () throws -> ClusterConfiguration
+    /// Reloads run one at a time.
+    private let turn = Lock(())
+
+    /// - Parameter load: reads the file, and applies the overrides of the environment and the command line.
+    package init(
+        of node: String,
+        _ live: LiveSettings,
+        _ logger: Logger,
+        load: @escaping @Sendable () throws -> ClusterConfiguration
+    ) {
+        self.node = node
+        self.live = live
+        self.logger = logger
+        self.load = load
+    }
+
+    /// Applies the file and logs the result. A file with errors changes nothing.
+    @discardableResult
+    package func run() -> ReloadReport {
+        turn.withLock { _ in
+            let (report, plan) = check()
+            guard let plan else {
+                let reason = report.error?.replacing("\n", with: "; ") ?? ""
+                live.noteReload(of: .configuration, failure: reason)
+                logger.error(
+                    "the new configuration was rejected, keeping the old one",
+                    metadata: ["reason": "\(reason)"]
+                )
+                return report
+            }
+            live.commit(plan)
+            live.noteReload(of: .configuration, failure: report.obstacle.map(ConfigurationReload.explain))
+            log(report)
+            return report
+        }
+    }
+
+    /// Returns what `run` would report, and what the node would then run with.
+    package func dryRun() -> (report: ReloadReport, running: ClusterConfiguration?) {
+        let (report, plan) = turn.withLock { _ in check() }
+        return (report, plan?.running.current)
+    }
+
+    /// Reloads the file whenever it has changed, until the task is cancelled.
+    package func watch(_ path: String) async throws {
+        var changes = FileChanges([path])
+        // The file may have changed since the node read it.
+        if (try? load()) != live.current { run() }
+        while true {
+            try await Task.sleep(for: FileChanges.interval)
+            if changes.notice([path]) { run() }
+        }
+    }
+
+    private func check() -> (ReloadReport, LiveSettings.Plan?) {
+        do {
+            let new = try load()
+            let plan = try live.prepare(new)
+            let known = Set(live.current.warnings)
+            var report = ReloadReport(node: node)
+            report.applied = plan.outcome.taken
+            report.waitingForRestart = plan.outcome.waiting
+            report.obstacle = plan.outcome.obstacle
+            report.warnings = new.warnings.filter { !known.contains($0) } + plan.warnings
+            return (report, plan)
+        } catch {
+            return (ReloadReport(node: node, error: "\(error)"), nil)
+        }
+    }
+
+    private static func explain(_ obstacle: String) -> String {
+        "the application's settings need a restart: \(obstacle)"
+    }
+
+    private func log(_ report: ReloadReport) {
+        for warning in report.warnings { logger.warning("\(warning)") }
+        if let obstacle = report.obstacle { logger.warning("\(ConfigurationReload.explain(obstacle))") }
+        func list(_ keys: [String]) -> String { keys.isEmpty ? "nothing" : keys.joined(separator: ", ") }
+        logger.notice(
+            "the configuration and its certificates were reloaded",
+            metadata: ["changed": "\(list(report.applied))", "at.next.start": "\(list(report.waitingForRestart))"]
+        )
+    }
+}

@@ -1,0 +1,139 @@
+import ClusterConfiguration
+import Locks
+
+/// The settings of a node that can change while it runs. Used when the configuration is reloaded.
+package final class LiveSettings: Sendable {
+    /// The result of applying a new configuration.
+    package struct Outcome: Equatable, Sendable {
+        /// Changed settings that are in effect.
+        package var taken: [String]
+        /// Changed settings that need a restart of the node.
+        package var waiting: [String]
+        /// See `RunningConfiguration.obstacle`.
+        package var obstacle: String?
+    }
+
+    /// What a running node reads again.
+    package enum Subject: String, CaseIterable, Sendable {
+        case configuration
+        case clientCertificates = "certificates for clients"
+        case meshCertificate = "mesh certificate"
+        case regionCertificate = "region certificate"
+        case tokenKeys = "token signing keys"
+    }
+
+    /// Prepares a new configuration, and returns a closure that puts it into effect. If one part throws, no part
+    /// changes.
+    package typealias Part = @Sendable (ClusterConfiguration) throws -> @Sendable () -> Void
+
+    /// The same for a part that follows the `RunningConfiguration` instead of the file.
+    package typealias RunningPart =
+        @Sendable (_ running: ClusterConfiguration, _ file: ClusterConfiguration) throws -> @Sendable () -> Void
+
+    /// Says where a change would not have the effect that an operator expects.
+    package typealias Warning = @Sendable (_ former: ClusterConfiguration, _ running: ClusterConfiguration) -> String?
+
+    /// A file that every part has accepted.
+    struct Plan {
+        let outcome: Outcome
+        let running: RunningConfiguration
+        let warnings: [String]
+        fileprivate let file: ClusterConfiguration
+        fileprivate let changes: [@Sendable () -> Void]
+    }
+
+    private struct State {
+        var last: ClusterConfiguration
+        var running: RunningConfiguration
+        var wasReloaded = false
+        var keys: [String] = []
+        var parts: [RunningPart] = []
+        var warnings: [Warning] = []
+        var failures: [Subject: String] = [:]
+    }
+
+    private let state: RankedLock<State>
+
+    package init(_ configuration: ClusterConfiguration) {
+        state = RankedLock(.lifecycle, State(last: configuration, running: RunningConfiguration(configuration)))
+    }
+
+    /// The configuration that was applied last.
+    package var current: ClusterConfiguration { state.withLock { $0.last } }
+
+    /// The start's configuration, with the application's settings and the limits that are in force.
+    package var running: ClusterConfiguration { state.withLock { $0.running.current } }
+
+    /// The subjects whose last reload has failed, so that the node still uses their previous version.
+    package var failures: [(subject: Subject, reason: String)] {
+        let reasons = state.withLock { $0.failures }
+        return Subject.allCases.compactMap { subject in reasons[subject].map { (subject: subject, reason: $0) } }
+    }
+
+    /// Records why a reload has failed, or with nil that it has succeeded. Returns false if that was known already.
+    @discardableResult
+    package func noteReload(of subject: Subject, failure: String?) -> Bool {
+        state.withLock { state -> Bool in
+            defer { state.failures[subject] = failure }
+            return state.failures[subject] != failure
+        }
+    }
+
+    /// Registers `part` for these settings. If the configuration was reloaded while the node started, the part
+    /// catches up, so that it does not keep a secret that the others have replaced.
+    package func add(_ keys: [String], _ part: @escaping Part) {
+        state.withLock { $0.keys += keys }
+        follow { _, file in try part(file) }
+    }
+
+    package func follow(_ part: @escaping RunningPart) {
+        let missed = state.withLock { state -> (running: ClusterConfiguration, file: ClusterConfiguration)? in
+            state.parts.append(part)
+            return state.wasReloaded ? (state.running.current, state.last) : nil
+        }
+        // If the part rejects it, its settings wait for a restart, as the reload has reported.
+        if let missed, let change = try? part(missed.running, missed.file) { change() }
+    }
+
+    package func warn(_ warning: @escaping Warning) { state.withLock { $0.warnings.append(warning) } }
+
+    /// Runs `body`, and then unregisters the parts that it has added.
+    package func scoped<Value>(_ body: () async throws -> Value) async rethrows -> Value {
+        let before = state.withLock { ($0.keys, $0.parts) }
+        defer { state.withLock { ($0.keys, $0.parts) = before } }
+        return try await body()
+    }
+
+    /// Applies the settings that can change at run time. If a part rejects the configuration, throws its reason and
+    /// changes nothing.
+    package func apply(_ new: ClusterConfiguration) throws -> Outcome {
+        let plan = try prepare(new)
+        commit(plan)
+        return plan.outcome
+    }
+
+    /// Has every part check the file, and changes nothing.
+    func prepare(_ new: ClusterConfiguration) throws -> Plan {
+        let before = state.withLock { $0 }
+        let running = before.running.reloaded(from: new)
+        let changes = try before.parts.map { try $0(running.current, new) }
+        let outcome = Outcome(
+            taken: new.differences(from: before.last).filter(before.keys.contains)
+                + running.current.differences(from: before.running.current),
+            waiting: new.differences(from: running.current).filter { !before.keys.contains($0) },
+            obstacle: running.obstacle
+        )
+        let warnings = before.warnings.compactMap { $0(before.running.current, running.current) }
+        return Plan(outcome: outcome, running: running, warnings: warnings, file: new, changes: changes)
+    }
+
+    func commit(_ plan: Plan) {
+        // A part that has registered since the plan was made has missed it.
+        let late = state.withLock { state -> ArraySlice<RunningPart> in
+            (state.last, state.running, state.wasReloaded) = (plan.file, plan.running, true)
+            return state.parts.dropFirst(plan.changes.count)
+        }
+        for change in plan.changes { change() }
+        for part in late { (try? part(plan.running.current, plan.file))?() }
+    }
+}
