@@ -47,16 +47,13 @@ package struct RaftNode: Sendable {
     package var recordsDoubt = false
 
     private var log: RaftLog
-    private var integrity: LogIntegrity
     private var storage: StorageHandoff
     private var applyQueue: ApplyQueue
     private var timers: RaftTimers
     private var voter: Voter
     private var tally = VoteTally()
-    private var transfer = LeadershipTransfer()
-    private var proposals: Proposals
-    private var replicator: Replicator
-    private var reads: LeaderReads
+    private var leadership: Leadership
+    private var follower: Follower
     private var output: RaftOutput
     private var emittedSoftState: SoftState
 
@@ -82,14 +79,12 @@ package struct RaftNode: Sendable {
         self.settings = settings
         term = restored.hardState.term
         log = RaftLog(restored)
-        integrity = LogIntegrity(isDamaged: restored.isFaulty, mayLackEnd: mayLackEnd)
         storage = StorageHandoff(restored: restored.hardState, commit: log.commit)
         applyQueue = ApplyQueue(id: id, settings: settings, lastIndex: log.lastIndex)
         timers = RaftTimers(settings: settings, seed: seed)
         voter = Voter(vote: restored.hardState.vote, promiseLength: settings.leasePromise)
-        proposals = Proposals(settings: settings)
-        replicator = Replicator(id: id, settings: settings)
-        reads = LeaderReads(promiseLength: settings.leasePromise)
+        leadership = Leadership(id: id, settings: settings)
+        follower = Follower(isDamaged: restored.isFaulty, mayLackEnd: mayLackEnd)
         output = RaftOutput(sender: id)
         emittedSoftState = SoftState(role: .follower, leader: nil, term: term)
         // Promises are not persisted, so the replica may have given one just before it restarted.
@@ -107,13 +102,13 @@ package struct RaftNode: Sendable {
     /// The last durable entry on this node.
     package var stableIndex: LogIndex { log.stable }
     /// Whether this leader has committed an entry of its own term. It serves no reads before that.
-    package var hasCommittedInTerm: Bool { role == .leader && log.commit >= proposals.termStartIndex }
+    package var hasCommittedInTerm: Bool { role == .leader && log.commit >= leadership.termStartIndex }
     package var vote: NodeID? { voter.vote }
-    package var transferringTo: NodeID? { transfer.target }
+    package var transferringTo: NodeID? { leadership.transfer.target }
     /// Acknowledged entries may be missing from the log. See `LogIntegrity`.
-    package var isFaulty: Bool { integrity.isFaulty }
+    package var isFaulty: Bool { follower.integrity.isFaulty }
     /// The replica is faulty, but at most its newest entries and votes are missing.
-    package var mayLackEnd: Bool { integrity.mayLackEnd }
+    package var mayLackEnd: Bool { follower.integrity.mayLackEnd }
     private var isSnapshotApplied: Bool { applyQueue.snapshotIndex <= log.applied }
     private var softState: SoftState { mutating get { SoftState(role: role, leader: leader, term: term) } }
     private var hardState: HardState { mutating get { HardState(term: term, vote: voter.vote, commit: log.commit) } }
@@ -132,34 +127,26 @@ package struct RaftNode: Sendable {
     package mutating func uncommittedEntries() -> UInt64 { log.lastIndex - log.commit }
     package mutating func currentVote() -> NodeID? { voter.vote }
 
-    package func status() -> RaftStatus {
-        let bytes = proposals.uncommittedBytes
-        return RaftStatus(self, uncommittedBytes: bytes, pendingReads: reads.pendingCount, peers: replicator.peers)
-    }
+    package func status() -> RaftStatus { leadership.status(of: self) }
 
     // MARK: - Time and messages
 
     package mutating func tick() {
-        transfer.tick()
+        leadership.transfer.tick()
         applyQueue.retryFailedRead()
         guard role == .leader else {
             if timers.tickFollower(), !holdsBack { startPreVote() }
             return
         }
         let due = timers.tickLeader()
-        if due.quorumCheck {
-            guard replicator.checkQuorum() else { return stepDown() }
-            transfer.abort()
-        }
-        if due.heartbeat {
-            replicator.broadcastHeartbeat(commit: log.commit, context: reads.heartbeatContext, output: &output)
-        }
+        if due.quorumCheck, !leadership.checkQuorum() { return stepDown() }
+        if due.heartbeat { leadership.sendHeartbeats(commit: log.commit, output: &output) }
         leaveJointIfDue()
     }
 
     /// Sets a time that is later than all inputs so far. With leases, call it before each `takeReady`.
     package mutating func advance(to now: Instant) {
-        reads.advance(to: now)
+        leadership.advance(to: now)
         guard voter.advance(to: now) else { return }
         if let request = voter.takeWithheldRequest(), request.term == term { step(request) }
         if role == .candidate { decideElection() }
@@ -172,7 +159,7 @@ package struct RaftNode: Sendable {
             return
         }
         // Ignore replies from non-members, so that they cannot depose a leader.
-        if role == .leader, message.body.isReply, !replicator.isMember(message.from) { return }
+        if role == .leader, message.body.isReply, !leadership.replicator.isMember(message.from) { return }
         if message.term > term {
             guard acceptsHigherTerm(message) else { return }
         } else if message.term < term {
@@ -185,18 +172,25 @@ package struct RaftNode: Sendable {
         case .preVoteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: true, in: message)
         case .voteReply(let isGranted): handleBallot(isGranted ? .granted : .rejected, isPreVote: false, in: message)
         case .doubtfulVote(let isPreVote): handleBallot(.doubtful, isPreVote: isPreVote, in: message)
-        case .append(let request): if follow(message.from) { handleAppend(request, from: message.from) }
+        case .append(let request):
+            guard follow(message.from) else { return }
+            follower.append(request, from: message.from, term: term, &log, &storage, &applyQueue, &output, &anomalies)
         case .heartbeat(let commit, let context):
-            if follow(message.from) { handleHeartbeat(commit: commit, context: context, from: message.from) }
+            guard follow(message.from) else { return }
+            if !storage.isInstallingSnapshot {
+                follower.learn(commit: commit, from: message.from, term: term, &log, &output, &anomalies)
+            }
+            if context != 0 { voter.givePromise() }
+            output.send(.heartbeatReply(context: context), to: message.from, term: term)
         case .snapshot(let snapshot):
             if follow(message.from), !storage.isInstallingSnapshot, !log.needs(snapshot) { acknowledge(snapshot) }
         case .timeoutNow:
-            if role == .follower { transfer.receiveOffer(electionTicks: settings.electionTicks) }
+            if role == .follower { leadership.transfer.receiveOffer(electionTicks: settings.electionTicks) }
             campaignIfTransferDue()
-        case .appendReply(let reply): handleAppendReply(reply, from: message.from)
+        case .appendReply(let reply):
+            leadership.handle(reply, from: message.from, log: &log, output: &output, anomalies: &anomalies)
         case .heartbeatReply(let context):
-            replicator.handleHeartbeatReply(from: message.from, lastIndex: log.lastIndex)
-            reads.confirm(round: context, by: message.from, replicator: &replicator)
+            leadership.handleHeartbeatReply(round: context, from: message.from, lastIndex: log.lastIndex)
         }
     }
 
@@ -219,15 +213,13 @@ package struct RaftNode: Sendable {
         invariant(newTerm >= term, "the term never decreases", "\(newTerm) after \(term)")
         // Stepping down within a term must not allow a second vote.
         if newTerm > term { voter.startNewTerm() }
-        (term, role) = (newTerm, newRole)
+        term = newTerm
+        role = newRole
         leader = newRole == .leader ? id : nil
         leadsInDoubt = false
         timers.drawElectionTimeout()
         tally.reset()
-        transfer = LeadershipTransfer()
-        proposals.reset()
-        replicator.reset()
-        reads.reset()
+        leadership.reset()
         output.dropRequests()
     }
 
@@ -240,21 +232,22 @@ package struct RaftNode: Sendable {
             return false
         }
         stepDown()
-        (leader, termsToSkip) = (sender, 0)
+        leader = sender
+        termsToSkip = 0
         timers.restartElectionTimer()
         return true
     }
 
     private mutating func becomeLeader() {
         invariant(role == .candidate && voter.vote == id, "a leader has voted for itself", "\(role), term \(term)")
-        invariant(!integrity.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log", "term \(term)")
+        invariant(!follower.isDamaged && !storage.isInstallingSnapshot, "a leader has a usable log", "term \(term)")
         let isInDoubt = !tally.hasQuorum(in: membership)
         become(.leader, term: term)
         leadsInDoubt = isInDoubt
         // This log has won the election, so there is no better one to catch up with.
-        integrity.markRepaired()
-        replicator.start(term: term, membership: membership, log: log)
-        proposals.start(term: term, command: isInDoubt && recordsDoubt ? CopyCommand.doubt.encoded : nil, log: &log)
+        follower.markRepaired()
+        let command = isInDoubt && recordsDoubt ? CopyCommand.doubt.encoded : nil
+        leadership.start(term: term, membership: membership, command: command, log: &log)
         timers.startHeartbeats()
     }
 
@@ -262,7 +255,7 @@ package struct RaftNode: Sendable {
 
     /// Whether the replica may campaign.
     package var isPromotable: Bool {
-        membership.isVoter(id) && !integrity.isDamaged && !storage.isInstallingSnapshot && isSnapshotApplied
+        membership.isVoter(id) && !follower.isDamaged && !storage.isInstallingSnapshot && isSnapshotApplied
             && !log.hasUnappliedMembership
     }
 
@@ -331,7 +324,9 @@ package struct RaftNode: Sendable {
 
     private func ballot(for request: VoteRequest, in message: RaftMessage) -> Ballot {
         guard message.term > term || voter.isAvailable(to: message.from, leader: leader) else { return .rejected }
-        return integrity.ballot(isCandidateComplete: log.isCovered(by: request, isVoter: membership.isVoter(id)))
+        return follower.integrity.ballot(
+            isCandidateComplete: log.isCovered(by: request, isVoter: membership.isVoter(id))
+        )
     }
 
     private mutating func handlePreVote(_ request: VoteRequest, in message: RaftMessage) {
@@ -352,15 +347,13 @@ package struct RaftNode: Sendable {
     /// Hands the leadership to a voter as soon as its log is complete. Gives up after one election timeout. Proposals
     /// are refused in the meantime. A new target replaces the previous one.
     package mutating func transferLeadership(to target: NodeID) {
-        guard role == .leader, target != id, target != transfer.target, membership.isVoter(target) else { return }
-        transfer.start(to: target)
+        guard role == .leader, target != id, target != transferringTo, membership.isVoter(target) else { return }
         timers.restartElectionTimer()
-        replicator.scheduleAll()
-        replicator.offerLeadership(to: target, ifMatching: log.lastIndex, output: &output)
+        leadership.startTransfer(to: target, lastIndex: log.lastIndex, output: &output)
     }
 
     private mutating func campaignIfTransferDue() {
-        if transfer.hasOffer, role == .follower, isPromotable { startElection(isTransfer: true) }
+        if leadership.transfer.hasOffer, role == .follower, isPromotable { startElection(isTransfer: true) }
     }
 
     // MARK: - Leading
@@ -375,22 +368,20 @@ package struct RaftNode: Sendable {
     /// Proposes a membership change. See `ProposeOutcome.busy` for when it is refused.
     package mutating func proposeMembership(_ change: MembershipChange) -> ProposeOutcome {
         guard role == .leader else { return .notLeader(leader) }
-        guard proposals.allows(change, of: membership, log: log) else { return .busy }
+        guard leadership.allows(change, of: membership, log: log) else { return .busy }
         return propose(change.encoded(), kind: .membership)
     }
 
     private mutating func propose(_ data: [UInt8], kind: EntryKind) -> ProposeOutcome {
         guard role == .leader else { return .notLeader(leader) }
         let entry = Entry(term: term, index: log.lastIndex + 1, kind: kind, data: data)
-        guard transfer.target == nil, proposals.append(entry, to: &log) else { return .busy }
-        replicator.schedule()
-        return .accepted(term: term, index: entry.index)
+        return leadership.propose(entry, to: &log) ? .accepted(term: term, index: entry.index) : .busy
     }
 
     /// The fast path of a single-member group with nothing in flight: returns the entry that `data` would become.
     /// Instead of calling `propose`, the shell may write and apply it immediately, and then call `appendedAlone`.
     package mutating func entryAlone(_ data: [UInt8]) -> Entry? {
-        guard leadsAlone, replicator.memberCount == 1, transfer.target == nil, storage.isIdle,
+        guard leadsAlone, leadership.replicator.memberCount == 1, leadership.transfer.target == nil, storage.isIdle,
             log.applied == log.lastIndex, log.stable == log.lastIndex
         else { return nil }
         return Entry(term: term, index: log.lastIndex + 1, kind: .command, data: data)
@@ -399,7 +390,7 @@ package struct RaftNode: Sendable {
     /// The entry that `entryAlone` has just returned is on this node's disk, which is a quorum, and is applied.
     package mutating func appendedAlone(_ entry: Entry) {
         log.appendApplied(entry)
-        _ = replicator.noteDurable(through: entry.index)
+        _ = leadership.replicator.noteDurable(through: entry.index)
         storage.deferCommit(log.commit)
     }
 
@@ -410,86 +401,29 @@ package struct RaftNode: Sendable {
     /// `Ready.softState`), reads without a `ReadState` are lost, and the caller must fail or retry them. Contexts need
     /// not be unique.
     package mutating func readIndex(context: UInt64) -> Bool {
-        guard hasCommittedInTerm, reads.pendingCount < settings.maxPendingReads else { return false }
-        reads.add(context: context, index: log.commit)
-        return true
+        hasCommittedInTerm && leadership.addRead(context: context, index: log.commit, limit: settings.maxPendingReads)
     }
 
     /// Returns whether a read that arrived before `now` may be answered immediately.
-    package mutating func useLease(at now: Instant) -> LeaseStatus { reads.useLease(at: now) }
+    package mutating func useLease(at now: Instant) -> LeaseStatus { leadership.useLease(at: now) }
 
     /// Sends these followers no entries until the next call, because their links are full. Heartbeats continue.
-    package mutating func throttle(_ followers: [NodeID]) { replicator.throttle(followers) }
-    package var isThrottled: Bool { role == .leader && replicator.isThrottled }
-    package func hasEntriesInFlight(to follower: NodeID) -> Bool { replicator.hasEntriesInFlight(to: follower) }
+    package mutating func throttle(_ followers: [NodeID]) { leadership.replicator.throttle(followers) }
+    package var isThrottled: Bool { role == .leader && leadership.replicator.isThrottled }
+    package func hasEntriesInFlight(to follower: NodeID) -> Bool {
+        leadership.replicator.hasEntriesInFlight(to: follower)
+    }
 
     /// The number of voters, including this leader, that are at most `slack` entries behind it.
     package mutating func upToDateVoters(within slack: LogIndex, isInReach: (NodeID) -> Bool) -> Int {
-        replicator.upToDateVoters(within: slack, of: log.lastIndex, isInReach: isInReach)
-    }
-
-    private mutating func handleAppendReply(_ reply: AppendReply, from peer: NodeID) {
-        let match = replicator.handle(reply, from: peer, log: &log, anomalies: &anomalies)
-        if match == .advanced { advanceCommit() }
-        guard match != .unconfirmed, transfer.target == peer else { return }
-        replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, output: &output)
-    }
-
-    private mutating func advanceCommit() { proposals.noteCommitted(bytes: replicator.advanceCommit(of: &log)) }
-
-    private mutating func replicate() {
-        let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
-        replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)
-    }
-
-    // MARK: - Following
-
-    private mutating func handleAppend(_ request: AppendRequest, from sender: NodeID) {
-        // The log is about to be replaced with a snapshot. The leader will retry.
-        guard !storage.isInstallingSnapshot else { return }
-        guard request.isWellFormed(term: term) else {
-            anomalies.malformedMessages += 1
-            return
-        }
-        guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
-            return output.send(.appendReply(log.repairRequest), to: sender, term: term)
-        }
-        if log.hasCommitted(otherThan: request) {
-            if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
-            return
-        }
-        if request.previousIndex < log.commit { return output.acknowledge(through: log.commit, to: sender, term: term) }
-        guard log.term(at: request.previousIndex) == request.previousTerm else {
-            return output.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
-        }
-        // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
-        if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
-            let index = request.entries[conflict].index
-            if index <= log.lastIndex { storage.truncate(&log, after: index - 1) }
-            log.append(request.entries[conflict...])
-            applyQueue.noteAppended(request.entries[conflict...])
-        }
-        assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
-        log.commitTo(min(request.commit, request.lastIndex))
-        output.acknowledge(through: request.lastIndex, to: sender, term: term)
-    }
-
-    private mutating func handleHeartbeat(commit: LogIndex, context: UInt64, from sender: NodeID) {
-        if !storage.isInstallingSnapshot, integrity.needsRepairRequest(in: term) {
-            output.send(.appendReply(log.repairRequest), to: sender, term: term)
-        } else if !storage.isInstallingSnapshot, !isFaulty || log.term(at: commit) == term {
-            // The leader caps `commit` at what it believes we have. After a loss, only an entry of its term proves it.
-            if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
-        }
-        if context != 0 { voter.givePromise() }
-        output.send(.heartbeatReply(context: context), to: sender, term: term)
+        leadership.replicator.upToDateVoters(within: slack, of: log.lastIndex, isInReach: isInReach)
     }
 
     // MARK: - Ready
 
     /// Whether `takeReady` would return anything.
     package mutating func hasReady() -> Bool {
-        !output.isEmpty || storage.hasUnwritten(in: log) || reads.hasReady || applyQueue.hasSnapshot || replicator.isDue
+        !output.isEmpty || storage.hasUnwritten(in: log) || leadership.hasReady() || applyQueue.hasSnapshot
             || softState != emittedSoftState || storage.mustEmit(hardState) || canApply
     }
 
@@ -506,20 +440,19 @@ package struct RaftNode: Sendable {
     /// After a Ready with `mustSync`, call `onAppended(term:index:)` once the write is durable, with the values that
     /// `term` and `lastIndex` have when this method returns.
     package mutating func takeReady(into ready: inout Ready) {
-        assert(role == .leader ? !isFaulty : replicator.memberCount == 0, "only an intact leader replicates")
+        assert(role == .leader ? !isFaulty : leadership.replicator.memberCount == 0, "only an intact leader replicates")
         log.assertInvariants()
         ready.removeAll()
-        if role == .leader, reads.isRoundDue, let round = reads.beginRound(takingLease: takesLeases) {
-            replicator.broadcastHeartbeat(commit: log.commit, context: round, output: &output)
-            reads.confirm(round: round, by: id, replicator: &replicator)
+        if role == .leader {
+            leadership.confirmReadsIfDue(takingLease: takesLeases, commit: log.commit, output: &output)
         }
-        if replicator.isDue { replicate() }
+        if leadership.replicator.isDue { leadership.replicate(log: &log, output: &output) }
         if softState != emittedSoftState {
             emittedSoftState = softState
             ready.softState = softState
         }
         output.take(into: &ready)
-        reads.take(into: &ready)
+        leadership.takeReads(into: &ready)
         storage.take(into: &ready, hardState: hardState, log: &log)
         applyQueue.take(into: &ready, log: &log, role: role)
     }
@@ -528,8 +461,8 @@ package struct RaftNode: Sendable {
     /// With `awaited`, reads wait for a follower to apply that entry, so nothing that it needs is held back.
     @discardableResult package mutating func releaseDeferred(awaited: LogIndex = 0) -> Bool {
         applyQueue.releaseDeferred(through: max(awaited, log.commit))
-        if awaited > 0, role == .leader { replicator.scheduleAll() }
-        return replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
+        if awaited > 0, role == .leader { leadership.replicator.scheduleAll() }
+        return leadership.replicator.releaseDeferred() || role == .follower && log.applying < log.appliableEnd
     }
 
     /// If there are entries to write, and `bytes` or more to apply, hands out nothing to apply until `resumeApplying`,
@@ -557,7 +490,7 @@ package struct RaftNode: Sendable {
         }
         log.stableTo(write.validThrough)
         if role == .leader {
-            if replicator.noteDurable(through: log.stable) { advanceCommit() }
+            leadership.noteDurable(&log)
         } else if role == .candidate, write.term == term, write.vote == id {
             count(mayLackEnd ? .doubtful : .granted, from: id)
         }
@@ -574,7 +507,7 @@ package struct RaftNode: Sendable {
     /// retained. Every `LogRead` must be answered, or its follower waits forever. A late answer is harmless.
     package mutating func onEntriesRead(_ read: LogRead, entries: [Entry]) {
         guard read.peer != id else { return applyQueue.receive(entries, for: read, log: log, anomalies: &anomalies) }
-        replicator.send(entries, for: read, log: &log, output: &output, anomalies: &anomalies)
+        leadership.replicator.send(entries, for: read, log: &log, output: &output, anomalies: &anomalies)
     }
 
     /// Removes entries up to `index` from memory, because they are in segments. See `RaftLog.evict`.
@@ -599,20 +532,7 @@ package struct RaftNode: Sendable {
     private mutating func install(_ changed: Membership) {
         if membership.isJoint, !changed.isJoint { storage.noteLeftJoint() }
         membership = changed
-        guard role == .leader else { return }
-        replicator.track(membership, log: log)
-        // The promises came from a quorum that need not overlap with that of the next change.
-        reads.dropLease()
-        replicator.scheduleAll()
-        guard membership.isVoter(id) else {
-            // The successor first needs the commit index of this change and, under load, the rest of the log.
-            replicate()
-            if let successor = replicator.mostCompleteVoter { output.send(.timeoutNow, to: successor, term: term) }
-            return stepDown()
-        }
-        if let target = transfer.target, !membership.isVoter(target) { transfer.abort() }
-        // The smaller quorum may already have more entries.
-        advanceCommit()
+        if role == .leader, !leadership.adopt(membership, term: term, log: &log, output: &output) { stepDown() }
     }
 
     private mutating func leaveJointIfDue() {
@@ -667,29 +587,33 @@ package struct RaftNode: Sendable {
     /// The snapshot that `Ready.snapshotNeeded` asked for was delivered, and the follower has everything up to `index`.
     /// `index` is nil if the delivery failed. In both cases, the leader probes the follower to find out where it is.
     package mutating func onSnapshotSent(to peer: NodeID, through index: LogIndex?) {
-        replicator.noteSnapshotSent(to: peer, through: index)
+        leadership.replicator.noteSnapshotSent(to: peer, through: index)
     }
 
     /// A member reports that its log is damaged and will be replaced by a snapshot. Its earlier acknowledgements no
     /// longer count. Nothing that they helped to commit is lost if the snapshot reaches the current commit index.
-    package mutating func onPeerDamaged(_ peer: NodeID) { replicator.noteDamaged(peer, lastIndex: log.lastIndex) }
+    package mutating func onPeerDamaged(_ peer: NodeID) {
+        leadership.replicator.noteDamaged(peer, lastIndex: log.lastIndex)
+    }
 
     /// Whether the peer has lost entries that it had acknowledged. It may vote again as soon as it has a snapshot, so
     /// this snapshot must include everything that its acknowledgements helped to commit. The commit index of a leader
     /// that has committed an entry in its term is enough.
-    package func isDamaged(_ peer: NodeID) -> Bool { replicator.isDamaged(peer) }
+    package func isDamaged(_ peer: NodeID) -> Bool { leadership.replicator.isDamaged(peer) }
 
     /// Part of the acknowledged log is unreadable. The replica does not lead, vote or campaign until it is repaired.
     package mutating func markFaulty() {
-        integrity.markDamaged()
+        follower.markDamaged()
         stepDown()
     }
 
     /// Whether a faulty replica has caught up with everything that it may have helped to commit.
-    package var isRepaired: Bool { leader != nil && isSnapshotApplied && integrity.hasCaughtUp(log, term: term) }
+    package var isRepaired: Bool {
+        leader != nil && isSnapshotApplied && follower.integrity.hasCaughtUp(log, term: term)
+    }
 
     /// Lets the replica vote and campaign again, once it `isRepaired` or the leader's log has replaced its own.
-    package mutating func markRepaired() { integrity.markRepaired() }
+    package mutating func markRepaired() { follower.markRepaired() }
 
     /// Clears `mayLackEnd` and returns true if the replica has caught up.
     package mutating func endDoubtIfRepaired() -> Bool {

@@ -1,0 +1,72 @@
+import Primitives
+
+/// The follower's side of replication: takes entries and commit indexes from the leader into the log.
+///
+/// A replica that has lost acknowledged entries is repaired by the same messages, so its `LogIntegrity` is kept here.
+/// `RaftNode` has already accepted the sender of each message as the leader of `term`.
+struct Follower: Sendable {
+    private(set) var integrity: LogIntegrity
+
+    init(isDamaged: Bool, mayLackEnd: Bool) { integrity = LogIntegrity(isDamaged: isDamaged, mayLackEnd: mayLackEnd) }
+
+    var isDamaged: Bool { integrity.isDamaged }
+    mutating func markDamaged() { integrity.markDamaged() }
+    mutating func markRepaired() { integrity.markRepaired() }
+
+    /// Adds the request's entries to the log if they continue it, and answers the leader.
+    mutating func append(
+        _ request: AppendRequest,
+        from sender: NodeID,
+        term: Term,
+        _ log: inout RaftLog,
+        _ storage: inout StorageHandoff,
+        _ applyQueue: inout ApplyQueue,
+        _ output: inout RaftOutput,
+        _ anomalies: inout RaftAnomalies
+    ) {
+        // The log is about to be replaced with a snapshot. The leader will retry.
+        guard !storage.isInstallingSnapshot else { return }
+        guard request.isWellFormed(term: term) else {
+            anomalies.malformedMessages += 1
+            return
+        }
+        guard integrity.admit(request, term: term, lastIndex: log.lastIndex) else {
+            return output.send(.appendReply(log.repairRequest), to: sender, term: term)
+        }
+        if log.hasCommitted(otherThan: request) {
+            if !integrity.isDamaged { anomalies.refusedTruncations += 1 }
+            return
+        }
+        if request.previousIndex < log.commit { return output.acknowledge(through: log.commit, to: sender, term: term) }
+        guard log.term(at: request.previousIndex) == request.previousTerm else {
+            return output.send(.appendReply(log.rejection(of: request)), to: sender, term: term)
+        }
+        // Truncate only for a real conflict. Duplicated and late messages must not shorten the log.
+        if let conflict = request.entries.firstIndex(where: { log.term(at: $0.index) != $0.term }) {
+            let index = request.entries[conflict].index
+            if index <= log.lastIndex { storage.truncate(&log, after: index - 1) }
+            log.append(request.entries[conflict...])
+            applyQueue.noteAppended(request.entries[conflict...])
+        }
+        assert(request.lastIndex <= log.lastIndex, "only entries of the log are acknowledged")
+        log.commitTo(min(request.commit, request.lastIndex))
+        output.acknowledge(through: request.lastIndex, to: sender, term: term)
+    }
+
+    /// Takes the commit index of a heartbeat. A faulty replica asks for its repair instead, until that has started.
+    func learn(
+        commit: LogIndex,
+        from sender: NodeID,
+        term: Term,
+        _ log: inout RaftLog,
+        _ output: inout RaftOutput,
+        _ anomalies: inout RaftAnomalies
+    ) {
+        if integrity.needsRepairRequest(in: term) {
+            output.send(.appendReply(log.repairRequest), to: sender, term: term)
+        } else if !integrity.isFaulty || log.term(at: commit) == term {
+            // The leader caps `commit` at what it believes we have. After a loss, only an entry of its term proves it.
+            if commit > log.lastIndex { anomalies.commitsBeyondLog += 1 } else { log.commitTo(commit) }
+        }
+    }
+}

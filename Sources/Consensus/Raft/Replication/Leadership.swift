@@ -1,0 +1,152 @@
+import Primitives
+
+/// The leader's side of a replica: appends proposals, replicates and commits them, confirms reads, and hands over to a
+/// successor. It connects the parts that do these jobs, and resets them together when the role changes.
+///
+/// `RaftNode` decides whether the replica leads. It calls `replicator` and `transfer` directly for inputs that concern
+/// no other part.
+struct Leadership: Sendable {
+    var replicator: Replicator
+    var transfer = LeadershipTransfer()
+    private let id: NodeID
+    private var proposals: Proposals
+    private var reads: LeaderReads
+
+    init(id: NodeID, settings: RaftSettings) {
+        self.id = id
+        proposals = Proposals(settings: settings)
+        replicator = Replicator(id: id, settings: settings)
+        reads = LeaderReads(promiseLength: settings.leasePromise)
+    }
+
+    /// The index of the first entry of this leader's term.
+    var termStartIndex: LogIndex { proposals.termStartIndex }
+
+    func status(of node: RaftNode) -> RaftStatus {
+        let bytes = proposals.uncommittedBytes
+        return RaftStatus(node, uncommittedBytes: bytes, pendingReads: reads.pendingCount, peers: replicator.peers)
+    }
+
+    /// Whether there are entries to send, or reads to confirm or to hand out.
+    @inline(__always)
+    mutating func hasReady() -> Bool { reads.hasReady || replicator.isDue }
+
+    // MARK: - Beginning and end
+
+    /// Begins a term with its first entry, which contains `command` if there is one.
+    mutating func start(term: Term, membership: Membership, command: [UInt8]?, log: inout RaftLog) {
+        replicator.start(term: term, membership: membership, log: log)
+        proposals.start(term: term, command: command, log: &log)
+    }
+
+    mutating func reset() {
+        transfer = LeadershipTransfer()
+        proposals.reset()
+        replicator.reset()
+        reads.reset()
+    }
+
+    /// Call it once per election timeout. Returns false if no quorum has answered in that time, so that the leader must
+    /// step down. Otherwise a transfer that has not succeeded yet is given up.
+    mutating func checkQuorum() -> Bool {
+        guard replicator.checkQuorum() else { return false }
+        transfer.abort()
+        return true
+    }
+
+    mutating func startTransfer(to target: NodeID, lastIndex: LogIndex, output: inout RaftOutput) {
+        transfer.start(to: target)
+        replicator.scheduleAll()
+        replicator.offerLeadership(to: target, ifMatching: lastIndex, output: &output)
+    }
+
+    /// Follows a change of the membership. Returns false if the leader is no longer a voter, and must step down.
+    mutating func adopt(_ membership: Membership, term: Term, log: inout RaftLog, output: inout RaftOutput) -> Bool {
+        replicator.track(membership, log: log)
+        // The promises came from a quorum that need not overlap with that of the next change.
+        reads.dropLease()
+        replicator.scheduleAll()
+        guard membership.isVoter(id) else {
+            // The successor first needs the commit index of this change and, under load, the rest of the log.
+            replicate(log: &log, output: &output)
+            if let successor = replicator.mostCompleteVoter { output.send(.timeoutNow, to: successor, term: term) }
+            return false
+        }
+        if let target = transfer.target, !membership.isVoter(target) { transfer.abort() }
+        // The smaller quorum may already have more entries.
+        advanceCommit(of: &log)
+        return true
+    }
+
+    // MARK: - Entries
+
+    func allows(_ change: MembershipChange, of membership: Membership, log: RaftLog) -> Bool {
+        proposals.allows(change, of: membership, log: log)
+    }
+
+    /// Appends the entry. Returns false during a transfer, or if too much is uncommitted.
+    mutating func propose(_ entry: Entry, to log: inout RaftLog) -> Bool {
+        guard transfer.target == nil, proposals.append(entry, to: &log) else { return false }
+        replicator.schedule()
+        return true
+    }
+
+    mutating func replicate(log: inout RaftLog, output: inout RaftOutput) {
+        let urgentCommit = transfer.target == nil ? proposals.urgentCommit : .max
+        replicator.replicate(log: &log, urgentCommit: urgentCommit, output: &output)
+    }
+
+    mutating func handle(
+        _ reply: AppendReply,
+        from peer: NodeID,
+        log: inout RaftLog,
+        output: inout RaftOutput,
+        anomalies: inout RaftAnomalies
+    ) {
+        let match = replicator.handle(reply, from: peer, log: &log, anomalies: &anomalies)
+        if match == .advanced { advanceCommit(of: &log) }
+        guard match != .unconfirmed, transfer.target == peer else { return }
+        replicator.offerLeadership(to: peer, ifMatching: log.lastIndex, output: &output)
+    }
+
+    /// Counts what is durable on the leader's own disk towards the quorum.
+    mutating func noteDurable(_ log: inout RaftLog) {
+        if replicator.noteDurable(through: log.stable) { advanceCommit(of: &log) }
+    }
+
+    private mutating func advanceCommit(of log: inout RaftLog) {
+        proposals.noteCommitted(bytes: replicator.advanceCommit(of: &log))
+    }
+
+    // MARK: - Heartbeats and reads
+
+    mutating func advance(to now: Instant) { reads.advance(to: now) }
+
+    mutating func sendHeartbeats(commit: LogIndex, output: inout RaftOutput) {
+        replicator.broadcastHeartbeat(commit: commit, context: reads.heartbeatContext, output: &output)
+    }
+
+    mutating func handleHeartbeatReply(round: UInt64, from peer: NodeID, lastIndex: LogIndex) {
+        replicator.handleHeartbeatReply(from: peer, lastIndex: lastIndex)
+        reads.confirm(round: round, by: peer, replicator: &replicator)
+    }
+
+    /// Returns false if `limit` reads are already waiting.
+    mutating func addRead(context: UInt64, index: LogIndex, limit: Int) -> Bool {
+        guard reads.pendingCount < limit else { return false }
+        reads.add(context: context, index: index)
+        return true
+    }
+
+    mutating func useLease(at now: Instant) -> LeaseStatus { reads.useLease(at: now) }
+
+    /// If reads wait for it, sends a round of heartbeats whose replies confirm that this replica still leads.
+    @inline(__always)
+    mutating func confirmReadsIfDue(takingLease: Bool, commit: LogIndex, output: inout RaftOutput) {
+        guard reads.isRoundDue, let round = reads.beginRound(takingLease: takingLease) else { return }
+        replicator.broadcastHeartbeat(commit: commit, context: round, output: &output)
+        reads.confirm(round: round, by: id, replicator: &replicator)
+    }
+
+    mutating func takeReads(into ready: inout Ready) { reads.take(into: &ready) }
+}
