@@ -23,7 +23,9 @@ package struct Span: Sendable {
         guard MessageBody.plainJSON(in: body) == nil, let message = try? MessageBody(decoding: body) else { return nil }
         let tags = TraceTags(tags: message.tags)
         guard let parent = tags.parent, parent.isSampled(ratio: ratio) else { return nil }
-        (self.step, self.parent, state) = (step, parent, tags.state)
+        self.step = step
+        self.parent = parent
+        state = tags.state
         texts = ["messaging.system": "vencejo", "messaging.destination.name": room().description]
         texts["messaging.message.conversation_id"] = tags.correlationID
         numbers["messaging.message.body.size"] = message.payload.count
@@ -33,77 +35,60 @@ package struct Span: Sendable {
 
     /// Encodes an `ExportTraceServiceRequest`. The field numbers are those of opentelemetry-proto's `trace.proto`.
     package static func request(_ spans: some Sequence<Span>, resource: [String: String]) -> [UInt8] {
-        var out = ByteWriter()
-        out.message(1) { resourceSpans in
-            resourceSpans.message(1) { $0.attributes(1, resource) }
-            resourceSpans.message(2) { scopeSpans in
-                scopeSpans.message(1) { $0.field(1, "vencejo") }
-                for span in spans { scopeSpans.message(2, span.encode) }
+        var out: [UInt8] = []
+        ProtobufWriter.message(1, &out) { resourceSpans in
+            ProtobufWriter.message(1, &resourceSpans) { attributes(1, resource, &$0) }
+            ProtobufWriter.message(2, &resourceSpans) { scopeSpans in
+                ProtobufWriter.message(1, &scopeSpans) { ProtobufWriter.field(1, text: "vencejo", &$0) }
+                for span in spans { ProtobufWriter.message(2, &scopeSpans, span.encode) }
             }
         }
-        return out.bytes
+        return out
     }
 
-    private func encode(into out: inout ByteWriter) {
-        let (internalKind, serverKind, errorCode): (UInt64, UInt64, UInt64) = (1, 2, 2)
-        out.field(1, parent.traceID)
-        out.field(2, withUnsafeBytes(of: id) { Array($0) })
-        if let state { out.field(3, state) }
-        out.field(4, parent.spanID)
-        out.field(5, "vencejo " + step.rawValue)
-        out.field(6, varint: step == .accepted ? serverKind : internalKind)
+    private func encode(into out: inout [UInt8]) {
+        let internalKind: UInt64 = 1
+        let serverKind: UInt64 = 2
+        let errorCode: UInt64 = 2
+        ProtobufWriter.field(1, bytes: parent.traceID[...], &out)
+        ProtobufWriter.field(2, bytes: withUnsafeBytes(of: id) { ArraySlice($0) }, &out)
+        if let state { ProtobufWriter.field(3, text: state, &out) }
+        ProtobufWriter.field(4, bytes: parent.spanID[...], &out)
+        ProtobufWriter.field(5, text: "vencejo " + step.rawValue, &out)
+        ProtobufWriter.field(6, varint: step == .accepted ? serverKind : internalKind, &out)
         // The start may come from the clock of another machine.
-        out.field(7, fixed: min(start, end) &* 1_000_000)
-        out.field(8, fixed: end &* 1_000_000)
-        out.attributes(9, texts)
-        for (key, number) in numbers { out.attribute(9, key) { $0.field(3, varint: UInt64(clamping: number)) } }
-        guard let failure else { return }
-        out.message(15) { status in
-            status.field(2, failure)
-            status.field(3, varint: errorCode)
+        ProtobufWriter.field(7, fixed: min(start, end) &* 1_000_000, &out)
+        ProtobufWriter.field(8, fixed: end &* 1_000_000, &out)
+        Span.attributes(9, texts, &out)
+        for (key, number) in numbers {
+            Span.attribute(9, key, &out) { ProtobufWriter.field(3, varint: UInt64(clamping: number), &$0) }
         }
+        guard let failure else { return }
+        ProtobufWriter.message(15, &out) { status in
+            ProtobufWriter.field(2, text: failure, &status)
+            ProtobufWriter.field(3, varint: errorCode, &status)
+        }
+    }
+
+    /// Writes a `KeyValue`. `value` appends the field of its `AnyValue`.
+    private static func attribute(
+        _ number: UInt64,
+        _ key: String,
+        _ out: inout [UInt8],
+        _ value: (inout [UInt8]) -> Void
+    ) {
+        ProtobufWriter.message(number, &out) { pair in
+            ProtobufWriter.field(1, text: key, &pair)
+            ProtobufWriter.message(2, &pair, value)
+        }
+    }
+
+    private static func attributes(_ number: UInt64, _ texts: [String: String], _ out: inout [UInt8]) {
+        for (key, text) in texts { attribute(number, key, &out) { ProtobufWriter.field(1, text: text, &$0) } }
     }
 }
 
 /// Takes the finished spans of all shards, without waiting.
 package protocol SpanSink: Sendable {
     func add(_ span: Span)
-}
-
-/// Protobuf's wire format.
-extension ByteWriter {
-    fileprivate mutating func field(_ number: UInt64, varint: UInt64) {
-        writeVarint(number << 3)
-        writeVarint(varint)
-    }
-
-    fileprivate mutating func field(_ number: UInt64, fixed: UInt64) {
-        writeVarint(number << 3 | 1)
-        withUnsafeBytes(of: fixed.littleEndian) { writeRaw($0) }
-    }
-
-    fileprivate mutating func field(_ number: UInt64, _ content: [UInt8]) {
-        writeVarint(number << 3 | 2)
-        writeVarint(UInt64(content.count))
-        writeRaw(content)
-    }
-
-    fileprivate mutating func field(_ number: UInt64, _ text: String) { field(number, Array(text.utf8)) }
-
-    fileprivate mutating func message(_ number: UInt64, _ body: (inout ByteWriter) -> Void) {
-        var inner = ByteWriter()
-        body(&inner)
-        field(number, inner.bytes)
-    }
-
-    fileprivate mutating func attribute(_ number: UInt64, _ key: String, _ value: (inout ByteWriter) -> Void) {
-        message(number) { pair in
-            pair.field(1, key)
-            pair.message(2, value)
-        }
-    }
-
-    fileprivate mutating func attributes(_ number: UInt64, _ texts: [String: String]) {
-        for (key, text) in texts { attribute(number, key) { $0.field(1, text) } }
-    }
 }

@@ -12,11 +12,6 @@ package enum ClientFormat: Sendable {
 /// Writes a message or a nested message: in JSON an object with named members, in Protobuf fields with numbers. The
 /// numbers are those of `client.proto`. Our own fields begin at 1001 (docs/reference/client-protocol.md).
 struct MessageWriter {
-    private enum Wire: UInt64 {
-        case varint = 0
-        case bytes = 2
-    }
-
     let format: ClientFormat
     /// The index of the first field.
     private let start: Int
@@ -25,46 +20,27 @@ struct MessageWriter {
     /// Begins the message.
     init(_ format: ClientFormat, _ out: inout [UInt8]) {
         self.format = format
-        // In Protobuf, this reserves the length, which takes one byte for most messages.
-        out.append(format == .json ? UInt8(ascii: "{") : 0)
-        start = out.count
+        if format == .json {
+            out.append(UInt8(ascii: "{"))
+            start = out.count
+        } else {
+            start = ProtobufWriter.beginMessage(&out)
+        }
     }
 
     /// Ends the message.
     func end(_ out: inout [UInt8]) {
         guard format == .protobuf else { return out.append(UInt8(ascii: "}")) }
-        var length = out.count - start
-        var position = start - 1
-        while length >= 0x80 {
-            out.insert(UInt8(truncatingIfNeeded: length) | 0x80, at: position)
-            position += 1
-            length >>= 7
-        }
-        out[position] = UInt8(length)
+        ProtobufWriter.endMessage(from: start, &out)
     }
 
     // MARK: Fields
-
-    @inline(__always)
-    private func tag(_ number: UInt64, _ wire: Wire, _ out: inout [UInt8]) {
-        MessageWriter.append(varint: number << 3 | wire.rawValue, to: &out)
-    }
-
-    private static func append(varint value: UInt64, to out: inout [UInt8]) {
-        var rest = value
-        while rest >= 0x80 {
-            out.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        out.append(UInt8(truncatingIfNeeded: rest))
-    }
 
     /// In Protobuf, fields with the value 0 are omitted, because that is the default.
     mutating func number(_ name: StaticString, _ number: UInt64, _ value: UInt64, _ out: inout [UInt8]) {
         guard format == .protobuf else { return object.number(name, value, &out) }
         guard value > 0 else { return }
-        tag(number, .varint, &out)
-        MessageWriter.append(varint: value, to: &out)
+        ProtobufWriter.field(number, varint: value, &out)
     }
 
     mutating func boolean(_ name: StaticString, _ number: UInt64, _ value: Bool, _ out: inout [UInt8]) {
@@ -120,9 +96,7 @@ struct MessageWriter {
 
     private func bytes(_ number: UInt64, _ value: ArraySlice<UInt8>, _ out: inout [UInt8]) {
         guard !value.isEmpty else { return }
-        tag(number, .bytes, &out)
-        MessageWriter.append(varint: UInt64(value.count), to: &out)
-        out.append(contentsOf: value)
+        ProtobufWriter.field(number, bytes: value, &out)
     }
 
     // MARK: Nested messages
@@ -130,13 +104,13 @@ struct MessageWriter {
     typealias Body = (inout MessageWriter, inout [UInt8]) -> Void
 
     mutating func message(_ name: StaticString, _ number: UInt64, _ out: inout [UInt8], _ body: Body) {
-        if format == .json { object.name(name, &out) } else { tag(number, .bytes, &out) }
+        if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
         nested(&out, body)
     }
 
     /// Writes a nested message that a writer of the same format has made.
     mutating func message(_ name: StaticString, _ number: UInt64, encoded: [UInt8], _ out: inout [UInt8]) {
-        if format == .json { object.name(name, &out) } else { tag(number, .bytes, &out) }
+        if format == .json { object.name(name, &out) } else { ProtobufWriter.tagWithLength(number, &out) }
         out += encoded
     }
 
@@ -159,7 +133,11 @@ struct MessageWriter {
             out.append(UInt8(ascii: "["))
         }
         for index in elements.indices {
-            if format == .protobuf { tag(number, .bytes, &out) } else if index > 0 { out.append(UInt8(ascii: ",")) }
+            if format == .protobuf {
+                ProtobufWriter.tagWithLength(number, &out)
+            } else if index > 0 {
+                out.append(UInt8(ascii: ","))
+            }
             nested(&out) { body(elements[index], &$0, &$1) }
         }
         if format == .json { out.append(UInt8(ascii: "]")) }
