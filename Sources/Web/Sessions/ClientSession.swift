@@ -21,10 +21,7 @@ class ClientSession: SessionDefaults {
     final var extras = SessionExtras()
     /// Frames waiting for the connection to become writable. Nil if there are none.
     private final var unsent: OutboundQueue?
-    private final var nextPing = Instant.distantFuture
-    /// When the pong for the last ping is due.
-    private final var pongDeadline = Instant.distantFuture
-    private(set) final var pingTimer = PingTimer()
+    final var pings = SessionHeartbeat.Pings()
 
     // The small fields are ordered to leave no padding.
     /// True if something was written since the last flush.
@@ -35,8 +32,7 @@ class ClientSession: SessionDefaults {
     /// Publishes and history reads that the broker has not answered. Subscribes are not counted, because the limit of
     /// rooms per session bounds them. An SDK sends them all at once, and drops the connection if one takes too long.
     private(set) final var outstanding: Int32 = 0
-    /// The index of the namespace whose heartbeat the session uses. -1 means that it uses the node's heartbeat.
-    private final var heartbeatRow: Int32 = -1
+    final var heartbeatChoice = SessionHeartbeat.Choice()
     private final let handshake: Stopwatch
     /// The connection has been reported to the lifecycle room.
     final var isReported = false
@@ -72,6 +68,7 @@ class ClientSession: SessionDefaults {
     /// Every subscription, read and publish of the client passes this.
     final var gate: SessionGate { SessionGate(self) }
     final var expiry: SessionExpiry { SessionExpiry(self) }
+    final var heartbeat: SessionHeartbeat { SessionHeartbeat(self) }
     private final var tracer: DeliveryTracer? { edge.diagnostics.deliveries }
 
     /// Adopts the claims of a verified token.
@@ -93,12 +90,6 @@ class ClientSession: SessionDefaults {
         extras.tokenDeadline = expiry.schedule(result.end)
     }
 
-    /// Sets the token's expiry at a backend's request. Nil means never.
-    final func setTokenExpiry(to end: Timestamp?) {
-        if let end, end <= edge.wall { return close(.expired) }
-        extras.tokenDeadline = expiry.schedule(end)
-    }
-
     /// Discards the client's data for this room, which is only sent once.
     final func dataWasSent(of room: RoomName) {
         identity.forgetData(of: room)
@@ -117,15 +108,6 @@ class ClientSession: SessionDefaults {
         }
         receive(message, isBinary: isBinary)
     }
-
-    /// The client has answered a ping.
-    final func noteAlive() {
-        (pongDeadline, edge.metrics.lastPong) = (.distantFuture, edge.wall)
-        pingTimer.answered(at: edge.now, &edge.metrics.pings[heartbeat, default: PingStatistics()])
-    }
-
-    /// The client is alive, but its pong waits behind input that the node reads slowly.
-    final func extendPongDeadline() { pongDeadline = max(pongDeadline, edge.now + heartbeat.pingTimeout) }
 
     /// Backpressure: at most `max_queue` requests are in flight, and only one while the node is backed up.
     final var isBlocked: Bool { !mayRequest || hasPausedInput }
@@ -203,7 +185,7 @@ class ClientSession: SessionDefaults {
                 edge.diagnostics.notRecovered(name, for: self)
             }
         }
-        joinedNamespace(memberships[row].namespace)
+        heartbeat.joined(namespace: memberships[row].namespace)
         entered(memberships[row], success)
         arrive(in: row)
         return memberships[row]
@@ -220,7 +202,7 @@ class ClientSession: SessionDefaults {
         departed(from: former)
         tracer?.record(.unsubscribed, .room(name), self, "left the room")
         if former.room >= 0 { forget(former.room) }
-        leftNamespace(former.namespace)
+        heartbeat.left(namespace: former.namespace)
         connection.releasePermit(inNamespace: former.namespace, keeping: memberships)
         _ = edge.broker.unsubscribe(id, room: name)
         edge.calledBroker()
@@ -233,7 +215,7 @@ class ClientSession: SessionDefaults {
     /// never leaves the room: the new membership inherits the returned `Stay`.
     final func takeOver(_ row: Int) -> Membership.Stay {
         let given = memberships.remove(at: row)
-        leftNamespace(given.namespace)
+        heartbeat.left(namespace: given.namespace)
         if given.room >= 0, edge.dispatcher.rooms[given.room]?.isStored == true {
             spill()
             if let next = forget(given.room) { edge.broker.pause(id, given.room, nextOffset: next) }
@@ -247,7 +229,7 @@ class ClientSession: SessionDefaults {
         let membership = memberships.remove(at: row)
         departed(from: membership)
         if membership.room >= 0 { forget(membership.room) }
-        leftNamespace(membership.namespace)
+        heartbeat.left(namespace: membership.namespace)
         dialect?.lost(membership)
         connection.releasePermit(inNamespace: membership.namespace, keeping: memberships)
     }
@@ -318,7 +300,8 @@ class ClientSession: SessionDefaults {
         let queue = openUnsentQueue()
         let before = queue.bytes
         defer { edge.metrics.queuedBytes += queue.bytes - before }
-        let (maxBytes, maxFrames) = (edge.queueBytes, edge.configuration.writeMessages)
+        let maxBytes = edge.queueBytes
+        let maxFrames = edge.configuration.writeMessages
         while !queue.isEmpty,
             queue.bytes + frame.count > maxBytes || queue.count >= maxFrames
         {
@@ -481,7 +464,8 @@ class ClientSession: SessionDefaults {
     /// delivery, is told what was dropped, and its paused rooms catch up.
     private final func drain() {
         guard let queue = unsent, !hasEnded else { return }
-        let (before, requested) = (queue.bytes, queue.requestedBytes)
+        let before = queue.bytes
+        let requested = queue.requestedBytes
         while isWritable, let first = queue.popFirst() {
             edge.metrics.messagesSent += 1
             if first.traceNumber != 0 { tracer?.sent([first], to: self, wasQueued: true) }
@@ -540,39 +524,12 @@ class ClientSession: SessionDefaults {
         }
     }
 
-    // MARK: Heartbeat
-
-    /// The tightest heartbeat of the rooms and the node.
-    final var heartbeat: Heartbeat {
-        (heartbeatRow < 0 ? nil : edge.namespaces[heartbeatRow].heartbeat) ?? edge.heartbeat
-    }
-    private final var idleDeadline: Instant { idleCode == nil ? .distantFuture : connection.idleDeadline }
+    // MARK: Timers
 
     /// The session is established. Schedules the first ping.
     final func beginHeartbeat() {
         edge.metrics.handshakes.add(handshake.elapsed(at: edge.context.loop.now))
-        nextPing = edge.timers.firstPing(heartbeat)
-        edge.timers.arm(connection, at: min(nextPing, idleDeadline))
-    }
-
-    /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
-    private final func joinedNamespace(_ row: Int32) {
-        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: heartbeat) else { return }
-        heartbeatRow = row
-        // The next ping moves forward. The deadline for a pending pong stays the same.
-        guard nextPing < .distantFuture else { return }
-        nextPing = min(nextPing, edge.now + wanted.pingInterval)
-        edge.timers.arm(connection, at: nextPing)
-    }
-
-    private final func leftNamespace(_ row: Int32) {
-        if edge.namespaces[row].heartbeat == heartbeat { chooseHeartbeat() }
-    }
-
-    /// Takes the tightest heartbeat of the session's rooms.
-    final func chooseHeartbeat() {
-        heartbeatRow = -1
-        for membership in memberships where membership.room >= 0 { joinedNamespace(membership.namespace) }
+        heartbeat.begin()
     }
 
     /// Does the work that is due, and returns when to call it again.
@@ -588,22 +545,8 @@ class ClientSession: SessionDefaults {
             close(.slow, waitsForPeer: false)
             return .distantFuture
         }
-        if pongDeadline <= now {
-            edge.metrics.pings[heartbeat, default: PingStatistics()].timeouts += 1
-            close(.noPong, waitsForPeer: false)
-            return .distantFuture
-        }
-        if let idleCode, connection.idleDeadline <= now {
-            close(Disconnect(code: idleCode, reason: "idle"), waitsForPeer: false)
-            return .distantFuture
-        }
-        if nextPing <= now {
-            nextPing = now + heartbeat.pingInterval
-            if idleCode != nil { pongDeadline = min(pongDeadline, now + heartbeat.pingTimeout) }
-            pingTimer.sent(at: now)
-            dialect?.sendPing()
-        }
-        let next = min(nextPing, pongDeadline, idleDeadline, deadline, expiry.nextDeadline)
+        guard heartbeat.handleDue(at: now) else { return .distantFuture }
+        let next = min(heartbeat.nextDeadline, deadline, expiry.nextDeadline)
         return extras.congestion.stalledSince.map { min(next, $0 + edge.configuration.slowTimeout) } ?? next
     }
 
@@ -667,8 +610,7 @@ class ClientSession: SessionDefaults {
     final func beginLeaving() {
         phase.beginLeaving()
         // Pongs are no longer read.
-        nextPing = .distantFuture
-        pongDeadline = .distantFuture
+        heartbeat.stop()
     }
 
     /// Closes the session if all its requests are answered, all its output is in the kernel and the cluster has its

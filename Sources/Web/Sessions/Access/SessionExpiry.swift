@@ -28,6 +28,12 @@ struct SessionExpiry {
         return deadline
     }
 
+    /// Sets the expiry of the connection's token at a backend's request. Nil means never.
+    func setTokenEnd(to end: Timestamp?) {
+        if let end, end <= edge.wall { return session.close(.expired) }
+        session.extras.tokenDeadline = schedule(end)
+    }
+
     /// The seconds until the client must present a new token. 0 means never.
     func timeToLive(of membership: ClientSession.Membership? = nil) -> UInt32 {
         let end = if let membership { membership.tokenEnd } else { session.identity.end }

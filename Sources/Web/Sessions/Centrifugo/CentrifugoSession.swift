@@ -226,7 +226,7 @@ final class CentrifugoSession: ClientSession, SessionProtocol {
     }
 
     private func handle(_ command: ClientCommand, before rest: ClientFrameDecoder) {
-        if case .pong = command.method { return noteAlive() }
+        if case .pong = command.method { return heartbeat.noteAlive() }
         let id = command.id
         if case .connect(let request) = command.method { return connect(id, request, before: rest) }
         if case .invalid(let error) = command.method { return reply(id, error) }

@@ -57,7 +57,10 @@ package struct SessionCensus: Sendable {
         if queues.count.isMultiple(of: spacing) { sample(session) }
         queues.append(lag)
         byTransport[session.form.framing.transportName, default: 0] += 1
-        byHeartbeat[session.heartbeat, default: Group()].add(lag: lag, isCongested: !session.connection.isWritable)
+        byHeartbeat[session.heartbeat.profile, default: Group()].add(
+            lag: lag,
+            isCongested: !session.connection.isWritable
+        )
     }
 
     private mutating func sample(_ session: ClientSession) {

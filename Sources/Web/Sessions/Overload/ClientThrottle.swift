@@ -32,7 +32,7 @@ final class ClientThrottle {
     func apply(_ admission: LoadShedder.Admission, to session: ClientSession) {
         guard !session.hasEnded else { return }
         if admission.isRejected { notices.noteRefusal(of: session.id) }
-        if context.shedder.isLimited(admission.priority) { session.extendPongDeadline() }
+        if context.shedder.isLimited(admission.priority) { session.heartbeat.extendPongDeadline() }
         guard case .open = session.pace else { return }
         session.pace = admission.mustPause ? .paused : .open(admission.priority)
         if admission.mustPause { paused[Int(admission.priority.rawValue)].append(session.id) }

@@ -68,7 +68,7 @@ final class PlainSession: ClientSession, SessionProtocol {
                 if !id.isEmpty { send { PlainEncoder.appendAcknowledge(id: id, to: &$0) } }
             }
         case .ping: send { PlainEncoder.appendPong(id: id, to: &$0) }
-        case .pong: noteAlive()
+        case .pong: heartbeat.noteAlive()
         case .invalid(let error): refuse(error, id)
         }
     }

@@ -83,7 +83,7 @@ final class PusherSession: ClientSession, SessionProtocol {
     // MARK: Messages
 
     override func receive(_ message: [UInt8], isBinary: Bool) {
-        noteAlive()
+        heartbeat.noteAlive()
         do throws(PusherError) {
             switch try PusherCommand(decoding: message) {
             case .subscribe(let name, let auth, let channelData): subscribe(to: name, auth, channelData)

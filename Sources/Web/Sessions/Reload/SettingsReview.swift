@@ -170,7 +170,7 @@ struct SettingsReview {
         }
         guard !changed.isEmpty || !ending.isEmpty else { return }
         session.connection.renewPermits(for: session.memberships)
-        session.chooseHeartbeat()
+        session.heartbeat.chooseProfile()
         for (row, old) in changed { update(row, of: session, from: old) }
         for (membership, verdict) in ending where !session.hasEnded { end(membership, of: session, verdict) }
     }

@@ -51,6 +51,6 @@ extension ClientSession: ListedClient {
         record.dialect = form.encoding.name
         record.transport = form.framing.transportName
         record.rooms = memberships.map { Array($0.name.bytes) }
-        record.roundTrip = pingTimer.milliseconds
+        record.roundTrip = heartbeat.roundTripMilliseconds
     }
 }

@@ -83,7 +83,7 @@ struct SessionCallHandler {
                 answer.report.matched += 1
             }
         case .refresh(let end):
-            for session in chosen { session.setTokenExpiry(to: end) }
+            for session in chosen { session.expiry.setTokenEnd(to: end) }
             for reader in readers { reader.limitAccess(until: end) }
         case .list(let order, let limit):
             let first = clients.map { (key: key(of: $0, order), client: $0) }.sorted { order.precedes($0.key, $1.key) }

@@ -51,7 +51,7 @@ final class WebSocketTransport: SessionTransport {
         case .ping:
             event.withPayload(in: raw) { FrameWriter.append(.pong, $0, to: &answer) }
             session.send(reply: answer)
-        case .pong: session.noteAlive()
+        case .pong: session.heartbeat.noteAlive()
         case .close:
             FrameWriter.appendClose(event.closeCode, to: &answer)
             session.closedByClient(code: (event.closeCode ?? .noStatus).rawValue, answer: answer)

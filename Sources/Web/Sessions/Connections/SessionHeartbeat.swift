@@ -1,0 +1,110 @@
+import ClientProtocol
+import Primitives
+
+/// Pings a session's client, and closes the session if the client does not answer or stays idle. The intervals are the
+/// tightest of the node's and those of the namespaces that the session has rooms in.
+///
+/// The session stores `Pings` and `Choice`, which only this type can read. They are two values so that the session's
+/// fields need no padding.
+struct SessionHeartbeat {
+    struct Pings {
+        fileprivate var next = Instant.distantFuture
+        /// When the pong for the last ping is due.
+        fileprivate var pongDeadline = Instant.distantFuture
+        fileprivate var timer = PingTimer()
+    }
+
+    struct Choice {
+        /// The index of the namespace whose heartbeat the session uses. -1 means that it uses the node's heartbeat.
+        fileprivate var namespace: Int32 = -1
+    }
+
+    private let session: ClientSession
+    private var edge: ClientEdge { session.edge }
+
+    init(_ session: ClientSession) { self.session = session }
+
+    // MARK: Choosing the intervals
+
+    /// The tightest heartbeat of the rooms and the node.
+    var profile: Heartbeat {
+        let row = session.heartbeatChoice.namespace
+        return (row < 0 ? nil : edge.namespaces[row].heartbeat) ?? edge.heartbeat
+    }
+
+    /// The client has joined a room of this namespace, whose heartbeat is used if it is tighter.
+    func joined(namespace row: Int32) {
+        guard let wanted = edge.namespaces[row].heartbeat, wanted.isTighter(than: profile) else { return }
+        session.heartbeatChoice.namespace = row
+        // The next ping moves forward. The deadline for a pending pong stays the same.
+        guard session.pings.next < .distantFuture else { return }
+        session.pings.next = min(session.pings.next, edge.now + wanted.pingInterval)
+        edge.timers.arm(session.connection, at: session.pings.next)
+    }
+
+    func left(namespace row: Int32) {
+        if edge.namespaces[row].heartbeat == profile { chooseProfile() }
+    }
+
+    /// Takes the tightest heartbeat of the session's rooms.
+    func chooseProfile() {
+        session.heartbeatChoice.namespace = -1
+        for membership in session.memberships where membership.room >= 0 { joined(namespace: membership.namespace) }
+    }
+
+    // MARK: Pings and pongs
+
+    /// The last round trip, rounded up.
+    var roundTripMilliseconds: Int? { session.pings.timer.milliseconds }
+
+    /// When to call `handleDue`.
+    var nextDeadline: Instant { min(session.pings.next, session.pings.pongDeadline, idleDeadline) }
+
+    private var idleDeadline: Instant { session.idleCode == nil ? .distantFuture : session.connection.idleDeadline }
+
+    /// Schedules the first ping.
+    func begin() {
+        session.pings.next = edge.timers.firstPing(profile)
+        edge.timers.arm(session.connection, at: min(session.pings.next, idleDeadline))
+    }
+
+    /// Sends no more pings, and expects no more pongs.
+    func stop() {
+        session.pings.next = .distantFuture
+        session.pings.pongDeadline = .distantFuture
+    }
+
+    /// The client has answered a ping.
+    func noteAlive() {
+        session.pings.pongDeadline = .distantFuture
+        edge.metrics.lastPong = edge.wall
+        session.pings.timer.answered(at: edge.now, &edge.metrics.pings[profile, default: PingStatistics()])
+    }
+
+    /// The client is alive, but its pong waits behind input that the node reads slowly.
+    func extendPongDeadline() {
+        session.pings.pongDeadline = max(session.pings.pongDeadline, edge.now + profile.pingTimeout)
+    }
+
+    /// Sends a ping if one is due. Returns false if it has closed the session instead, because the client is silent.
+    func handleDue(at now: Instant) -> Bool {
+        if session.pings.pongDeadline <= now {
+            edge.metrics.pings[profile, default: PingStatistics()].timeouts += 1
+            session.close(.noPong, waitsForPeer: false)
+            return false
+        }
+        if let idleCode = session.idleCode, session.connection.idleDeadline <= now {
+            session.close(Disconnect(code: idleCode, reason: "idle"), waitsForPeer: false)
+            return false
+        }
+        if session.pings.next <= now {
+            session.pings.next = now + profile.pingInterval
+            if session.idleCode != nil {
+                session.pings.pongDeadline = min(session.pings.pongDeadline, now + profile.pingTimeout)
+            }
+            session.pings.timer.sent(at: now)
+            session.dialect?.sendPing()
+        }
+        return true
+    }
+}
