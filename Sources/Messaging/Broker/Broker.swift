@@ -14,7 +14,8 @@ import Rooms
 /// - a `Replica` for each Raft group with a replica on this shard; the leader's `Owner` serves the partition,
 /// - the parts that drive them, such as `RaftDriver`, `PeerMonitor` and `ControlFollower`.
 ///
-/// This class connects the parts, passes each input to the right one, and fixes their order within a tick and a turn.
+/// This class connects the parts, passes each input to the right one, and fixes their order within a tick.
+/// `TurnRunner` fixes their order within a turn.
 ///
 /// Inputs only record what happened. `settle()` then does the work of the turn once for all inputs: it gathers
 /// publishes into one log entry per partition, and messages into one frame per node. The `output` holds the work for
@@ -63,15 +64,11 @@ package final class Broker {
     private let router: MessageRouter
     private let regions: RegionAgent
     private let pacer: TickPacer
+    private let turns: TurnRunner
     private let census: SubscriberCensus?
 
     private var nextRebalance: Instant
     private var nextControl: Instant
-    private var isSettling = false
-    /// The last `settle` has reached `roundsPerTurn`.
-    package private(set) var isCutShort = false
-    /// An ordinary turn takes a few rounds. Parts that keep answering each other must not starve sockets and timers.
-    private static let roundsPerTurn = 1024
 
     package init(
         settings: BrokerSettings,
@@ -167,6 +164,7 @@ package final class Broker {
             load: load,
             overload: overload
         )
+        turns = TurnRunner(context, router: router, driver: driver, appends: appends)
         context.attach(relays: Relays(context), replicas: Replicas(context), router: router)
         try controlFollower.restore(restored)
     }
@@ -260,49 +258,10 @@ package final class Broker {
 
     /// Does the work that the inputs since the last call made possible, except for what it postpones (`hasPostponed`),
     /// and fills the output. The caller must empty the output before the next call.
-    package func settle() {
-        guard !isSettling else { return }
-        isSettling = true
-        defer { isSettling = false }
-        hub.beginTurn()
-        context.agenda.retryWaitingRelays()
-        var rounds = 0
-        while true {
-            rounds += 1
-            isCutShort = rounds > Broker.roundsPerTurn
-            if isCutShort {
-                // Writes and elections go on, whatever keeps the earlier steps busy.
-                _ = context.agenda.flushRelays()
-                _ = context.agenda.pumpReplicas(with: driver)
-                break
-            }
-            if context.agenda.deliverMessages(to: router) { continue }
-            if !hub.ownPublishes.isEmpty {
-                let answers = hub.ownPublishes
-                hub.ownPublishes = []
-                for (number, result) in answers { context.completePublish(number, with: result) }
-                continue
-            }
-            if let (number, result) = hub.ownKeyReplies.popLast() {
-                context.completeKeyRequest(number, with: result)
-                continue
-            }
-            // Clients that subscribe to one pattern after the other would otherwise wait for a tick each time.
-            hub.flushPatterns()
-            if router.routeHubRequests() || context.agenda.flushRelays() { continue }
-            guard context.agenda.pumpReplicas(with: driver) else { break }
-        }
-        assert(isCutShort || context.agenda.isEmpty, "a turn leaves no scheduled work behind")
-        hub.inFlight.exchange()
-        appends.submit()
-        guard hub.hasDirectives else { return }
-        if output.edge.isEmpty {
-            swap(&output.edge, &hub.directives)
-        } else {
-            output.edge += hub.directives
-            hub.directives.removeAll(keepingCapacity: true)
-        }
-    }
+    package func settle() { turns.run() }
+
+    /// The last `settle` has stopped before its work was done, because it took too many rounds.
+    package var isCutShort: Bool { turns.isCutShort }
 
     /// True if a call has left work for `settle`, or for the caller in the output.
     package var hasWork: Bool {
@@ -482,11 +441,7 @@ package final class Broker {
     }
 
     /// Saves the key partitions of this shard even if no snapshot is due. Returns the groups that are being saved.
-    package func saveKeys() -> [GroupID] {
-        let replicas = context.replicas.all.filter { $0.keyOwner != nil }
-        for replica in replicas where !replica.saver.isSaving && !replica.isFaulty { replica.saver.save() }
-        return replicas.filter(\.saver.isSaving).map(\.group)
-    }
+    package func saveKeys() -> [GroupID] { keys.save() }
 
     // MARK: Backups (see `BackupCut`)
 
@@ -573,21 +528,13 @@ package final class Broker {
     }
 
     /// Bytes of the keys in the partition that has the most, or of their snapshot if that is larger.
-    package var largestKeyspace: Int {
-        (settings.partitions..<settings.allPartitions).reduce(0) { largest, number in
-            max(largest, context.replicas[GroupID(partition: PartitionID(UInt32(number)))]?.saver.keyFootprint ?? 0)
-        }
-    }
+    package var largestKeyspace: Int { keys.largestKeyspace }
 
     /// Entries that this node has answered before a majority confirmed them.
-    package var keyEntriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }
+    package var keyEntriesAhead: UInt64 { keys.entriesAhead }
 
     /// The number of changes that each local replica of a key partition has applied since this node started.
-    package var keyChanges: [(group: GroupID, changes: UInt64)] {
-        context.replicas.all.compactMap { replica in
-            replica.keyOwner.map { (replica.group, $0.state.keyspace.statistics.changes) }
-        }
-    }
+    package var keyChanges: [(group: GroupID, changes: UInt64)] { keys.changes }
 
     /// The owners of this shard's key partitions, as far as this node knows.
     package func keyOwnerships() -> [KeyOwnership] { keys.ownerships() }

@@ -420,12 +420,12 @@ package final class Hub {
     ) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
         let policy = policy(for: room)
-        guard policy.deliveryClass.isLogged else { return announce(token, room, stamped(body, policy)) }
+        guard policy.deliveryClass.isLogged else { return announce(token, room, policy.addingTimeToLive(to: body)) }
         let command = PublishCommand(
             room: room,
             producer: producer,
             idempotencyKey: idempotencyKey,
-            body: stamped(body, policy),
+            body: policy.addingTimeToLive(to: body),
             author: context.supported(author)
         )
         send(command.encoded(), to: room, token)
@@ -449,7 +449,7 @@ package final class Hub {
         if let writeRefusal { return context.emit(.received(token, .failure(writeRefusal))) }
         guard stores(room) else {
             let partition = context.partition(of: room)
-            let body = stamped(body, policy(for: room))
+            let body = policy(for: room).addingTimeToLive(to: body)
             router.send(
                 .announceCounted(hub: context.settings.shard, token, partition, room, body: body),
                 to: partition
@@ -460,15 +460,17 @@ package final class Hub {
             return context.emit(.received(token, .failure(.keyed)))
         }
         let expires = context.settings.namespaces.messageTimeToLive(in: room) > 0
-        let command = PlainPublish.encoded(room: room, body: expires ? stamped(body, policy(for: room)) : body)
+        let command = PlainPublish.encoded(
+            room: room,
+            body: expires ? policy(for: room).addingTimeToLive(to: body) : body
+        )
         send(command, to: room, token, isCounted: true)
     }
 
     /// Like `publishCounted`, for a message from the forwarding queue of a key partition.
     package func forward(_ token: RequestToken, room: RoomName, body: ArraySlice<UInt8>, stamp: ForwardStamp) {
         observer?.willPublish(body, to: room, token, isAnswered: true)
-        var command = PublishCommand(room: room, body: stamped(body, policy(for: room)))
-        command.forward = stamp
+        let command = policy(for: room).command(forwarding: body, to: room, stamp: stamp)
         send(command.encoded(), to: room, token, isCounted: true)
     }
 
@@ -493,15 +495,6 @@ package final class Hub {
             isCounted: isCounted
         )
         router.send(request, to: partition)
-    }
-
-    /// Adds the namespace's time to live to a body that has none.
-    private func stamped(_ body: ArraySlice<UInt8>, _ policy: NamespacePolicy) -> ArraySlice<UInt8> {
-        guard policy.messageTimeToLive > 0, MessageBody.timeToLive(of: body) == 0,
-            var message = try? MessageBody(decoding: body)
-        else { return body }
-        message.timeToLive = policy.messageTimeToLive
-        return message.encoded()[...]
     }
 
     // MARK: Room operations
@@ -532,7 +525,7 @@ package final class Hub {
         case .schedule(let room, var message, let delay):
             observer?.willPublish(message.body[...], to: room, token, isAnswered: true)
             guard stores(room) else { return refuse(.notStored) }
-            message.body = Array(stamped(message.body[...], policy(for: room)))
+            message.body = Array(policy(for: room).addingTimeToLive(to: message.body[...]))
             message.author = context.supported(message.author)
             operation = .schedule(room, message, delay: delay)
         case .stream(let room, var command):
@@ -544,7 +537,7 @@ package final class Hub {
             guard stores(room) else { return refuse(.notStored) }
             let policy = policy(for: room)
             if !supportsStreamParameters { command.options = command.options.withoutParameters }
-            command.messages = command.messages.map { stamped($0, policy) }
+            command.messages = command.messages.map { policy.addingTimeToLive(to: $0) }
             operation = .stream(room, command)
         }
         send(operation.encoded(), to: operation.room, token)

@@ -89,8 +89,13 @@ package struct RestoredKeys<D: Disk> {
     private mutating func deliverMessages(of keys: KeyPartition) throws {
         let relay = RelayID(rawValue: random.next())
         var batches: [PartitionID: [[UInt8]]] = [:]
-        for message in keys.keyspace.messages.entries(after: 0) {
-            guard let command = hub.command(forwarding: message, from: keys.partition) else { continue }
+        let largest = RoomEntryWriter.commandBytesMax
+        for entry in keys.keyspace.messages.entries(after: 0) {
+            let message = ScriptMessage(entry, hub.channelNames)
+            guard message.refusal(keyedRooms: hub.keyedRooms, largestCommand: largest) == nil else { continue }
+            let stamp = message.stamp(from: keys.partition, previous: 0)
+            let policy = hub.namespaces.policy(for: message.room)
+            let command = policy.command(forwarding: message.body, to: message.room, stamp: stamp)
             let partition = hub.map.partition(of: command.room)
             let number = UInt64(batches[partition]?.count ?? 0) + 1
             var batch = RoomEntryWriter(timestamp: keys.now)

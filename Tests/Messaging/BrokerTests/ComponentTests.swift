@@ -194,7 +194,7 @@ import Testing
     private func state() throws -> PartitionState {
         var batch = RoomEntryWriter(timestamp: 1000)
         batch.configure(settings.hub.namespaces, epochSeed: 1)
-        batch.adopt(format: PartitionState.newestFormat)
+        batch.adopt(format: PartitionFormat.newest)
         for (row, room) in ["short:a", "a"].enumerated() {
             let command = PublishCommand(room: RoomName(room), body: [1, 2, 3]).encoded()
             batch.publish(relay: relay, sequence: UInt64(row + 1), acknowledgedBelow: 1, command: command[...])

@@ -96,7 +96,7 @@ import Testing
     @Test("a room that was deleted and recreated during a read does not get its former messages")
     func recreated() throws {
         var partition = try evicted()
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         let found = try #require(try scan(partition))
         _ = try partition.send(RoomOperation.clear(room).encoded())
         #expect(try partition.end(["a1"]) == 1)

@@ -9,7 +9,7 @@ import Testing
     /// Entries 3 to 5 are publishes, of which the second is rejected.
     private func primary() throws -> Partition {
         var primary = try Partition(tail: 0)
-        try primary.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try primary.entry { $0.adopt(format: PartitionFormat.newest) }
         for (text, key) in [("1", "k"), ("again", "k"), ("2", "")] { try primary.publish("a", [text], key: key) }
         return primary
     }
@@ -86,7 +86,7 @@ import Testing
         batch.housekeeping()
         batch.expire(slots: [3, 300])
         batch.recover(epochSeed: 6)
-        batch.adopt(format: PartitionState.newestFormat)
+        batch.adopt(format: PartitionFormat.newest)
         batch.end([room], told: [room, room])
         batch.publish(
             relay: RelayID(rawValue: 1),

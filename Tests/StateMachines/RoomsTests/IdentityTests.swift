@@ -6,7 +6,7 @@ extension Partition {
     /// Nothing stays in memory, so every read goes through the log.
     init(level: UInt16, _ policy: NamespacePolicy = NamespacePolicy(), limits: RoomLimits = RoomLimits()) throws {
         try self.init(namespaces: [policy], limits: limits, tail: 0)
-        try entry { $0.adopt(format: PartitionState.format(at: level)) }
+        try entry { $0.adopt(format: PartitionFormat.adopted(at: level)) }
     }
 
     /// Restarts from a snapshot.
@@ -120,7 +120,7 @@ extension Partition {
     func claims() throws {
         var partition = try Partition(level: 2)
         for number in 0..<20 { try partition.store("\(number)", CursorDetails()) }
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         for name in ["7\0ann", "shared"] { try partition.store(name, CursorDetails()) }
         let names = ["7\0ann", "7\0carl", "7", "8\0carl", "shared\0ann"]
         let found = names.filter { partition.state.cursor(Array($0.utf8), in: room) != nil }
@@ -136,7 +136,7 @@ extension Partition {
         try partition.publish("a", ["1"])
         try partition.entry { $0.recover(epochSeed: 77) }
         #expect(partition.state.scheduledCount == 1 && partition.state.lineage(of: room).isEmpty)
-        #expect(partition.state.format == PartitionState.format(at: 3))
+        #expect(partition.state.format == PartitionFormat.adopted(at: 3))
     }
 
     @Test("a message keeps the epoch in which it was published, however many follow")

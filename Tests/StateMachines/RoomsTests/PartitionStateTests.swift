@@ -113,7 +113,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
     @Test("from feature level 5, a relay continues after commands that were answered and then lost", arguments: [4, 5])
     func lostCommands(level: UInt16) throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.format(at: level)) }
+        try partition.entry { $0.adopt(format: PartitionFormat.adopted(at: level)) }
         try partition.publish("r", ["a"], relay: 7, sequence: 1)
         #expect(try partition.publish("r", ["e"], relay: 7, sequence: 5, acknowledgedBelow: 4) == [])
         let outcomes = try partition.publish("r", ["d"], relay: 7, sequence: 4, acknowledgedBelow: 4)
@@ -256,7 +256,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
             try partition.entry { $0.cursors([CursorUpdate(room: room, consumer: consumer, position: position)]) }
         }
         try move(name, to: 1, &partition)
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         let claim = try #require(partition.state.claim(of: ann, in: room))
         try partition.entry { $0.cursors([claim]) }
         #expect(partition.state.cursor(ann, in: room) == 1 && partition.state.claim(of: ann, in: room) == nil)
@@ -274,7 +274,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
         let (room, ann) = (RoomName("a"), ConsumerName.make([7], of: [1]))
         let position = Position(epoch: partition.head("a").epoch, offset: 3)
         try partition.entry { $0.cursors([CursorUpdate(room: room, consumer: [7], position: position)]) }
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         try partition.entry { $0.recover(epochSeed: 77) }
         #expect(partition.state.isCursorOfFormerEpoch(ann, in: room))
         #expect(partition.state.claim(of: ann, in: room) == nil)
@@ -283,7 +283,7 @@ private func offset(_ outcome: PublishOutcome?) -> UInt64? {
     @Test("a cursor restarts in a new epoch")
     func cursorInNewEpoch() throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         try partition.publish("a", ["1", "2", "3"])
         let room = RoomName("a")
         func move(to offset: UInt64, _ partition: inout Partition) throws {

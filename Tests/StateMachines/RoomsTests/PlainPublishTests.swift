@@ -6,7 +6,7 @@ import Testing
     @Test("a replica that knows where its rooms are agrees with one that has just loaded a snapshot")
     func hintsChangeNothing() throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.identityFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.identity) }
         // These names share a hint.
         let (first, second) = ("a:same-ending", "b:same-ending")
         let rooms = [first, first, first, second, second, second, first, first, second]

@@ -17,7 +17,7 @@ private func newPartition(
         limits: limits,
         tail: tail
     )
-    try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+    try partition.entry { $0.adopt(format: PartitionFormat.newest) }
     return partition
 }
 
@@ -230,7 +230,7 @@ private func newPartition(
         }
         try entry {
             $0.configure(NamespaceTable([NamespacePolicy(retentionMilliseconds: 10_000)]), epochSeed: 5)
-            $0.adopt(format: PartitionState.newestFormat)
+            $0.adopt(format: PartitionFormat.newest)
         }
         var sizes: [(resident: Int, snapshot: Int, log: UInt64)] = []
         var sequence: UInt64 = 0
@@ -379,7 +379,7 @@ private func newPartition(
     @Test("the expiry queue finds the same rooms as a full scan")
     func due() throws {
         var random = Xoshiro256(seed: 9)
-        for format in [PartitionState.firstFormat, PartitionState.newestFormat] {
+        for format in [PartitionFormat.first, PartitionFormat.newest] {
             var partition = try Partition(
                 namespaces: [NamespacePolicy(retentionBytes: 300, retentionMilliseconds: 4000)],
                 limits: RoomLimits(keyWindow: 2500)

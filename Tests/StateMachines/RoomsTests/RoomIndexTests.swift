@@ -12,7 +12,7 @@ import Testing
             NamespacePolicy(prefix: Array("timed:".utf8), retentionMilliseconds: 3000),
         ]
         var partition = try Partition(namespaces: policies, tail: 0)
-        try partition.entry { $0.adopt(format: PartitionState.identityFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.identity) }
         return partition
     }
 

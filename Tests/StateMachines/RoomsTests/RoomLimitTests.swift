@@ -108,7 +108,7 @@ import Testing
     @Test("a partition counts the bytes that it logs, caches, retains and forgets, and the work of expiry")
     func figures() throws {
         var partition = try Partition(namespaces: [NamespacePolicy(retentionCount: 1)])
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         for key in 0..<65 { try partition.publish("a", ["x"], key: "\(key)") }
         let logged: Int = partition.log[2...].map(\.data.count).reduce(0, +)
         let (state, work) = (partition.state, partition.state.expiredSlots(at: .max, limit: 9).units)

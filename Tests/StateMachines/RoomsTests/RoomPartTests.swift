@@ -37,7 +37,7 @@ extension Partition {
     @Test("an imported room keeps its epoch, offsets, cursors and idempotency keys, and continues from them")
     func continues() throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         let cursor = RoomPart.Cursor(consumer: ConsumerName.make("phone".utf8, of: Array("ann".utf8)), offset: 8)
         let key = RoomPart.Key(key: Array("k".utf8), offset: 3, time: partition.now)
         #expect(try partition.store("a", 7..<7, cursors: [cursor], keys: [key]) == Position(epoch: 50, offset: 6))
@@ -51,7 +51,7 @@ extension Partition {
     @Test("an unowned cursor goes to its first user, and a later pass only moves cursors forward")
     func consumers() throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         let phone = Array("phone".utf8)
         for offset: UInt64 in [2, 4, 3] {
             try partition.store("a", 1..<6, cursors: [RoomPart.Cursor(consumer: phone, offset: offset)])

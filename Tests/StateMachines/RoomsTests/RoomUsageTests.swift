@@ -6,7 +6,7 @@ import Testing
     @Test("a room's usage is its retained messages, its table and its schedule, and not those of other rooms")
     func usage() throws {
         var partition = try Partition(namespaces: [NamespacePolicy(retentionCount: 2)])
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         try partition.publish("plain", ["1", "2", "3", "4", "5"])
         let logBytes = partition.state.retainedBytes
         var row = MessageBody(payload: [UInt8](repeating: 49, count: 1000)[...])

@@ -19,10 +19,10 @@ func roundTrip<Value>(
         partition.state.expectedNamespaces = NamespaceTable([NamespacePolicy(retentionCount: 5)])
         try partition.entry {
             $0.configure(NamespaceTable([NamespacePolicy(retentionCount: count)]), epochSeed: 1)
-            $0.adopt(format: PartitionState.newestFormat)
+            $0.adopt(format: PartitionFormat.newest)
         }
         #expect(partition.state.namespaces?.policy(for: RoomName("a")).retentionCount == count)
-        #expect(partition.state.format == PartitionState.newestFormat)
+        #expect(partition.state.format == PartitionFormat.newest)
     }
 
     private let room = RoomName("a")
@@ -64,7 +64,7 @@ func roundTrip<Value>(
             $0.end([], told: [long])
         }
         #expect(consumer.count == ConsumerName.limit)
-        #expect(throws: DecodeError.self) { try partition.entry { $0.adopt(format: PartitionState.newestFormat + 1) } }
+        #expect(throws: DecodeError.self) { try partition.entry { $0.adopt(format: PartitionFormat.newest + 1) } }
     }
 
     @Test("names that differ in any byte are different rooms, and users keep the keys under which they are stored")

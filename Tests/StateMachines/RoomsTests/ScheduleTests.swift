@@ -51,7 +51,7 @@ extension Partition {
     /// Nothing stays in memory, so every read goes through the log.
     private func make(limits: RoomLimits = RoomLimits()) throws -> Partition {
         var partition = try Partition(limits: limits, tail: 0)
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         return partition
     }
 

@@ -210,7 +210,7 @@ extension Partition {
     @Test("keys outlive their room's retention, and keep the room from being deleted")
     func retention() throws {
         var partition = try Partition(namespaces: [NamespacePolicy(retentionMilliseconds: 1000)])
-        try partition.entry { $0.adopt(format: PartitionState.newestFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.newest) }
         try partition.set("a", "1")
         partition.now += 5000
         #expect(try partition.end(["t"]) == 0 && partition.read("t", from: 1).isEmpty && partition.rows() == ["a=1"])

@@ -38,7 +38,7 @@ package struct BackupSample: Sendable {
             placement: PlacementTable(version: 1, replicas: [[NodeID(1)]])
         )
         var batch = RoomEntryWriter(timestamp: time)
-        batch.adopt(format: PartitionState.newestFormat)
+        batch.adopt(format: PartitionFormat.newest)
         for (number, command) in zip(UInt64(0)..., commands) {
             batch.publish(relay: RelayID(rawValue: 1), sequence: number, acknowledgedBelow: 0, command: command[...])
         }

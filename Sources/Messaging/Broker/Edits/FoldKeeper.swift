@@ -65,7 +65,7 @@ final class FoldKeeper {
         guard owner.acceptsWrites else { return }
         writes.noteApplied(owner.withState { $0.applied })
         if awaitsFormat, !exchange(&isAdopting, with: true) {
-            owner.gather { $0.adopt(format: PartitionState.spillFormat) }
+            owner.gather { $0.adopt(format: PartitionFormat.spill) }
         }
         guard owner.withState({ $0.canSpill }), context.disk != .full else { return }
         if excess > 0, !writes.isEvicting, context.now >= nextEviction {

@@ -11,7 +11,7 @@ import Rooms
 final class MessageForwarder {
     /// The messages for one partition of rooms. One that is unavailable holds up no other.
     private struct Lane {
-        var queue: Deque<(entry: ForwardingQueue.Entry, room: RoomName)> = []
+        var queue: Deque<ScriptMessage> = []
         /// How many messages at the start of the queue are in flight, and their size.
         var sent = 0
         var sentBytes = 0
@@ -23,8 +23,6 @@ final class MessageForwarder {
 
     private static let window = InFlight.Amount(commands: 4096, bytes: 4 << 20)
     private static let retryPause = Interval.milliseconds(50)
-    /// More than a command adds to the name of its room and its payload.
-    private static let commandOverhead = 128
 
     private unowned let owner: KeyOwner
     private var lanes: [PartitionID: Lane] = [:]
@@ -59,19 +57,15 @@ final class MessageForwarder {
         decided = []
     }
 
-    static func largestPayload(for room: RoomName, in commandBytes: Int = RoomEntryWriter.commandBytesMax) -> Int {
-        commandBytes - room.count - commandOverhead
-    }
-
     private func take(_ entry: ForwardingQueue.Entry) {
-        let room = context.settings.channelNames.room(of: entry.channel)
-        let largest = MessageForwarder.largestPayload(for: room, in: context.settings.largestRoomCommand)
-        guard !context.hub.keyedRooms.contains(room), entry.payload.count <= largest else {
+        let message = ScriptMessage(entry, context.settings.channelNames)
+        let largest = context.settings.largestRoomCommand
+        if let refusal = message.refusal(keyedRooms: context.hub.keyedRooms, largestCommand: largest) {
             context.counters.publishesRefused += 1
-            return finish(entry.number, .failure(entry.payload.count > largest ? .tooLong : .keyed))
+            return finish(entry.number, .failure(refusal))
         }
-        let partition = context.settings.hub.map.partition(of: room)
-        lanes[partition, default: Lane()].queue.append((entry, room))
+        let partition = context.settings.hub.map.partition(of: message.room)
+        lanes[partition, default: Lane()].queue.append(message)
         if lanes[partition]?.retryAt != nil { owner.forwarded(entry.number, .success(0)) }
     }
 
@@ -89,21 +83,16 @@ final class MessageForwarder {
         defer { lanes[partition] = lane }
         let limit = lane.retryAt.map { $0 <= context.now ? 1 : 0 } ?? MessageForwarder.window.commands
         while lane.sent < min(limit, lane.queue.count), lane.sentBytes < MessageForwarder.window.bytes {
-            let (entry, room) = lane.queue[lane.sent]
+            let message = lane.queue[lane.sent]
             // Rooms keep the order within a stream, so the next stream waits until this one is decided.
-            guard entry.stream == lane.queue[0].entry.stream else { return }
-            let stamp = ForwardStamp(
-                source: owner.partition,
-                stream: entry.stream,
-                number: entry.number,
-                previous: lane.sent == 0 ? 0 : lane.queue[lane.sent - 1].entry.number
-            )
-            let body = KeyPublisher.body(of: entry.payload)
-            context.forward(body, to: room, stamp) { [weak self, attempt = lane.attempt] in
+            guard message.entry.stream == lane.queue[0].entry.stream else { return }
+            let previous = lane.sent == 0 ? 0 : lane.queue[lane.sent - 1].entry.number
+            let stamp = message.stamp(from: owner.partition, previous: previous)
+            context.forward(message.body, to: message.room, stamp) { [weak self, attempt = lane.attempt] in
                 self?.receive($0, to: stamp.number, of: attempt, from: partition)
             }
             lane.sent += 1
-            lane.sentBytes += entry.payload.count
+            lane.sentBytes += message.entry.payload.count
         }
     }
 
@@ -120,13 +109,18 @@ final class MessageForwarder {
             // A partition decides messages in order, so this answer covers those whose own were lost.
             while let first = lane.queue.first?.entry, first.number <= number {
                 lane.queue.removeFirst()
-                if lane.sent > 0 { (lane.sent, lane.sentBytes) = (lane.sent - 1, lane.sentBytes - first.payload.count) }
+                if lane.sent > 0 {
+                    lane.sent -= 1
+                    lane.sentBytes -= first.payload.count
+                }
                 lane.retryAt = nil
                 finish(first.number, first.number == number ? result : .success(0))
             }
         case .failure where attempt == lane.attempt:
             if lane.retryAt == nil { for row in lane.queue { owner.forwarded(row.entry.number, .success(0)) } }
-            (lane.sent, lane.sentBytes, lane.attempt) = (0, 0, attempt + 1)
+            lane.sent = 0
+            lane.sentBytes = 0
+            lane.attempt = attempt + 1
             lane.retryAt = context.now + MessageForwarder.retryPause
         case .failure: break
         }

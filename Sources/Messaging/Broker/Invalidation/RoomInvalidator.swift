@@ -79,6 +79,8 @@ final class RoomInvalidator {
     }
 
     private func store(_ position: Position, in room: RoomName) {
-        owner(of: room)?.receive([CursorUpdate(room: room, consumer: RoomInvalidator.consumer, position: position)])
+        owner(of: room)?.cursors.receive([
+            CursorUpdate(room: room, consumer: RoomInvalidator.consumer, position: position)
+        ])
     }
 }

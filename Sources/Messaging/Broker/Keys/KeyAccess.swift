@@ -6,6 +6,7 @@ import Primitives
 import Raft
 
 /// Routes the batches of this shard's Redis clients to their key partitions, by the shortest path that is safe.
+/// It also answers the node's questions about those partitions.
 final class KeyAccess {
     /// The last ticket given to a blocking command of this shard's connections.
     private var lastTicket: UInt64 = 0
@@ -148,6 +149,30 @@ final class KeyAccess {
     }
 
     // MARK: Status
+
+    /// Starts saving each intact local replica. Returns the groups that are being saved.
+    func save() -> [GroupID] {
+        let replicas = context.replicas.all.filter { $0.keyOwner != nil }
+        for replica in replicas where !replica.saver.isSaving && !replica.isFaulty { replica.saver.save() }
+        return replicas.filter(\.saver.isSaving).map(\.group)
+    }
+
+    /// Bytes of the keys in the local replica that has the most, or of their snapshot if that is larger.
+    var largestKeyspace: Int {
+        (context.settings.partitions..<context.settings.allPartitions).reduce(0) { largest, number in
+            max(largest, context.replicas[GroupID(partition: PartitionID(UInt32(number)))]?.saver.keyFootprint ?? 0)
+        }
+    }
+
+    /// Entries that local owners have answered before a majority confirmed them.
+    var entriesAhead: UInt64 { context.replicas.all.reduce(0) { $0 + ($1.keyOwner?.unconfirmed ?? 0) } }
+
+    /// The number of changes that each local replica has applied.
+    var changes: [(group: GroupID, changes: UInt64)] {
+        context.replicas.all.compactMap { replica in
+            replica.keyOwner.map { (replica.group, $0.state.keyspace.statistics.changes) }
+        }
+    }
 
     func ownerships() -> [KeyOwnership] {
         (0..<context.settings.keyPartitions).compactMap { number in

@@ -58,7 +58,7 @@ final class LogSweeper {
             owner.gather { batch in
                 // Once rewritten, a record could make way before the cluster has searched for its copies.
                 if context.featureLevel >= FeatureLevel.finishedErasures {
-                    batch.adopt(format: PartitionState.finishFormat)
+                    batch.adopt(format: PartitionFormat.finish)
                 }
                 batch.rewritten(after: erasure)
             }

@@ -94,7 +94,7 @@ package final class PrefixWatch {
         guard cursor == nil || stored.backlogLimit != details.backlogLimit else { return }
         let head = owner.withState { $0.head(of: room) }
         let position = Position(epoch: head.epoch, offset: cursor ?? min(head.first, offset) - 1)
-        owner.receive([CursorUpdate(room: room, consumer: consumer, position: position, details: details)])
+        owner.cursors.receive([CursorUpdate(room: room, consumer: consumer, position: position, details: details)])
     }
 }
 

@@ -43,7 +43,7 @@ struct RoomDeletions {
     /// about to be deleted.
     mutating func mayRegister(_ room: RoomName, _ state: PartitionState, _ audience: Audience) -> Bool {
         if ending.contains(room) { return false }
-        guard state.format >= PartitionState.deletionFormat, state.isVacant(room),
+        guard state.format >= PartitionFormat.deletion, state.isVacant(room),
             state.stores(room)
         else { return true }
         if !ending.isEmpty { return false }

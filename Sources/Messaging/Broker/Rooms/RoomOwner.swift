@@ -27,17 +27,11 @@ final class RoomOwner: Owner {
     private var intake: CommandIntake!
     private var foldedReads: FoldedReads!
     private var expectedReaders = ExpectedReaders()
-    private var failures = RecentFailures()
-    private var receipts = CursorReceipts()
-    private var starts = CursorStarts()
-    private var deletions = RoomDeletions()
+    private(set) var cursors: CursorKeeper!
+    private var cleaner: RoomCleaner!
     private var sweeper: LogSweeper!
     private let releasing = PacedTask(.timers)
     private let tableKeeping = PacedTask(.timers)
-    private let expiring = PacedTask(.cleanup)
-    private let ending = PacedTask(.cleanup)
-    /// The last step of expiry has not reached all rooms that were due.
-    private var hasMoreExpired = false
     private var nextBlockedWarning = Instant.zero
     /// The epochs' seed when this leader found the partition in doubt. It does not serve before there are new epochs,
     /// because clients may know messages that are lost, at offsets that are used again.
@@ -65,6 +59,8 @@ final class RoomOwner: Owner {
         folds = FoldKeeper(self)
         intake = CommandIntake(self)
         foldedReads = FoldedReads(self)
+        cursors = CursorKeeper(self)
+        cleaner = RoomCleaner(self)
     }
 
     /// Gives access to the rooms in place. A computed property of `state` would copy all fields first.
@@ -116,7 +112,7 @@ final class RoomOwner: Owner {
 
     override func began() {
         hasInheritedEffects = !effects.isEmpty
-        deletions.interestWasLost(at: now)
+        cleaner.interestWasLost()
         if withState({ $0.roomCount }) > 0 { expectedReaders.addAll(at: now) }
         // The feature level may have risen while the first configuration was being written.
         if context.shared.namespaces.hasEditableRooms { settingsChanged() }
@@ -127,17 +123,16 @@ final class RoomOwner: Owner {
         presence = nil
         earlyQueries = []
         audience = Audience(context.settings.channelNames)
-        receipts = CursorReceipts()
-        starts = CursorStarts()
+        cursors.ownershipEnded()
         reads = ConfirmedReads()
         foldedReads.dropAll()
         expectedReaders = ExpectedReaders()
-        deletions.ownershipEnded()
+        cleaner.ownershipEnded()
     }
 
     override func writesStopped() {
         tables.take()?.end()
-        failures = RecentFailures()
+        cursors.writesStopped()
         sweeper.stop()
         folds.stop()
         intake.stop()
@@ -166,7 +161,7 @@ final class RoomOwner: Owner {
 
     /// - Parameter mayReturn: the node's subscribers count until it registers again, or its run ends.
     func linkWasLost(to node: NodeID, mayReturn: Bool) {
-        deletions.interestWasLost(at: now)
+        cleaner.interestWasLost()
         if !audience.roomNames.isEmpty { expectedReaders.addAll(at: now) }
         audience.distrust(node)
         if !mayReturn { audience.removeUnconfirmed(of: node) }
@@ -209,6 +204,11 @@ final class RoomOwner: Owner {
         replica.mark()
     }
 
+    override func proposed(_ index: LogIndex, _ data: [UInt8]) {
+        cursors.noteProposed(index)
+        folds.writes.noteProposed(index)
+    }
+
     override func writeEntry() { gather(addEmptyCommand) }
 
     override func emptyEntry() -> [UInt8] {
@@ -217,10 +217,8 @@ final class RoomOwner: Owner {
         return batch.bytes
     }
 
-    private var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
-
     private func addEmptyCommand(to batch: inout RoomEntryWriter) {
-        if expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
+        if cleaner.expiresInSteps { batch.expire(slots: []) } else { batch.housekeeping() }
     }
 
     // MARK: Publishing
@@ -228,14 +226,14 @@ final class RoomOwner: Owner {
     override func isWellFormed(_ command: ArraySlice<UInt8>) -> Bool { RoomEntryWriter.isWellFormed(command) }
 
     override func take(_ message: PublishStream) {
-        makeSpace(for: message.commands.count)
+        cleaner.makeSpace(for: message.commands.count)
         intake.take(message)
     }
 
     /// Sends the effects of the entries that were just applied: one message of results to each relay, and one message
     /// per room and interested node.
     override func sendResults() {
-        if !receipts.isEmpty { sendReceipts() }
+        if cursors.owesReceipts { cursors.sendReceipts() }
         defer { if withState({ $0.canSpill }) { advanceFolds() } }
         var results: [PublishedResults] = []
         var rooms = OutgoingRooms()
@@ -251,7 +249,7 @@ final class RoomOwner: Owner {
         for effect in effects {
             guard case .published(let relay, let sequence, let room, var outcome, let publication) = effect else {
                 switch effect {
-                case .roomsDeleted: deletions.ended()
+                case .roomsDeleted: cleaner.roomsWereDeleted()
                 case .moved(let upTo): sweeper.continueSweep(from: upTo)
                 case .released(let room, let epoch, let publication):
                     context.counters.scheduledPublishes += 1
@@ -352,11 +350,7 @@ final class RoomOwner: Owner {
     }
 
     func receive(_ counts: [SubscriberCount], token: UInt64, from node: NodeID) {
-        if counts.isEmpty,
-            receipts.hold(token, for: node, unproposed: unproposedEntries, lastIndex: replica.raft.lastIndex)
-        {
-            return sendReceipts()
-        }
+        if counts.isEmpty, cursors.holdReceipt(token, for: node) { return }
         for row in counts { audience.count(node, in: row.room, subscribers: row.count) }
         if token != 0 { context.send(.noted(partition, token: token), to: node) }
     }
@@ -448,53 +442,6 @@ final class RoomOwner: Owner {
         return size + (1 + size) * audience.listeners(to: command.room).receivers / 64
     }
 
-    // MARK: Cursors
-
-    /// - Parameter node: that of the relay, which may ask for a receipt.
-    func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
-        guard acceptsWrites else { return }
-        starts.noteApplied(withState { $0.applied })
-        let start = CursorStarts.start(in: message)
-        if let start, hasCursor(for: start) || starts.isCreating(start) { return }
-        let updates = start.map { [$0] } ?? message
-        let new = updates.filter { !hasCursor(for: $0) }
-        failures.note(updates, at: now)
-        if let node { receipts.noteCursors(from: node) }
-        gather { $0.cursors(updates) }
-        for update in new { starts.noteCreation(update, behind: unproposedEntries) }
-    }
-
-    private func hasCursor(for update: CursorUpdate) -> Bool {
-        withState {
-            $0.cursor(update.consumer, in: update.room) != nil
-                && !$0.isCursorOfFormerEpoch(update.consumer, in: update.room)
-        }
-    }
-
-    override func proposed(_ index: LogIndex, _ data: [UInt8]) {
-        receipts.noteProposed(index)
-        starts.noteProposed(index)
-        folds.writes.noteProposed(index)
-    }
-
-    private func sendReceipts() {
-        for (node, token) in receipts.takeDue(applied: withState { $0.applied }) {
-            context.send(.noted(partition, token: token), to: node)
-        }
-    }
-
-    private func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
-        guard let cursor = state.cursor(consumer, in: reply.room) else { return }
-        reply.cursor = cursor
-        reply.isCursorOfFormerEpoch = state.isCursorOfFormerEpoch(consumer, in: reply.room)
-        reply.failures = state.cursorDetails(consumer, in: reply.room).failures
-        if let recent = failures.update(of: consumer, in: reply.room), recent.position.epoch == reply.head.epoch {
-            reply.cursor = max(cursor, recent.position.offset)
-            reply.failures = max(reply.failures, recent.details.failures)
-        }
-        if let claim = state.claim(of: consumer, in: reply.room) { gather { $0.cursors([claim]) } }
-    }
-
     // MARK: Reading
 
     func receive(_ request: FetchRequest, from node: NodeID) {
@@ -534,7 +481,7 @@ final class RoomOwner: Owner {
 
     func answer(_ request: FetchRequest, to node: NodeID) {
         let room = request.room
-        if request.register, !mayRegister(room) { return context.send(request.reply(.busy), to: node) }
+        if request.register, !cleaner.mayRegister(room) { return context.send(request.reply(.busy), to: node) }
         if !request.consumer.isEmpty, state.cursor(request.consumer, in: room) == nil,
             state.refusesCursor(in: room, of: request.author)
         {
@@ -552,7 +499,7 @@ final class RoomOwner: Owner {
         reply.mayBeOvertaken = !request.register
         reply.stream = state.stream(of: room, at: time)
         reply.erasures = withState { $0.erasures.count }
-        if !request.consumer.isEmpty { addCursor(of: request.consumer, to: &reply) }
+        if !request.consumer.isEmpty { cursors.addCursor(of: request.consumer, to: &reply) }
         reply.keepsFirstCursor =
             reply.cursor != nil && !reply.isCursorOfFormerEpoch && CursorStarts.isSupported(by: request)
         let isOtherEpoch = request.epoch != 0 && request.epoch != head.epoch
@@ -614,78 +561,23 @@ final class RoomOwner: Owner {
             if withState({ $0.isReleaseDue(at: time) }) { releasing.request(for: self, step: release) }
             keepTables()
         }
-        if hasMoreExpired { expiring.request(for: self, step: expire) }
+        cleaner.continueExpiry()
         guard now >= nextMaintenance else { return }
         nextMaintenance = now + context.settings.raftTick
         expectedReaders.expire(at: now)
-        if needsExpiry { expiring.request(for: self, step: expire) }
+        cleaner.expireIfDue()
         guard context.control.featureLevel >= FeatureLevel.roomCleanup else { return }
         let (format, isCrowded) = withState { ($0.format, $0.isCrowded) }
-        let newest = PartitionState.format(at: context.control.featureLevel)
+        let newest = PartitionFormat.adopted(at: context.control.featureLevel)
         if format < newest {
             guard adopting < newest else { return }
             adopting = newest
             gather { $0.adopt(format: newest) }
             return
         }
-        if mayDeleteRooms(isPressing: isCrowded) {
-            ending.request(for: self) { [self] _ in deleteRooms(isPressing: isCrowded) }
-        }
+        cleaner.deleteRoomsIfDue(isPressing: isCrowded)
         sweeper.tick()
     }
-
-    /// Proposes to remove what has expired, and returns the units of work.
-    private func expire(limit: Int) -> Int {
-        let (slots, units) = state.expiredSlots(at: timeOfEntry(), limit: limit)
-        hasMoreExpired = expiresInSteps && units >= limit
-        gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
-        noteHousekeeping()
-        return units
-    }
-
-    /// An idle partition writes no entries, and a crowded one does not wait for the interval.
-    private var needsExpiry: Bool {
-        let since = now - lastHousekeeping
-        if since >= context.settings.housekeeping {
-            let time = timeOfEntry()
-            if withState({ $0.remembersRelays }), isRelayCheckDue { return true }
-            return withState { $0.format < PartitionState.deletionFormat || $0.isHousekeepingDue(at: time) }
-        }
-        guard since >= context.settings.raftTick, withState({ $0.isCrowded }) else { return false }
-        let time = timeOfEntry()
-        return withState { $0.isExpiryDue(at: time) }
-    }
-
-    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
-    private func makeSpace(for publishes: Int) {
-        let mayFill = withState {
-            $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionState.deletionFormat
-        }
-        if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
-    }
-
-    /// Returns the units of work.
-    private func deleteRooms(isPressing: Bool) -> Int {
-        guard mayDeleteRooms(isPressing: isPressing) else { return 0 }
-        let (commands, visited) = deletions.next(
-            &state,
-            audience,
-            isPressing: isPressing,
-            time: timeOfEntry(),
-            at: now,
-            vacancy: context.settings.vacancy
-        )
-        for command in commands { gather { $0.end(command.ending, told: command.told) } }
-        return visited
-    }
-
-    private func mayDeleteRooms(isPressing: Bool) -> Bool {
-        let (registration, vacancy) = (context.settings.registrationTime, context.settings.vacancy)
-        return deletions.mayDelete(isPressing: isPressing, at: now, registrationTime: registration, vacancy: vacancy)
-    }
-
-    /// Returns false if the answer must wait, because the room may be about to be deleted.
-    private func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, state, audience) }
 }
 
 extension FetchRequest {

@@ -8,33 +8,9 @@ import Rooms
 /// The relay of a partition of rooms. It sends publishes to the owner, and passes the owner's messages to this node's
 /// hubs.
 ///
-/// Each room that any hub needs is registered with the owner once for the whole node. The relay knows the next offset
-/// of the room. If it notices a hole, it asks the owner for the missing messages before it passes on any others.
+/// `RelayedRooms` keeps the registrations of the rooms. This class keeps all requests to the owner, and repeats them
+/// until they are answered.
 final class RoomRelay: Relay {
-    private struct Room {
-        enum State: Equatable {
-            /// The room has to be registered when there is an owner.
-            case wanted
-            /// The owner has not answered the request with this token. Messages that arrive before the answer are
-            /// ignored.
-            case registering(UInt64)
-            case live
-        }
-
-        var hubs = ShardSet()
-        /// The hubs that wait for the owner's answer.
-        var waiting = ShardSet()
-        var state = State.wanted
-        var isStored: Bool
-        /// The number of subscribers on all hubs.
-        var subscribers: Int32 = 0
-        /// 0 until the owner has answered.
-        var epoch: UInt64 = 0
-        /// The offset of the next message.
-        var next: UInt64 = 0
-        var formerEpochs: [HubMessage.FormerEpoch] = []
-    }
-
     private enum Question {
         /// Registers a room, and asks for the messages since it was last live.
         case registration(FetchRequest)
@@ -56,12 +32,7 @@ final class RoomRelay: Relay {
         var isSentOnce: Bool { if case .announce = self { true } else { false } }
     }
 
-    private var rooms: [RoomName: Room] = [:]
-    /// The names of the rooms in order of registration, which iterations follow. Names of removed rooms stay until they
-    /// are half of the list, so that a mass disconnect takes linear time.
-    private var order: [RoomName] = []
-    /// True if some room may be `.wanted`.
-    private var hasWanted = false
+    private var rooms: RelayedRooms!
     private var requests: OwnerRequests<Question>
     private var fetchQueue = FetchQueue()
     /// A local owner answers within the call that sends a request, which must not recurse.
@@ -81,6 +52,7 @@ final class RoomRelay: Relay {
         lastPublish = context.now
         requests = OwnerRequests(of: relay)
         super.init(partition: partition, relay: relay, context: context)
+        rooms = RelayedRooms(self)
         cursors = CursorRelay(self)
         if let lifecycle = context.lifecycle, lifecycle.partition == partition { openLifecycle(lifecycle.room) }
     }
@@ -92,7 +64,7 @@ final class RoomRelay: Relay {
         presence?.hangUp()
         for token in requests.tokens where requests[token]?.isRegistration == true { requests.remove(token) }
         // Registrations go first, because the owner only counts subscribers of registered rooms.
-        for name in order { register(name) }
+        rooms.registerAll()
         patterns.ownerChanged()
         if !patterns.isEmpty { sendAllPatterns(token: 0) }
         failUnanswerableMessages()
@@ -113,8 +85,7 @@ final class RoomRelay: Relay {
     override func ownerLost() {
         presence?.hangUp()
         patterns.ownerChanged()
-        for name in order { rooms[name]?.state = .wanted }
-        hasWanted = true
+        rooms.ownerLost()
         failUnanswerableMessages()
         for token in requests.tokens {
             guard let question = requests[token], !question.isSentOnce else { continue }
@@ -122,11 +93,7 @@ final class RoomRelay: Relay {
         }
     }
 
-    override func settingsChanged() {
-        for name in order where rooms[name] != nil { rooms[name]?.isStored = isStored(name) }
-    }
-
-    private func isStored(_ room: RoomName) -> Bool { context.shared.namespaces.deliveryClass(of: room).isLogged }
+    override func settingsChanged() { rooms.settingsChanged() }
 
     override func degraded() {
         for message in takeHeld() {
@@ -139,12 +106,13 @@ final class RoomRelay: Relay {
         }
         presence?.degraded()
         cursors.releaseWaiters()
-        for name in order where rooms[name]?.isStored == false { answerWaiting(name) }
+        rooms.degraded()
         for token in requests.tokens { fail(token, .noQuorum) }
         failQueuedFetches(.noQuorum, after: .zero)
     }
 
-    private func send(_ message: PeerMessage) {
+    /// Sends a message to the owner, if there is one.
+    func send(_ message: PeerMessage) {
         if let owner { context.send(message, to: owner) }
     }
 
@@ -155,11 +123,11 @@ final class RoomRelay: Relay {
             failQueuedFetches(.timeout, after: context.settings.requestTimeout)
             sendQueuedFetches()
         }
-        guard !requests.isEmpty || hasWanted || !cursors.isEmpty || lifecycle != nil else { return }
+        guard !requests.isEmpty || rooms.hasWanted || !cursors.isEmpty || lifecycle != nil else { return }
         if owner != nil {
             if lifecycle != nil { feedLifecycle() }
             retryStaleRequests()
-            registerWanted()
+            rooms.registerWanted()
             for token in requests.tokens where !requests.isSent(token) { send(request: token) }
             cursors.sendIfDue()
         }
@@ -276,170 +244,32 @@ final class RoomRelay: Relay {
     /// If no owner appears that orders the messages, this node's own subscribers still get them. Returns their number.
     private func deliverHere(_ room: RoomName, _ body: ArraySlice<UInt8>) -> Int {
         let publications = [Publication(offset: 0, timestamp: context.wall, body: body)]
-        forward(room, epoch: 0, publications)
+        rooms.forward(room, epoch: 0, publications)
         forwardToPatterns(room, publications)
-        var receivers = Int(rooms[room]?.subscribers ?? 0)
+        var receivers = Int(rooms.subscribers(of: room))
         guard !patterns.isEmpty, !room.isHidden else { return receivers }
         let channel = context.settings.channelNames.channel(of: room)
         for row in patterns.all where row.pattern.matches(channel) { receivers += Int(row.count) }
         return receivers
     }
 
-    // MARK: Registering rooms
+    // MARK: Rooms
 
-    func register(_ name: RoomName, hub: Int, count: Int32) {
-        if rooms[name] == nil {
-            rooms[name] = Room(isStored: isStored(name))
-            order.append(name)
-            hasWanted = true
-        }
-        rooms[name]?.hubs.insert(hub)
-        rooms[name]?.waiting.insert(hub)
-        rooms[name]?.subscribers += count
-        guard let room = rooms[name] else { return }
-        switch room.state {
-        case .live:
-            reportCount(name)
-            answerWaiting(name)
-        case .wanted where owner != nil: register(name)
-        case .wanted where isDegraded && !room.isStored: answerWaiting(name)
-        case .wanted, .registering: break
-        }
+    func register(_ name: RoomName, hub: Int, count: Int32) { rooms.register(name, hub: hub, count: count) }
+    func unregister(_ name: RoomName, hub: Int, count: Int32) { rooms.unregister(name, hub: hub, count: count) }
+
+    /// Keeps a registration until it is answered or cancelled. Returns the token with which to send it.
+    func addRegistration(_ request: FetchRequest) -> UInt64 {
+        requests.add(.registration(request), until: .distantFuture)
     }
 
-    func unregister(_ name: RoomName, hub: Int, count: Int32) {
-        guard rooms[name] != nil else { return assertionFailure("a hub leaves a room that it is not in") }
-        rooms[name]?.subscribers -= count
-        rooms[name]?.hubs.remove(hub)
-        rooms[name]?.waiting.remove(hub)
-        guard rooms[name]?.hubs.isEmpty == true else { return reportCount(name) }
-        if case .registering(let token) = rooms[name]?.state { requests.remove(token) }
-        rooms[name] = nil
-        compactOrder()
-        send(.uninterested(partition, name))
-    }
-
-    private func compactOrder() {
-        guard order.count > 2 * rooms.count + 16 else { return }
-        var seen: Set<RoomName> = []
-        order.removeAll { rooms[$0] == nil || !seen.insert($0).inserted }
-    }
-
-    /// Asks the owner for all later messages of the room, and for those since the room was last live here.
-    private func register(_ name: RoomName) {
-        // `order` also has rooms that no hub wants any more.
-        guard let room = rooms[name] else { return }
-        let request = FetchRequest(
-            partition: partition,
-            token: 0,
-            room: name,
-            register: true,
-            epoch: room.epoch,
-            from: room.epoch != 0 ? room.next : 0,
-            limit: UInt32(context.settings.historyLimit),
-            subscribers: UInt32(clamping: room.subscribers)
-        )
-        let token = requests.add(.registration(request), until: .distantFuture)
-        rooms[name]?.state = .registering(token)
-        send(request: token)
-    }
-
-    /// Registers the room again at the next tick.
-    private func want(_ name: RoomName) {
-        rooms[name]?.state = .wanted
-        hasWanted = true
-    }
-
-    private func registerWanted() {
-        guard hasWanted else { return }
-        hasWanted = false
-        for name in order where rooms[name]?.state == .wanted {
-            register(name)
-            if rooms[name]?.state == .wanted { hasWanted = true }
-        }
-    }
-
-    private func answerWaiting(_ name: RoomName) {
-        guard let room = rooms[name], !room.waiting.isEmpty else { return }
-        rooms[name]?.waiting = ShardSet()
-        let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
-        notify(.registered(name, head: head, live: true, former: room.formerEpochs), hubs: room.waiting)
-    }
-
-    private func notify(_ message: HubMessage, hubs: ShardSet) {
-        for hub in hubs { context.notify(message, to: hub) }
-    }
-
-    // MARK: Messages of rooms
+    func cancelRegistration(_ token: UInt64) { requests.remove(token) }
 
     func receive(_ name: RoomName, _ epoch: UInt64, _ publications: [Publication], from node: NodeID) {
         guard owner == node else { return }
         // Like Redis: subscribers of the channel come first, then those of matching patterns.
-        defer { forwardToPatterns(name, publications) }
-        guard let room = rooms[name] else { return }
-        // Nodes do not learn at the same instant that a room's class has changed. So the message counts, not the class.
-        guard epoch != 0 else { return forward(name, epoch: 0, publications) }
-        guard room.state == .live else { return }
-        // An empty list means that the owner shed messages because its link was saturated, or that the room's
-        // durable stream has changed.
-        guard let first = publications.first, let last = publications.last else { return register(name) }
-        if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
-            rooms[name]?.next = last.offset + 1
-            forward(name, epoch: epoch, publications)
-        } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
-            // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
-            context.counters.gapsRepaired += 1
-            register(name)
-        }
-    }
-
-    private func forward(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
-        guard let room = rooms[name], !publications.isEmpty else { return }
-        context.counters.broadcasts += UInt64(publications.count)
-        notify(.publications(name, epoch: epoch, publications), hubs: room.hubs)
-    }
-
-    private func registered(_ reply: FetchReply, _ room: Room) {
-        let name = reply.room
-        rooms[name]?.formerEpochs = reply.continuedEpochs.map {
-            HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
-        }
-        if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
-            // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
-            rooms[name]?.epoch = reply.head.epoch
-            rooms[name]?.next = reply.head.first
-            notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
-            if reply.head.first < reply.head.next { return register(name) }
-        } else if room.epoch == 0 || room.epoch != reply.head.epoch {
-            rooms[name]?.epoch = reply.head.epoch
-            rooms[name]?.next = reply.head.next
-            if room.epoch != 0 { notify(resetNotice(for: room, reply), hubs: room.hubs) }
-            if !room.isStored {
-                notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
-            }
-        } else if reply.head.next < room.next {
-            // This owner has not applied all the messages that were already seen here.
-            return want(name)
-        } else {
-            var next = max(room.next, min(reply.head.first, reply.head.next))
-            notify(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
-            let publications = reply.publications.filter { $0.offset >= next }
-            if let last = publications.last { next = last.offset + 1 }
-            rooms[name]?.next = next
-            forward(name, epoch: room.epoch, publications)
-            // The messages did not fit into one reply.
-            if next < reply.head.next { return register(name) }
-        }
-        rooms[name]?.state = .live
-        answerWaiting(name)
-    }
-
-    /// With two regions, rooms begin new epochs under their subscribers: at a forced promotion, and when the primary,
-    /// which does not know the standby's subscribers, deletes rooms.
-    private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
-        guard context.control.region != nil else { return .roomReset(reply.room) }
-        let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))
-        return .roomRestarted(reply.room, newAfter: position)
+        rooms.receive(name, epoch, publications)
+        forwardToPatterns(name, publications)
     }
 
     // MARK: Requests
@@ -479,7 +309,8 @@ final class RoomRelay: Relay {
             limit: fetch.limit,
             consumer: cursors.known(fetch.consumer)
         )
-        (request.author, request.foldOrder) = (fetch.author, fetch.foldOrder)
+        request.author = fetch.author
+        request.foldOrder = fetch.foldOrder
         CursorStarts.announceSupport(in: &request)
         ask(.fetch(request, hub: hub, fetch), until: fetch.deadline)
     }
@@ -490,7 +321,8 @@ final class RoomRelay: Relay {
         send(request: requests.add(question, until: min(deadline ?? usual, usual), atMost: deadline))
     }
 
-    private func send(request token: UInt64) {
+    /// Sends a kept request if there is an owner. An owner on this shard answers within the call.
+    func send(request token: UInt64) {
         guard let owner, let question = requests[token] else { return }
         requests.noteSent(token, at: now)
         switch question {
@@ -498,7 +330,7 @@ final class RoomRelay: Relay {
             request.token = token
             context.send(.fetch(request), to: owner)
         case .counts(let name, _, _):
-            let count = SubscriberCount(room: name, count: UInt32(clamping: rooms[name]?.subscribers ?? 0))
+            let count = SubscriberCount(room: name, count: UInt32(clamping: rooms.subscribers(of: name)))
             context.send(.subscribers(partition, token: token, [count]), to: owner)
         case .receipt: context.send(.subscribers(partition, token: token, []), to: owner)
         case .patterns: sendAllPatterns(token: token)
@@ -516,7 +348,7 @@ final class RoomRelay: Relay {
             switch requests[token] {
             case .registration(let request)?:
                 requests.remove(token)
-                if rooms[request.room]?.state == .registering(token) { want(request.room) }
+                rooms.registrationTimedOut(token, of: request.room)
             case .announce?:
                 // It is never repeated, and it or its answer may only be waiting for a full link.
                 guard requests.isOverdue(token, at: now) else { continue }
@@ -540,15 +372,11 @@ final class RoomRelay: Relay {
         switch requests[reply.token] {
         case .registration?:
             requests.remove(reply.token)
-            guard let room = rooms[reply.room], room.state == .registering(reply.token) else { return }
-            if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
+            rooms.registrationAnswered(by: reply)
         case .fetch(_, let hub, let fetch)?:
             if case .notOwner = reply.status { return requests.noteUnsent(reply.token) }
             requests.remove(reply.token)
-            // Hubs wait for the room's reset after such a reply, and there may be no message that would cause it.
-            if reply.status == .ok, let room = rooms[reply.room], room.state == .live, room.epoch != reply.head.epoch {
-                want(reply.room)
-            }
+            if reply.status == .ok { rooms.noteEpoch(reply.head.epoch, of: reply.room) }
             let result: Result<FetchReply, RequestError> =
                 switch reply.status {
                 case .ok: .success(reply)
@@ -593,19 +421,12 @@ final class RoomRelay: Relay {
 
     /// Changes the number of subscribers by `delta`. With `token` 0, nobody waits until the owner has noted it.
     func count(_ name: RoomName, hub: Int, delta: Int32, token: UInt64) {
-        guard rooms[name] != nil else {
+        guard rooms.changeSubscribers(of: name, by: delta) else {
             if token != 0 { context.notify(.counted(token: token), to: hub) }
             return
         }
-        rooms[name]?.subscribers += delta
-        guard token != 0 else { return reportCount(name) }
+        guard token != 0 else { return rooms.reportCount(name) }
         ask(.counts(name, hub: hub, token: token))
-    }
-
-    private func reportCount(_ name: RoomName) {
-        guard let room = rooms[name] else { return }
-        let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers))
-        send(.subscribers(partition, token: 0, [count]))
     }
 
     /// Takes a hub's new numbers of subscribers.
@@ -685,10 +506,10 @@ final class RoomRelay: Relay {
             switch request {
             case .read(let query): ask(.channels(.table(query), hub: hub, token: 0))
             case .publish(let command, let number):
-                let (bytes, token) = (command.encoded()[...], RequestToken(session: .node, command: number))
+                let bytes = command.encoded()[...]
+                let token = RequestToken(session: .node, command: number)
                 enqueue(CommandStream.Command(bytes: bytes, hub: hub, token: token, deadline: .distantFuture))
             }
         }
     }
-
 }

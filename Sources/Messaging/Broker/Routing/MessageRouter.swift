@@ -113,7 +113,7 @@ final class MessageRouter {
         case .uninterested(let partition, let room):
             context.replicas.roomOwner(serving: partition)?.remove(node, from: room)
         case .acknowledge(let partition, let updates):
-            context.replicas.roomOwner(serving: partition)?.receive(updates, from: node)
+            context.replicas.roomOwner(serving: partition)?.cursors.receive(updates, from: node)
         case .subscribers(let partition, let token, let counts):
             context.replicas.roomOwner(serving: partition)?.receive(counts, token: token, from: node)
         case .patterns(let partition, let token, let counts):

@@ -1,6 +1,6 @@
 import DequeModule
 
-/// The work that `Broker.settle` still has to do in this turn.
+/// The work that `TurnRunner` still has to do in this turn.
 final class TurnAgenda {
     /// This shard's messages to itself, in order.
     private var messages: Deque<ShardMessage> = []

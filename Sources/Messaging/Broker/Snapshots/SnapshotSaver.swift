@@ -153,7 +153,7 @@ final class SnapshotSaver {
         case .control: return false
         case .rooms(let owner):
             let (format, floor) = owner.withState { ($0.format, $0.logFloor) }
-            guard format >= PartitionState.deletionFormat, floor > replica.withRaft({ $0.firstIndex }),
+            guard format >= PartitionFormat.deletion, floor > replica.withRaft({ $0.firstIndex }),
                 context.hub.budget.allows(.cleanup)
             else { return false }
             // A snapshot that writes more than it frees waits, the longer the larger it is. Scheduled messages count

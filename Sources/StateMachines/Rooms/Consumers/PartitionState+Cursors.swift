@@ -57,7 +57,7 @@ extension PartitionState {
         update.consumer = knownName(of: update.consumer)
         let position = update.position
         // An acknowledgement that arrives after its room was deleted must not create the room again.
-        if format > PartitionState.firstFormat, head(of: update.room).epoch != position.epoch { return false }
+        if format > PartitionFormat.first, head(of: update.room).epoch != position.epoch { return false }
         // A consumer may have a cursor in a room that never had a message.
         guard let slot = room(update.room, by: update.details.author), rooms[slot].epoch == position.epoch,
             position.offset < rooms[slot].next
@@ -66,7 +66,7 @@ extension PartitionState {
         // A hold must not bring back expired messages, which a sweep may have skipped already.
         if changesHolds { expire(slot) }
         defer { if changesHolds { expire(slot) } }
-        if let hasMoved = rooms[slot].cursors.use(update, at: now, restarts: format >= PartitionState.userFormat) {
+        if let hasMoved = rooms[slot].cursors.use(update, at: now, restarts: format >= PartitionFormat.user) {
             return hasMoved
         }
         switch space(forCursorOf: update.details.author, in: slot) {
@@ -87,12 +87,12 @@ extension PartitionState {
     }
 
     private func space(forCursorOf author: Author, in slot: Int) -> RoomCursors.Space {
-        let idleBefore = format > PartitionState.firstFormat ? now - min(now, PartitionState.cursorReplaceableAfter) : 0
+        let idleBefore = format > PartitionFormat.first ? now - min(now, PartitionState.cursorReplaceableAfter) : 0
         return rooms[slot].cursors.space(for: author, limit: PartitionState.cursorsPerRoom, idleBefore: idleBefore)
     }
 
     private func knownName(of consumer: [UInt8]) -> [UInt8] {
-        format < PartitionState.userFormat ? ConsumerName.withoutUser(consumer) : consumer
+        format < PartitionFormat.user ? ConsumerName.withoutUser(consumer) : consumer
     }
 
     private func row(_ consumer: [UInt8], in room: RoomName) -> RoomCursors.Cursor? {

@@ -13,7 +13,7 @@ struct StreamWrite {
         from origin: PartitionState.Origin,
         into effects: inout [PartitionState.Effect]
     ) {
-        state.adopt(PartitionState.streamFormat)
+        state.adopt(PartitionFormat.stream)
         var changes: [PartitionState.Effect] = []
         var repeats: [Int]?
         state.applyOnce(in: room, from: origin, into: &effects) { decide(&$0, &changes, &repeats) }

@@ -215,7 +215,7 @@ struct FoldedMessage: Sendable {
             sender = user
         case .spilled, .oversized, .lost: preconditionFailure("these are in blocks")
         }
-        guard format >= PartitionState.editorFormat else { return }
+        guard format >= PartitionFormat.editor else { return }
         writer.write(flags)
         writer.writeVarint(sender.rawValue)
     }
@@ -227,7 +227,7 @@ struct FoldedMessage: Sendable {
         timestamp = try reader.readVarint()
         let body = try reader.readBytes(limit: reader.remaining, "folded message")
         var sender = UserKey.unknown
-        if format >= PartitionState.editorFormat {
+        if format >= PartitionFormat.editor {
             let flags = try reader.readByte()
             editor = MessageChange.Editor(rawValue: flags & 3)
             wasRetagged = flags & Flag.retagged != 0

@@ -213,7 +213,7 @@ struct FoldedRoom: Sendable {
         for message in resident.messages(in: .versions, from: 0) { message.encode(into: &writer, format: format) }
         writer.writeVarints(knownAbove, UInt64(departed.count))
         for offset in departed { writer.writeVarint(offset) }
-        guard format >= PartitionState.spillFormat else { return }
+        guard format >= PartitionFormat.spill else { return }
         writer.writeVarints(unfolded?.lowerBound ?? 0, UInt64(unfolded?.count ?? 0))
         writer.writeBytes(arriving)
         spilled.encode(into: &writer)
@@ -237,7 +237,7 @@ struct FoldedRoom: Sendable {
         for _ in 0..<(try reader.readCount(limit: FoldedRoom.departedMax, "departed messages")) {
             departed.append(try reader.readVarint())
         }
-        if format >= PartitionState.spillFormat {
+        if format >= PartitionFormat.spill {
             let (start, length) = (try reader.readVarint(), try reader.readVarint())
             guard start <= next, length <= next - start else { throw .malformed("unfolded offsets") }
             unfolded = length > 0 ? start..<(start + length) : nil

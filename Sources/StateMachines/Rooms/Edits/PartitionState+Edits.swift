@@ -5,7 +5,7 @@ import Primitives
 /// A change is an ordinary publication in the log. Its content is also part of its message in the `FoldedRoom`.
 extension PartitionState {
     /// False if no namespace of the partition has ever been editable.
-    package var mayHaveChanges: Bool { format >= PartitionState.editFormat }
+    package var mayHaveChanges: Bool { format >= PartitionFormat.edit }
 
     package func isEditable(_ room: RoomName) -> Bool { mayHaveChanges && namespaces?.policy(for: room).edits != nil }
 
@@ -62,10 +62,10 @@ extension PartitionState {
     /// Takes a publication that has just been appended to an editable room.
     @inline(never)
     mutating func fold(_ publication: Publication, in slot: Int) {
-        if format < PartitionState.editorFormat, MessageBody.isChange(publication.body),
+        if format < PartitionFormat.editor, MessageBody.isChange(publication.body),
             (try? MessageBody(decoding: publication.body))?.change?.editor != nil
         {
-            adopt(PartitionState.editorFormat)
+            adopt(PartitionFormat.editor)
         }
         let (policy, horizon) = (rooms[slot].policy, rooms[slot].horizon(at: now))
         let loaded = folds.loaded?.body

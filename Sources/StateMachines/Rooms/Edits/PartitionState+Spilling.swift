@@ -4,7 +4,7 @@ import Primitives
 /// much memory they have. Since feature level 6.
 extension PartitionState {
     /// Below this format, a partition drops the folded messages that do not fit into memory.
-    package var canSpill: Bool { format >= PartitionState.spillFormat }
+    package var canSpill: Bool { format >= PartitionFormat.spill }
 
     /// False if every change can be decided from memory.
     package var mayNeedLoading: Bool { folds.logStart != nil || folds.firstIncomplete != nil }

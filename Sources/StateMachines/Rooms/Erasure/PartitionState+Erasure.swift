@@ -32,7 +32,7 @@ extension PartitionState {
     }
 
     mutating func erase(_ scope: ErasureScope, in room: RoomName, epoch: UInt64) -> PublishOutcome {
-        adopt(PartitionState.erasureFormat)
+        adopt(PartitionFormat.erasure)
         let result = outcome(ofErasing: scope, in: room, epoch: epoch)
         guard case .removed = result else { return result }
         let record = makeRecord(scope, in: room)
@@ -54,7 +54,7 @@ extension PartitionState {
     }
 
     mutating func advanceErasures(to stage: ErasureLedger.Stage, upTo mark: ErasureLedger.Mark) -> PublishOutcome {
-        adopt(PartitionState.finishFormat)
+        adopt(PartitionFormat.finish)
         return erasures.advance(to: stage, upTo: mark) ? .erasureFinished : .changeRefused(.unknown)
     }
 
@@ -91,7 +91,7 @@ extension PartitionState {
         guard !roomsWithCopies.contains(rooms[slot].name), MessageBody.origin(of: body)?.isOfCopy == true else {
             return
         }
-        adopt(PartitionState.originFormat)
+        adopt(PartitionFormat.origin)
         roomsWithCopies.insert(rooms[slot].name)
     }
 

@@ -52,7 +52,7 @@ package struct LogSweep: Sendable {
         index = start.index
         self.start = index
         // The anchor has the time of the message, which is older than the entry that it was moved to.
-        clock = start.isMoved ? state.clock(ofMove: start.index) : start.timestamp
+        clock = start.isMoved ? state.milestones.clock(ofMove: start.index) : start.timestamp
     }
 
     /// Reads the entry at `index`. `state` is the current state.

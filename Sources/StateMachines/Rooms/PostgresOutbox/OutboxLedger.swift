@@ -119,7 +119,7 @@ struct OutboxLedger: Sendable {
                 receipt.encode(into: &writer)
                 outcome.encode(into: &writer)
             }
-            guard format >= PartitionState.outboxCreationFormat else { continue }
+            guard format >= PartitionFormat.outboxCreation else { continue }
             writer.writeVarint(UInt64(outbox.creations.count))
             for (step, known) in outbox.creations.sorted(by: {
                 ($0.key.row, $0.key.number) < ($1.key.row, $1.key.number)
@@ -141,7 +141,7 @@ struct OutboxLedger: Sendable {
                 let receipt = try OutboxReceipt(from: &reader)
                 outbox.add(receipt, try PublishOutcome(from: &reader))
             }
-            let hasCreations = format >= PartitionState.outboxCreationFormat
+            let hasCreations = format >= PartitionFormat.outboxCreation
             for _ in 0..<(hasCreations ? try reader.readCount(limit: reader.remaining, "creations") : 0) {
                 let row = Int64(bitPattern: try reader.readVarint())
                 let creation = try OutboxCreation(from: &reader)
@@ -181,7 +181,7 @@ extension PartitionState {
         into effects: inout [Effect]
     ) {
         let stamp = command.stamp
-        adopt(stamp.creation == nil ? PartitionState.outboxFormat : PartitionState.outboxCreationFormat)
+        adopt(stamp.creation == nil ? PartitionFormat.outbox : PartitionFormat.outboxCreation)
         switch command.content {
         case .nothing:
             applyOnce(in: RoomName(""), from: origin, into: &effects) { $0.outboxes.admit(stamp) ?? .removed(0) }

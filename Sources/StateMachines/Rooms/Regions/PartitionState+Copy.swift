@@ -11,7 +11,7 @@ extension PartitionState {
         case .install(let snapshot): try install(snapshot)
         case .changePrimary(let seed):
             copy.formerSeed = epochSeed
-            adopt(PartitionState.identityFormat)
+            adopt(PartitionFormat.identity)
             // A partition that was never copied gets its seed together with its namespaces.
             if epochSeed != 0 { beginEpochs(seed, isPromotion: true) }
         }
@@ -25,7 +25,7 @@ extension PartitionState {
         func local(_ index: LogIndex) -> LogIndex { map.firstCommand(from: index) ?? end }
         state.rejected.removeAll { $0.index < floor }
         for row in state.rejected.indices { state.rejected[row].index = local(state.rejected[row].index) }
-        for row in state.milestones.indices { state.milestones[row].index = local(state.milestones[row].index) }
+        state.milestones.renumberEntries(local)
         for slot in state.rooms.indices where !state.rooms[slot].anchors.isEmpty {
             for (row, anchor) in state.rooms[slot].anchors.enumerated() {
                 state.rooms[slot].anchors[row].index = local(anchor.index)

@@ -45,10 +45,7 @@ extension PartitionState {
     }
 
     /// Approximate size of all entries so far that no room needs any more.
-    package var bytesBelowFloor: Int {
-        let floor = logFloor
-        return Int(clamping: milestones.prefix { $0.index <= floor }.last?.written ?? 0)
-    }
+    package var bytesBelowFloor: Int { milestones.bytes(below: logFloor) }
 
     /// Whether less than a quarter of the maximum number of rooms is free.
     package var isCrowded: Bool { roomCount >= roomLimit - roomLimit / 4 }

@@ -57,7 +57,7 @@ extension PartitionState {
     private mutating func decide(_ request: ScheduledMessage, in name: RoomName, delay: UInt64) -> PublishOutcome {
         if let imitation = refusal(ofImitation: request.body[...], in: name) { return imitation }
         let author = request.author
-        if author.isKnown { adopt(PartitionState.identityFormat) }
+        if author.isKnown { adopt(PartitionFormat.identity) }
         // The request is a retry, and its message has been published in the meantime.
         if let slot = roomIndex[name],
             let offset = rooms[slot].producers.offset(ofKey: request.idempotencyKey[...], of: author.user)
@@ -65,7 +65,7 @@ extension PartitionState {
             return .duplicate(Position(epoch: rooms[slot].epoch, offset: offset))
         }
         receipts.expire(now: now, window: limits.keyWindow)
-        let hasReceipts = format >= PartitionState.identityFormat
+        let hasReceipts = format >= PartitionFormat.identity
         let fingerprint = hasReceipts ? ScheduleReceipts.fingerprint(of: request, in: name, delay: delay) : nil
         if let fingerprint, let due = receipts[fingerprint] { return .scheduled(due) }
         // Create the room now, so that it counts against the user's limit while the request can still be refused.

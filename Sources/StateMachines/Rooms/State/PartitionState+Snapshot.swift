@@ -2,8 +2,8 @@ import DequeModule
 import Primitives
 
 extension PartitionState {
-    private var hasSlots: Bool { format > PartitionState.firstFormat }
-    private var hasIdentity: Bool { format >= PartitionState.identityFormat }
+    private var hasSlots: Bool { format > PartitionFormat.first }
+    private var hasIdentity: Bool { format >= PartitionFormat.identity }
 
     /// Encodes the state at `applied`, without the messages. Equal replicas produce equal bytes.
     ///
@@ -43,13 +43,7 @@ extension PartitionState {
             writer.writeVarint(UInt64(freeSlots.count))
             for slot in freeSlots { writer.writeVarint(UInt64(slot)) }
             eras.encode(into: &writer)
-            writer.writeVarint(written)
-            writer.writeVarint(UInt64(milestones.count))
-            for milestone in milestones {
-                writer.writeVarint(milestone.index)
-                writer.writeVarint(milestone.written)
-                writer.writeVarint(milestone.clock)
-            }
+            milestones.encode(into: &writer)
         }
         let kinds = StateKind.allCases
         for room in rooms where room.epoch != 0 {
@@ -102,7 +96,7 @@ extension PartitionState {
                 room.lineage.encode(into: &writer)
                 writer.writeVarint(room.creator.rawValue)
             }
-            if format >= PartitionState.streamFormat {
+            if format >= PartitionFormat.stream {
                 writer.write(UInt8(room.stream == nil ? 0 : 1))
                 room.stream?.encode(into: &writer)
             }
@@ -125,8 +119,8 @@ extension PartitionState {
         switch kind {
         case .deduplication:
             relays.encode(into: &writer)
-            if format >= PartitionState.forwardFormat { forwarded.encode(into: &writer) }
-            if format >= PartitionState.outboxFormat { outboxes.encode(into: &writer, format: format) }
+            if format >= PartitionFormat.forward { forwarded.encode(into: &writer) }
+            if format >= PartitionFormat.outbox { outboxes.encode(into: &writer, format: format) }
             writer.writeVarint(UInt64(rejected.count))
             for row in rejected {
                 writer.writeVarint(row.index)
@@ -140,9 +134,9 @@ extension PartitionState {
         case .tableKeys: if !tables.isEmpty || !isLast { encodeTables(into: &writer) }
         case .messages:
             if mayHaveChanges { folds.encode(into: &writer, format: format) }
-            if format >= PartitionState.erasureFormat { erasures.encode(into: &writer) }
-            if format >= PartitionState.finishFormat { erasures.encodeStages(into: &writer) }
-            if format >= PartitionState.originFormat {
+            if format >= PartitionFormat.erasure { erasures.encode(into: &writer) }
+            if format >= PartitionFormat.finish { erasures.encodeStages(into: &writer) }
+            if format >= PartitionFormat.origin {
                 writer.writeVarint(UInt64(roomsWithCopies.count))
                 for room in roomsWithCopies.sorted(by: RoomName.precedes) { writer.writeBytes(room.bytes) }
             }
@@ -173,10 +167,10 @@ extension PartitionState {
         var reader = ByteReader(raw)
         copy = try CopyState(from: &reader)
         let version = try reader.readByte()
-        guard (1...PartitionState.newestFormat).contains(version) else {
+        guard (1...PartitionFormat.newest).contains(version) else {
             throw .unknown(field: "partition snapshot version", value: UInt64(version))
         }
-        format = max(version, PartitionState.firstFormat)
+        format = max(version, PartitionFormat.first)
         guard try reader.readVarint() == UInt64(partition.rawValue) else { throw .malformed("snapshot's partition") }
         applied = try reader.readVarint()
         now = try reader.readVarint()
@@ -194,12 +188,7 @@ extension PartitionState {
                 freeSlots.append(Int32(slot))
             }
             eras = try RoomEras(from: &reader)
-            written = try reader.readVarint()
-            for _ in 0..<(try reader.readCount(limit: reader.remaining, "milestones")) {
-                let (index, before) = (try reader.readVarint(), try reader.readVarint())
-                guard before <= written else { throw .malformed("milestone") }
-                milestones.append(Milestone(index: index, written: before, clock: try reader.readVarint()))
-            }
+            milestones = try LogMilestones(from: &reader)
         }
         for slot in rooms.indices where !isFree[slot] {
             let name = RoomName(try reader.readBytes(limit: 1024, "room"))
@@ -229,7 +218,7 @@ extension PartitionState {
                 room.creator = UserKey(rawValue: try reader.readVarint())
                 countRooms(of: room.creator, by: 1)
             }
-            if format >= PartitionState.streamFormat, try reader.readByte() != 0 {
+            if format >= PartitionFormat.stream, try reader.readByte() != 0 {
                 room.stream = try StreamState(from: &reader)
             }
             room.producers = try ProducerRegistry(from: &reader, withUsers: hasIdentity)
@@ -261,16 +250,16 @@ extension PartitionState {
             retainedBytes += room.retainedBytes
         }
         if mayHaveChanges { folds = try FoldedRooms(from: &reader, of: rooms, format: format) }
-        if format >= PartitionState.erasureFormat { erasures = try ErasureLedger(from: &reader) }
-        if format >= PartitionState.finishFormat { try erasures.restoreStages(from: &reader) }
-        if format >= PartitionState.originFormat {
+        if format >= PartitionFormat.erasure { erasures = try ErasureLedger(from: &reader) }
+        if format >= PartitionFormat.finish { try erasures.restoreStages(from: &reader) }
+        if format >= PartitionFormat.origin {
             for _ in 0..<(try reader.readCount(limit: reader.remaining, "rooms with copies")) {
                 roomsWithCopies.insert(RoomName(try reader.readBytes(limit: 1024, "room")))
             }
         }
         relays = try RelayStreams(from: &reader)
-        if format >= PartitionState.forwardFormat { forwarded = try ForwardedMessages(from: &reader) }
-        if format >= PartitionState.outboxFormat { outboxes = try OutboxLedger(from: &reader, format: format) }
+        if format >= PartitionFormat.forward { forwarded = try ForwardedMessages(from: &reader) }
+        if format >= PartitionFormat.outbox { outboxes = try OutboxLedger(from: &reader, format: format) }
         for _ in 0..<(try reader.readCount(limit: reader.remaining, "rejected")) {
             rejected.append(
                 Rejected(index: try reader.readVarint(), ordinal: UInt32(clamping: try reader.readVarint()))

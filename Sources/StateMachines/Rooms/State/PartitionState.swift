@@ -19,46 +19,6 @@ package struct PartitionState: Sendable {
     package static let cursorIdle: UInt64 = 7 * 24 * 3600 * 1000
     /// If a room has the maximum number of cursors, a new one may replace a cursor that was unused for this time.
     static let cursorReplaceableAfter: UInt64 = 24 * 3600 * 1000
-    /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
-    static let firstFormat: UInt8 = 2
-    /// From this format on, rooms can be deleted and messages can be moved.
-    package static let deletionFormat: UInt8 = 3
-    /// From this format on, the positions of consumers belong to users.
-    static let userFormat: UInt8 = 4
-    /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
-    package static let identityFormat: UInt8 = 5
-    /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
-    static let streamFormat: UInt8 = 6
-    /// From this format on, the state has `ForwardedMessages`, and relays continue after a loss.
-    static let forwardFormat: UInt8 = 7
-    /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
-    static let editFormat: UInt8 = 8
-    /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
-    static let erasureFormat: UInt8 = 9
-    /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
-    static let outboxFormat: UInt8 = 10
-    /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
-    static let outboxCreationFormat: UInt8 = 11
-    /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
-    static let editorFormat: UInt8 = 12
-    /// From this format on, the `ErasureLedger` knows the stages of erasures. The first rewrite for one adopts it.
-    package static let finishFormat: UInt8 = 13
-    /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
-    package static let spillFormat: UInt8 = 14
-    /// From this format on, the state has `roomsWithCopies`. A partition adopts it with its first copy.
-    static let originFormat: UInt8 = 15
-    package static let newestFormat = originFormat
-
-    /// The format that partitions adopt at a feature level.
-    package static func format(at featureLevel: UInt16) -> UInt8 {
-        switch featureLevel {
-        case ...1: firstFormat
-        case 2: deletionFormat
-        case 3: userFormat
-        case 4: identityFormat
-        default: forwardFormat
-        }
-    }
 
     package let partition: PartitionID
     package internal(set) var applied: LogIndex = 0
@@ -71,7 +31,7 @@ package struct PartitionState: Sendable {
     package internal(set) var epochSeed: UInt64 = 0
     /// The rules that this state follows, and the format of its snapshots. An entry changes it, so that replicas
     /// running different versions agree.
-    package internal(set) var format = PartitionState.firstFormat
+    package internal(set) var format = PartitionFormat.first
     package internal(set) var copy = CopyState()
     var limits: RoomLimits { namespaces?.limits ?? RoomLimits() }
     /// True if messages of the room go through the log.
@@ -94,21 +54,7 @@ package struct PartitionState: Sendable {
     package internal(set) var roomsWithCopies: Set<RoomName> = []
     /// Publishes in the retained log that were rejected, by log index and position among the entry's publishes.
     var rejected: Deque<Rejected> = []
-
-    /// Positions in the log, from its floor on, with the number of bytes written before them.
-    var milestones: Deque<Milestone> = []
-    /// Bytes of all entries so far.
-    var written: UInt64 = 0
-
-    struct Milestone: Equatable, Sendable {
-        var index: LogIndex
-        /// Bytes of all entries before this one.
-        var written: UInt64
-        /// The log's time at this entry.
-        var clock: Timestamp
-
-        static let spacing: UInt64 = 256 << 10
-    }
+    var milestones = LogMilestones()
 
     // The following is derived from the rooms, so that nothing has to search all of them.
     /// By room: when something expires next.
@@ -234,7 +180,7 @@ package struct PartitionState: Sendable {
         }
         let time = try reader.readVarint()
         if time < now { indexing.clocks[index] = now } else { now = time }
-        if format > PartitionState.firstFormat { noteWritten(bytes: data.count, at: index, isMove: false) }
+        if format > PartitionFormat.first { milestones.noteEntry(bytes: data.count, at: index, clock: now) }
         var ordinal: UInt32 = 0
         var movedRuns: UInt32 = 0
         while !reader.isAtEnd {
@@ -291,7 +237,7 @@ package struct PartitionState: Sendable {
                 ordinal += 1
             case .cursors, .detailedCursors:
                 let hasDetails = tag == RoomEntryWriter.Tag.detailedCursors.rawValue
-                if hasDetails { adopt(PartitionState.identityFormat) }
+                if hasDetails { adopt(PartitionFormat.identity) }
                 let updates = try [CursorUpdate](from: &reader, hasDetails: hasDetails)
                 effects.append(.cursorsMoved(updates.count { applyCursor($0) }))
             case .configure:
@@ -299,7 +245,7 @@ package struct PartitionState: Sendable {
                 if epochSeed == 0 { epochSeed = seed }
                 let table = try NamespaceTable(from: &reader, expecting: expectedNamespaces)
                 namespaces = table
-                if table.hasEditableRooms { adopt(PartitionState.editFormat) }
+                if table.hasEditableRooms { adopt(PartitionFormat.edit) }
                 roomVisits += rooms.count
                 for slot in rooms.indices where rooms[slot].epoch != 0 {
                     setPolicy(table.policy(for: rooms[slot].name), of: slot)
@@ -314,7 +260,7 @@ package struct PartitionState: Sendable {
                 beginEpochs(try reader.read(UInt64.self))
             case .adopt:
                 let format = try reader.readByte()
-                guard format <= PartitionState.newestFormat else {
+                guard format <= PartitionFormat.newest else {
                     throw .unknown(field: "partition format", value: UInt64(format))
                 }
                 adopt(format)
@@ -323,7 +269,7 @@ package struct PartitionState: Sendable {
             case .move:
                 let (end, clock, rooms) = try MovedRoom.readMove(&reader, of: data)
                 let upTo = copy.mode == .following ? copy.map.endOfCommands(below: end) : end
-                noteWritten(bytes: 0, at: index, isMove: true)
+                milestones.noteMove(at: index, clock: now)
                 for room in rooms {
                     applyMove(room, to: index, ordinal: movedRuns, upTo: upTo, clock: clock)
                     movedRuns += UInt32(room.runs.count)
@@ -332,7 +278,8 @@ package struct PartitionState: Sendable {
                 dropBelowFloor()
                 effects.append(.moved(upTo: upTo))
             case .rewritten:
-                let (number, floor) = (try reader.readVarint(), logFloor)
+                let number = try reader.readVarint()
+                let floor = logFloor
                 erasures.noteRewritten(number, at: index, floor: floor)
             case .spill: apply(try SpillRecord(from: &reader, in: index), at: index)
             case .load: folds.loaded = try LoadedMessage(from: &reader)
@@ -346,12 +293,12 @@ package struct PartitionState: Sendable {
     /// have learned that before the owner.
     mutating func adopt(_ newer: UInt8) {
         guard newer > format else { return }
-        if newer >= PartitionState.userFormat, format < PartitionState.userFormat {
+        if newer >= PartitionFormat.user, format < PartitionFormat.user {
             for slot in rooms.indices { rooms[slot].cursors.disown() }
         }
         let couldSpill = canSpill
         format = newer
-        if format >= PartitionState.finishFormat { erasures.awaitSearches() }
+        if format >= PartitionFormat.finish { erasures.awaitSearches() }
         if canSpill, !couldSpill { for slot in rooms.indices { reopenFold(of: slot) } }
     }
 
@@ -376,7 +323,7 @@ package struct PartitionState: Sendable {
 
     /// A relay may have seen the outcomes of commands that were then lost with a majority of the disks.
     private mutating func verdict(on origin: Origin) -> RelayStreams<PublishOutcome>.Verdict {
-        if format >= PartitionState.forwardFormat { _ = relays.skip(origin.relay, to: origin.acknowledgedBelow) }
+        if format >= PartitionFormat.forward { _ = relays.skip(origin.relay, to: origin.acknowledgedBelow) }
         return relays.verdict(origin.relay, origin.sequence)
     }
 
@@ -386,7 +333,7 @@ package struct PartitionState: Sendable {
 
     /// Returns the room's slot if the message only has to be appended. Otherwise `applyPublish` decides.
     private mutating func slot(accepting publish: PlainPublish, from origin: Origin) -> Int? {
-        guard format >= PartitionState.identityFormat, let slot = hintedSlot(of: publish.room),
+        guard format >= PartitionFormat.identity, let slot = hintedSlot(of: publish.room),
             case nil = rooms[slot].stream, case nil = rooms[slot].policy.edits,
             case .fresh = relays.verdict(origin.relay, origin.sequence)
         else { return nil }
@@ -407,9 +354,9 @@ package struct PartitionState: Sendable {
         ordinal: UInt32,
         into effects: inout [Effect]
     ) {
-        if command.author.isKnown { adopt(PartitionState.identityFormat) }
-        if command.forward != nil { adopt(PartitionState.forwardFormat) }
-        if format > PartitionState.firstFormat { relays.resumeLooks(now: now) }
+        if command.author.isKnown { adopt(PartitionFormat.identity) }
+        if command.forward != nil { adopt(PartitionFormat.forward) }
+        if format > PartitionFormat.first { relays.resumeLooks(now: now) }
         switch verdict(on: origin) {
         case .fresh: break
         case .repeated(let first):
@@ -522,7 +469,8 @@ package struct PartitionState: Sendable {
         if !command.idempotencyKey.isEmpty { due = now.later(by: limits.keyWindow) }
         if command.producer != nil { due = min(due, now.later(by: ProducerRegistry.producerIdle)) }
         if command.producer != nil || !command.idempotencyKey.isEmpty {
-            let (offset, limits) = (rooms[slot].next, self.limits)
+            let offset = rooms[slot].next
+            let limits = self.limits
             rooms[slot].producers.record(
                 producer: command.producer,
                 key: command.idempotencyKey,
@@ -547,7 +495,7 @@ package struct PartitionState: Sendable {
         let before = rooms[slot].anchors.first
         let retained = rooms[slot].retainedBytes
         let publication = Publication(offset: rooms[slot].next, timestamp: now, body: body)
-        let isTimed = format > PartitionState.firstFormat
+        let isTimed = format > PartitionFormat.first
         rooms[slot].append(bodyLength: body.count, index: index, ordinal: ordinal, now: now, isTimed: isTimed)
         tails.append(publication, to: slot)
         if case .some = rooms[slot].policy.edits { fold(publication, in: slot) }
@@ -577,9 +525,10 @@ package struct PartitionState: Sendable {
     }
 
     mutating func beginEpochs(_ seed: UInt64, isPromotion: Bool = false) {
-        (epochSeed, copy.isInDoubt) = (seed, false)
+        epochSeed = seed
+        copy.isInDoubt = false
         for slot in rooms.indices where rooms[slot].epoch != 0 {
-            if format >= PartitionState.identityFormat {
+            if format >= PartitionFormat.identity {
                 let head = head(of: rooms[slot].name)
                 rooms[slot].lineage.close(
                     at: Position(epoch: head.epoch, offset: head.next - 1),
@@ -619,22 +568,8 @@ package struct PartitionState: Sendable {
         copy.trim(below: floor)
         trimClocks(below: floor)
         while let oldest = rejected.first, oldest.index < floor { rejected.removeFirst() }
-        while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
+        milestones.drop(below: floor)
     }
-
-    mutating func noteWritten(bytes count: Int, at index: LogIndex, isMove: Bool) {
-        let isDue = milestones.last.map { written - $0.written >= Milestone.spacing } ?? true
-        if isDue || isMove, milestones.last?.index != index {
-            milestones.append(Milestone(index: index, written: written, clock: now))
-        }
-        written += UInt64(count)
-    }
-
-    /// Approximate size of the log from its floor on.
-    package var logBytes: Int { Int(clamping: written - (milestones.first?.written ?? written)) }
-
-    /// The log's time at an entry to which messages were moved.
-    func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
 
     // MARK: Reads
 
@@ -643,6 +578,9 @@ package struct PartitionState: Sendable {
 
     /// The maximum number of rooms.
     package var roomLimit: Int { limits.roomsPerPartition }
+
+    /// Approximate size of the log from its floor on.
+    package var logBytes: Int { milestones.retainedBytes }
 
     /// The oldest log entry that may contain a retained message, or `applied + 1` if there is none.
     package var logFloor: LogIndex {
@@ -667,22 +605,10 @@ package struct PartitionState: Sendable {
     }
 
     /// The head of a room at `time`, which may be later than the log's time. Leaves out expired messages even if no
-    /// entry has removed them yet. For retention by time, the first offset is rounded down to the start of a run, and
-    /// `read` skips the remaining expired messages.
+    /// entry has removed them yet (see `Room.firstUnexpired`).
     package func head(of room: RoomName, at time: Timestamp) -> RoomHead {
         var head = head(of: room)
-        guard let slot = roomIndex[room] else { return head }
-        let horizon = rooms[slot].horizon(at: time)
-        if rooms[slot].isHeld {
-            head.first = rooms[slot].firstRetained(at: time)
-        } else if rooms[slot].lastTime < horizon {
-            head.first = head.next
-        } else {
-            for anchor in rooms[slot].anchors {
-                guard anchor.timestamp < horizon else { break }
-                head.first = max(head.first, anchor.offset)
-            }
-        }
+        if let slot = roomIndex[room] { head.first = rooms[slot].firstUnexpired(at: time) }
         return head
     }
 

@@ -111,6 +111,21 @@ extension PartitionState {
             policy.retentionMilliseconds == 0 ? 0 : time - min(time, policy.retentionMilliseconds)
         }
 
+        /// The first offset that has not expired at `time`, even if no entry has removed the earlier ones yet. For
+        /// retention by time, it is rounded down to the start of a run, and readers skip the other expired messages.
+        @inline(__always)
+        func firstUnexpired(at time: Timestamp) -> UInt64 {
+            let horizon = horizon(at: time)
+            if isHeld { return firstRetained(at: time) }
+            if lastTime < horizon { return next }
+            var offset = first
+            for anchor in anchors {
+                guard anchor.timestamp < horizon else { break }
+                offset = max(offset, anchor.offset)
+            }
+            return offset
+        }
+
         /// When something in this room expires next, or `.max` for never.
         func nextExpiry(_ limits: RoomLimits) -> Timestamp {
             var due = min(nextTrim, streamExpiry, producers.isEmpty ? .max : producers.nextExpiry(limits))

@@ -42,11 +42,11 @@ extension PartitionState {
             rooms[slot].skip(to: part.first)
         }
         if part.first == rooms[slot].next, !part.publications.isEmpty {
-            noteWritten(bytes: 0, at: index, isMove: true)
+            milestones.noteMove(at: index, clock: now)
             rooms[slot].append(run: part.publications, index: index, ordinal: ordinal)
         }
         if !part.lineage.isEmpty {
-            adopt(PartitionState.identityFormat)
+            adopt(PartitionFormat.identity)
             rooms[slot].lineage = part.lineage
         }
         for cursor in part.cursors {

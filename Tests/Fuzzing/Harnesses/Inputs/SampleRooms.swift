@@ -14,7 +14,7 @@ enum SampleRooms {
         }
         try apply {
             $0.configure(NamespaceTable([NamespacePolicy(prefix: [97], retentionCount: 5)]), epochSeed: 99)
-            $0.adopt(format: PartitionState.format(at: level))
+            $0.adopt(format: PartitionFormat.adopted(at: level))
         }
         for (sequence, command) in zip(UInt64(1)..., commands(level: level)) {
             try apply {

@@ -325,6 +325,6 @@ struct ForwardingTests {
         #expect(
             try keys(of: broker).keyspace.messages.lastNumber == 0 && !broker.forwardsFromKeys(to: RoomName("room"))
         )
-        #expect(broker.partitionState(broker.partition(of: RoomName("room")))?.format == PartitionState.identityFormat)
+        #expect(broker.partitionState(broker.partition(of: RoomName("room")))?.format == PartitionFormat.identity)
     }
 }

@@ -179,6 +179,6 @@ import Testing
         cluster.run(milliseconds: 1000)
         let state = try #require(broker.partitionState(broker.partition(of: room)))
         #expect(state.head(of: room).next == 3 && state.cursor([1], in: room) != nil)
-        #expect(state.format == PartitionState.format(at: 3))
+        #expect(state.format == PartitionFormat.adopted(at: 3))
     }
 }

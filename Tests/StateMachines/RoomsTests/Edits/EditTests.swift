@@ -165,7 +165,7 @@ import Testing
         let table = NamespaceTable([NamespacePolicy(edits: EditRules(maxBytes: 7, allowsSenders: true))])
         #expect(table.limited(to: 4) == NamespaceTable([]) && table.limited(to: 5) == table)
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.format(at: FeatureLevel.edits)) }
+        try partition.entry { $0.adopt(format: PartitionFormat.adopted(at: FeatureLevel.edits)) }
         #expect(!partition.state.mayHaveChanges)
         try partition.entry { $0.configure(table, epochSeed: 1) }
         try partition.restart()

@@ -65,7 +65,7 @@ extension Partition {
         return page
     }
 
-    mutating func adoptSpilling() throws { try entry { $0.adopt(format: PartitionState.spillFormat) } }
+    mutating func adoptSpilling() throws { try entry { $0.adopt(format: PartitionFormat.spill) } }
 
     mutating func spill(bytes: Int = .max) throws {
         let records = state.evictions(bytes: bytes, at: now)

@@ -188,7 +188,7 @@ extension Partition {
 
     @Test func `a record stays until its copies are searched, and only the search can add to a full ledger`() throws {
         var partition = try Partition()
-        try partition.entry { $0.adopt(format: PartitionState.finishFormat) }
+        try partition.entry { $0.adopt(format: PartitionFormat.finish) }
         try partition.publish("a", (1...1024).map { "\($0)" })
         for round in 0..<300 as Range<UInt64> {
             let offsets = Array((1...1024).filter { $0 != round + 1 })
@@ -228,7 +228,7 @@ extension Partition {
         var partition = try Partition(namespaces: [policy], tail: seed % 3 == 0 ? 0 : 1 << 20)
         var untouched = try Partition(namespaces: [policy])
         // The first format has no moved messages.
-        try partition.entry { $0.adopt(format: PartitionState.format(at: FeatureLevel.edits)) }
+        try partition.entry { $0.adopt(format: PartitionFormat.adopted(at: FeatureLevel.edits)) }
         var texts: [String] = []
         var erased: Set<UInt64> = []
         for _ in 0..<250 {

@@ -77,7 +77,7 @@ import Testing
         var renamed = Partition.message("1")
         renamed.origin = MessageOrigin(users: [ann])
         try partition.post(renamed)
-        #expect(partition.state.format < PartitionState.originFormat)
+        #expect(partition.state.format < PartitionFormat.origin)
         try partition.post(copy(of: renamed), in: RoomName("lost"))
         _ = try partition.send(RoomOperation.clear(RoomName("lost")).encoded())
         try partition.restart()

@@ -1,0 +1,92 @@
+import PeerProtocol
+import Primitives
+import Raft
+import Rooms
+
+/// The owner's side of cursors: writes the positions of named consumers into the log, confirms to their relays
+/// (`CursorRelay`) that they are applied, and adds them to the replies to reads.
+final class CursorKeeper {
+    /// The owner owns this.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    private var failures = RecentFailures()
+    private var receipts = CursorReceipts()
+    private var starts = CursorStarts()
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    func writesStopped() { failures = RecentFailures() }
+
+    func ownershipEnded() {
+        receipts = CursorReceipts()
+        starts = CursorStarts()
+    }
+
+    // MARK: Writing
+
+    /// - Parameter node: that of the relay, which may ask for a receipt.
+    func receive(_ message: [CursorUpdate], from node: NodeID? = nil) {
+        guard owner.acceptsWrites else { return }
+        starts.noteApplied(owner.withState { $0.applied })
+        let start = CursorStarts.start(in: message)
+        if let start, hasCursor(for: start) || starts.isCreating(start) { return }
+        let updates = start.map { [$0] } ?? message
+        let new = updates.filter { !hasCursor(for: $0) }
+        failures.note(updates, at: context.now)
+        if let node { receipts.noteCursors(from: node) }
+        owner.gather { $0.cursors(updates) }
+        for update in new { starts.noteCreation(update, behind: owner.unproposedEntries) }
+    }
+
+    private func hasCursor(for update: CursorUpdate) -> Bool {
+        owner.withState {
+            $0.cursor(update.consumer, in: update.room) != nil
+                && !$0.isCursorOfFormerEpoch(update.consumer, in: update.room)
+        }
+    }
+
+    func noteProposed(_ index: LogIndex) {
+        receipts.noteProposed(index)
+        starts.noteProposed(index)
+    }
+
+    // MARK: Receipts
+
+    var owesReceipts: Bool { !receipts.isEmpty }
+
+    /// Takes a relay's request for a receipt, and answers it once the cursors that the node has sent are applied.
+    /// Returns false if there are none to wait for, in which case the caller answers.
+    func holdReceipt(_ token: UInt64, for node: NodeID) -> Bool {
+        let lastIndex = owner.replica.raft.lastIndex
+        guard receipts.hold(token, for: node, unproposed: owner.unproposedEntries, lastIndex: lastIndex) else {
+            return false
+        }
+        sendReceipts()
+        return true
+    }
+
+    /// Sends the receipts whose cursors are applied.
+    func sendReceipts() {
+        for (node, token) in receipts.takeDue(applied: owner.withState { $0.applied }) {
+            context.send(.noted(owner.partition, token: token), to: node)
+        }
+    }
+
+    // MARK: Reading
+
+    /// Adds the consumer's position and its failed attempts, including recent ones that may not be applied yet.
+    func addCursor(of consumer: [UInt8], to reply: inout FetchReply) {
+        guard let cursor = owner.state.cursor(consumer, in: reply.room) else { return }
+        reply.cursor = cursor
+        reply.isCursorOfFormerEpoch = owner.state.isCursorOfFormerEpoch(consumer, in: reply.room)
+        reply.failures = owner.state.cursorDetails(consumer, in: reply.room).failures
+        if let recent = failures.update(of: consumer, in: reply.room), recent.position.epoch == reply.head.epoch {
+            reply.cursor = max(cursor, recent.position.offset)
+            reply.failures = max(reply.failures, recent.details.failures)
+        }
+        if let claim = owner.state.claim(of: consumer, in: reply.room) { owner.gather { $0.cursors([claim]) } }
+    }
+}

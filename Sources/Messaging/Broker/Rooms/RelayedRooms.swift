@@ -1,0 +1,259 @@
+import Hubs
+import PeerProtocol
+import Primitives
+import Rooms
+
+/// The rooms of one partition in which this node has subscribers. It passes their messages to the hubs, in order.
+///
+/// Each room that any hub needs is registered with the owner once for the whole node. This class knows the next offset
+/// of the room. If it notices a hole, it asks the owner for the missing messages before it passes on any others.
+final class RelayedRooms {
+    private struct Room {
+        enum State: Equatable {
+            /// The room has to be registered when there is an owner.
+            case wanted
+            /// The owner has not answered the request with this token. Messages that arrive before the answer are
+            /// ignored.
+            case registering(UInt64)
+            case live
+        }
+
+        var hubs = ShardSet()
+        /// The hubs that wait for the owner's answer.
+        var waiting = ShardSet()
+        var state = State.wanted
+        var isStored: Bool
+        /// The number of subscribers on all hubs.
+        var subscribers: Int32 = 0
+        /// 0 until the owner has answered.
+        var epoch: UInt64 = 0
+        /// The offset of the next message.
+        var next: UInt64 = 0
+        var formerEpochs: [HubMessage.FormerEpoch] = []
+    }
+
+    /// The relay owns this.
+    private unowned let relay: RoomRelay
+    private let context: ShardContext
+    private var rooms: [RoomName: Room] = [:]
+    /// The names of the rooms in order of registration, which iterations follow. Names of removed rooms stay until they
+    /// are half of the list, so that a mass disconnect takes linear time.
+    private var order: [RoomName] = []
+    /// True if some room may be waiting for `registerWanted`.
+    private(set) var hasWanted = false
+
+    init(_ relay: RoomRelay) {
+        self.relay = relay
+        context = relay.context
+    }
+
+    // MARK: Changes of the owner and the settings
+
+    func registerAll() { for name in order { register(name) } }
+
+    func ownerLost() {
+        for name in order { rooms[name]?.state = .wanted }
+        hasWanted = true
+    }
+
+    /// There has been no owner for a while. Subscriptions to best-effort rooms begin without one.
+    func degraded() { for name in order where rooms[name]?.isStored == false { answerWaiting(name) } }
+
+    func settingsChanged() {
+        for name in order where rooms[name] != nil { rooms[name]?.isStored = isStored(name) }
+    }
+
+    private func isStored(_ room: RoomName) -> Bool { context.shared.namespaces.deliveryClass(of: room).isLogged }
+
+    // MARK: Subscribers
+
+    /// The number of subscribers on all hubs.
+    func subscribers(of name: RoomName) -> Int32 { rooms[name]?.subscribers ?? 0 }
+
+    /// Returns false if no hub is in the room.
+    func changeSubscribers(of name: RoomName, by delta: Int32) -> Bool {
+        guard rooms[name] != nil else { return false }
+        rooms[name]?.subscribers += delta
+        return true
+    }
+
+    /// Tells the owner the number of subscribers, and does not wait for an answer.
+    func reportCount(_ name: RoomName) {
+        guard let room = rooms[name] else { return }
+        let count = SubscriberCount(room: name, count: UInt32(clamping: room.subscribers))
+        relay.send(.subscribers(relay.partition, token: 0, [count]))
+    }
+
+    // MARK: Registering rooms
+
+    func register(_ name: RoomName, hub: Int, count: Int32) {
+        if rooms[name] == nil {
+            rooms[name] = Room(isStored: isStored(name))
+            order.append(name)
+            hasWanted = true
+        }
+        rooms[name]?.hubs.insert(hub)
+        rooms[name]?.waiting.insert(hub)
+        rooms[name]?.subscribers += count
+        guard let room = rooms[name] else { return }
+        switch room.state {
+        case .live:
+            reportCount(name)
+            answerWaiting(name)
+        case .wanted where relay.owner != nil: register(name)
+        case .wanted where relay.isDegraded && !room.isStored: answerWaiting(name)
+        case .wanted, .registering: break
+        }
+    }
+
+    func unregister(_ name: RoomName, hub: Int, count: Int32) {
+        guard rooms[name] != nil else { return assertionFailure("a hub leaves a room that it is not in") }
+        rooms[name]?.subscribers -= count
+        rooms[name]?.hubs.remove(hub)
+        rooms[name]?.waiting.remove(hub)
+        guard rooms[name]?.hubs.isEmpty == true else { return reportCount(name) }
+        if case .registering(let token) = rooms[name]?.state { relay.cancelRegistration(token) }
+        rooms[name] = nil
+        compactOrder()
+        relay.send(.uninterested(relay.partition, name))
+    }
+
+    private func compactOrder() {
+        guard order.count > 2 * rooms.count + 16 else { return }
+        var seen: Set<RoomName> = []
+        order.removeAll { rooms[$0] == nil || !seen.insert($0).inserted }
+    }
+
+    /// Asks the owner for all later messages of the room, and for those since the room was last live here.
+    private func register(_ name: RoomName) {
+        // `order` also has rooms that no hub wants any more.
+        guard let room = rooms[name] else { return }
+        let request = FetchRequest(
+            partition: relay.partition,
+            token: 0,
+            room: name,
+            register: true,
+            epoch: room.epoch,
+            from: room.epoch != 0 ? room.next : 0,
+            limit: UInt32(context.settings.historyLimit),
+            subscribers: UInt32(clamping: room.subscribers)
+        )
+        let token = relay.addRegistration(request)
+        rooms[name]?.state = .registering(token)
+        relay.send(request: token)
+    }
+
+    /// Registers the room again at the next tick.
+    private func want(_ name: RoomName) {
+        rooms[name]?.state = .wanted
+        hasWanted = true
+    }
+
+    func registerWanted() {
+        guard hasWanted else { return }
+        hasWanted = false
+        for name in order where rooms[name]?.state == .wanted {
+            register(name)
+            if rooms[name]?.state == .wanted { hasWanted = true }
+        }
+    }
+
+    private func answerWaiting(_ name: RoomName) {
+        guard let room = rooms[name], !room.waiting.isEmpty else { return }
+        rooms[name]?.waiting = ShardSet()
+        let head = RoomHead(epoch: room.epoch, first: 0, next: room.next)
+        notify(.registered(name, head: head, live: true, former: room.formerEpochs), hubs: room.waiting)
+    }
+
+    private func notify(_ message: HubMessage, hubs: ShardSet) {
+        for hub in hubs { context.notify(message, to: hub) }
+    }
+
+    // MARK: Messages of rooms
+
+    /// Takes messages from the owner.
+    func receive(_ name: RoomName, _ epoch: UInt64, _ publications: [Publication]) {
+        guard let room = rooms[name] else { return }
+        // Nodes do not learn at the same instant that a room's class has changed. So the message counts, not the class.
+        guard epoch != 0 else { return forward(name, epoch: 0, publications) }
+        guard room.state == .live else { return }
+        // An empty list means that the owner shed messages because its link was saturated, or that the room's
+        // durable stream has changed.
+        guard let first = publications.first, let last = publications.last else { return register(name) }
+        if epoch == room.epoch, first.offset == room.next, last.offset &- first.offset == publications.count - 1 {
+            rooms[name]?.next = last.offset + 1
+            forward(name, epoch: epoch, publications)
+        } else if epoch != room.epoch || max(first.offset, last.offset) >= room.next {
+            // There is a hole in the offsets. The owner's log has the missing messages, whatever the reason.
+            context.counters.gapsRepaired += 1
+            register(name)
+        }
+    }
+
+    /// Passes messages to the hubs of the room.
+    func forward(_ name: RoomName, epoch: UInt64, _ publications: [Publication]) {
+        guard let room = rooms[name], !publications.isEmpty else { return }
+        context.counters.broadcasts += UInt64(publications.count)
+        notify(.publications(name, epoch: epoch, publications), hubs: room.hubs)
+    }
+
+    // MARK: Answers of the owner
+
+    func registrationTimedOut(_ token: UInt64, of name: RoomName) {
+        if rooms[name]?.state == .registering(token) { want(name) }
+    }
+
+    func registrationAnswered(by reply: FetchReply) {
+        guard let room = rooms[reply.room], room.state == .registering(reply.token) else { return }
+        if reply.status == .ok { registered(reply, room) } else { want(reply.room) }
+    }
+
+    /// Takes the epoch from the reply to a read. If it is a new one, hubs wait for the room's reset, and there may be
+    /// no message that would cause it.
+    func noteEpoch(_ epoch: UInt64, of name: RoomName) {
+        if let room = rooms[name], room.state == .live, room.epoch != epoch { want(name) }
+    }
+
+    private func registered(_ reply: FetchReply, _ room: Room) {
+        let name = reply.room
+        rooms[name]?.formerEpochs = reply.continuedEpochs.map {
+            HubMessage.FormerEpoch(epoch: $0.epoch, end: $0.offset)
+        }
+        if !room.isStored, room.epoch != 0, room.epoch != reply.head.epoch {
+            // Nobody has a position in such a room. If its new history has messages, all of them are delivered.
+            rooms[name]?.epoch = reply.head.epoch
+            rooms[name]?.next = reply.head.first
+            notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.first), hubs: room.hubs)
+            if reply.head.first < reply.head.next { return register(name) }
+        } else if room.epoch == 0 || room.epoch != reply.head.epoch {
+            rooms[name]?.epoch = reply.head.epoch
+            rooms[name]?.next = reply.head.next
+            if room.epoch != 0 { notify(resetNotice(for: room, reply), hubs: room.hubs) }
+            if !room.isStored {
+                notify(.resumed(name, epoch: reply.head.epoch, next: reply.head.next), hubs: room.hubs)
+            }
+        } else if reply.head.next < room.next {
+            // This owner has not applied all the messages that were already seen here.
+            return want(name)
+        } else {
+            var next = max(room.next, min(reply.head.first, reply.head.next))
+            notify(.resumed(name, epoch: room.epoch, next: next), hubs: room.hubs)
+            let publications = reply.publications.filter { $0.offset >= next }
+            if let last = publications.last { next = last.offset + 1 }
+            rooms[name]?.next = next
+            forward(name, epoch: room.epoch, publications)
+            // The messages did not fit into one reply.
+            if next < reply.head.next { return register(name) }
+        }
+        rooms[name]?.state = .live
+        answerWaiting(name)
+    }
+
+    /// With two regions, rooms begin new epochs under their subscribers: at a forced promotion, and when the primary,
+    /// which does not know the standby's subscribers, deletes rooms.
+    private func resetNotice(for room: Room, _ reply: FetchReply) -> HubMessage {
+        guard context.control.region != nil else { return .roomReset(reply.room) }
+        let position = Position(epoch: reply.head.epoch, offset: reply.lineage.end(of: room.epoch))
+        return .roomRestarted(reply.room, newAfter: position)
+    }
+}

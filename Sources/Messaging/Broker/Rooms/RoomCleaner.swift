@@ -1,0 +1,106 @@
+import Hubs
+import Primitives
+import Rooms
+
+/// Proposes the commands with which an owner's partition forgets things: those that remove expired messages, and those
+/// that delete empty rooms. Both kinds of work run in steps, within the shard's budget.
+final class RoomCleaner {
+    /// The owner owns this. A step that waits in the budget keeps the owner alive.
+    private unowned let owner: RoomOwner
+    private let context: ShardContext
+    private var deletions = RoomDeletions()
+    private let expiring = PacedTask(.cleanup)
+    private let deleting = PacedTask(.cleanup)
+    /// The last step of expiry has not reached all rooms that were due.
+    private var hasMoreExpired = false
+
+    init(_ owner: RoomOwner) {
+        self.owner = owner
+        context = owner.context
+    }
+
+    private var now: Instant { context.now }
+
+    // MARK: Expiry
+
+    /// Whether a command names the rooms to expire. At lower feature levels, one command expires all that are due.
+    var expiresInSteps: Bool { context.control.featureLevel >= FeatureLevel.pacedExpiry }
+
+    /// Call it at every tick.
+    func continueExpiry() { if hasMoreExpired { expiring.request(for: owner, step: expire) } }
+
+    func expireIfDue() { if needsExpiry { expiring.request(for: owner, step: expire) } }
+
+    /// An idle partition writes no entries, and a crowded one does not wait for the interval.
+    private var needsExpiry: Bool {
+        let since = now - owner.lastHousekeeping
+        if since >= context.settings.housekeeping {
+            let time = owner.timeOfEntry()
+            if owner.withState({ $0.remembersRelays }), owner.isRelayCheckDue { return true }
+            return owner.withState { $0.format < PartitionFormat.deletion || $0.isHousekeepingDue(at: time) }
+        }
+        guard since >= context.settings.raftTick, owner.withState({ $0.isCrowded }) else { return false }
+        let time = owner.timeOfEntry()
+        return owner.withState { $0.isExpiryDue(at: time) }
+    }
+
+    /// Proposes to remove what has expired, and returns the units of work.
+    private func expire(limit: Int) -> Int {
+        let (slots, units) = owner.state.expiredSlots(at: owner.timeOfEntry(), limit: limit)
+        hasMoreExpired = expiresInSteps && units >= limit
+        owner.gather { if expiresInSteps { $0.expire(slots: slots) } else { $0.housekeeping() } }
+        owner.noteHousekeeping()
+        return units
+    }
+
+    // MARK: Deleting rooms
+
+    /// Nodes with subscribers may not be registered, so no room is deleted until they have had time to register.
+    func interestWasLost() { deletions.interestWasLost(at: now) }
+
+    func ownershipEnded() { deletions.ownershipEnded() }
+
+    /// A command that deletes rooms was applied.
+    func roomsWereDeleted() { deletions.ended() }
+
+    /// Returns false if the answer must wait, because the room may be about to be deleted.
+    func mayRegister(_ room: RoomName) -> Bool { deletions.mayRegister(room, owner.state, owner.audience) }
+
+    /// - Parameter isPressing: the partition is near its limit of rooms.
+    func deleteRoomsIfDue(isPressing: Bool) {
+        guard mayDeleteRooms(isPressing: isPressing) else { return }
+        deleting.request(for: owner) { [self] _ in deleteRooms(isPressing: isPressing) }
+    }
+
+    /// Each of these publishes may create a room. If that could exceed the limit, empty rooms are deleted first.
+    func makeSpace(for publishes: Int) {
+        let mayFill = owner.withState {
+            $0.roomLimit - $0.roomCount < 2 * publishes && $0.format >= PartitionFormat.deletion
+        }
+        if mayFill { context.hub.budget.spend(deleteRooms(isPressing: true), on: .cleanup) }
+    }
+
+    /// Returns the units of work.
+    private func deleteRooms(isPressing: Bool) -> Int {
+        guard mayDeleteRooms(isPressing: isPressing) else { return 0 }
+        let (commands, visited) = deletions.next(
+            &owner.state,
+            owner.audience,
+            isPressing: isPressing,
+            time: owner.timeOfEntry(),
+            at: now,
+            vacancy: context.settings.vacancy
+        )
+        for command in commands { owner.gather { $0.end(command.ending, told: command.told) } }
+        return visited
+    }
+
+    private func mayDeleteRooms(isPressing: Bool) -> Bool {
+        deletions.mayDelete(
+            isPressing: isPressing,
+            at: now,
+            registrationTime: context.settings.registrationTime,
+            vacancy: context.settings.vacancy
+        )
+    }
+}

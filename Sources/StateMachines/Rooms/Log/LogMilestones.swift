@@ -1,0 +1,83 @@
+import DequeModule
+import Primitives
+
+/// Measures a partition's log without reading it. About every 256 KiB, a milestone records how many bytes were written
+/// before an entry. Each entry to which messages were moved has one too, because a sweep needs the time of that entry.
+///
+/// It is part of the replicated state.
+struct LogMilestones: Sendable {
+    private struct Milestone: Sendable {
+        var index: LogIndex
+        /// Bytes of all entries before this one.
+        var written: UInt64
+        /// The log's time at this entry.
+        var clock: Timestamp
+    }
+
+    private static let spacing: UInt64 = 256 << 10
+
+    /// From the log's floor on, oldest first.
+    private var milestones: Deque<Milestone> = []
+    /// Bytes of all entries so far.
+    private var written: UInt64 = 0
+
+    init() {}
+
+    /// Approximate size of the log from its floor on.
+    var retainedBytes: Int { Int(clamping: written - (milestones.first?.written ?? written)) }
+
+    /// Approximate size of all entries so far that are below `floor`.
+    func bytes(below floor: LogIndex) -> Int {
+        Int(clamping: milestones.prefix { $0.index <= floor }.last?.written ?? 0)
+    }
+
+    /// The log's time at an entry to which messages were moved.
+    func clock(ofMove index: LogIndex) -> Timestamp { milestones.last { $0.index <= index }?.clock ?? 0 }
+
+    mutating func noteEntry(bytes count: Int, at index: LogIndex, clock: Timestamp) {
+        let isDue = milestones.last.map { written - $0.written >= LogMilestones.spacing } ?? true
+        if isDue { add(at: index, clock: clock) }
+        written += UInt64(count)
+    }
+
+    /// Messages were moved to this entry.
+    mutating func noteMove(at index: LogIndex, clock: Timestamp) { add(at: index, clock: clock) }
+
+    private mutating func add(at index: LogIndex, clock: Timestamp) {
+        if milestones.last?.index != index {
+            milestones.append(Milestone(index: index, written: written, clock: clock))
+        }
+    }
+
+    /// Keeps the last milestone at or below the floor, from which `retainedBytes` counts.
+    mutating func drop(below floor: LogIndex) {
+        while milestones.count > 1, milestones[1].index <= floor { milestones.removeFirst() }
+    }
+
+    /// The entries are now at other indexes of another log.
+    mutating func renumberEntries(_ newIndex: (LogIndex) -> LogIndex) {
+        for row in milestones.indices { milestones[row].index = newIndex(milestones[row].index) }
+    }
+
+    // MARK: Snapshots
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(written)
+        writer.writeVarint(UInt64(milestones.count))
+        for milestone in milestones {
+            writer.writeVarint(milestone.index)
+            writer.writeVarint(milestone.written)
+            writer.writeVarint(milestone.clock)
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        written = try reader.readVarint()
+        for _ in 0..<(try reader.readCount(limit: reader.remaining, "milestones")) {
+            let index = try reader.readVarint()
+            let before = try reader.readVarint()
+            guard before <= written else { throw .malformed("milestone") }
+            milestones.append(Milestone(index: index, written: before, clock: try reader.readVarint()))
+        }
+    }
+}

@@ -1,0 +1,44 @@
+/// The versions of the rules that a `PartitionState` follows, which are also the formats of its snapshots. A log entry
+/// raises a partition's format, so that all replicas change at the same index. Each format includes the earlier ones.
+package enum PartitionFormat {
+    /// The format of version 0.1.0. Rooms are never deleted, and messages are never moved.
+    static let first: UInt8 = 2
+    /// From this format on, rooms can be deleted and messages can be moved.
+    package static let deletion: UInt8 = 3
+    /// From this format on, the positions of consumers belong to users.
+    static let user: UInt8 = 4
+    /// From this format on, message ids outlive epochs, commands have authors, and cursors have details.
+    package static let identity: UInt8 = 5
+    /// From this format on, rooms have a `StreamState`. A partition adopts it with its first `StreamCommand`.
+    static let stream: UInt8 = 6
+    /// From this format on, the state has `ForwardedMessages`, and relays continue after a loss.
+    static let forward: UInt8 = 7
+    /// From this format on, the state has `FoldedRooms`. A partition adopts it with its first editable namespace.
+    static let edit: UInt8 = 8
+    /// From this format on, the state has an `ErasureLedger`. A partition adopts it with its first erasure.
+    static let erasure: UInt8 = 9
+    /// From this format on, the state has an `OutboxLedger`. A partition adopts it with its first `OutboxStamp`.
+    static let outbox: UInt8 = 10
+    /// From this format on, that ledger has `OutboxCreation`s. A partition adopts it with the first of them.
+    static let outboxCreation: UInt8 = 11
+    /// From this format on, folded messages know who changed them. A partition adopts it with the first such change.
+    static let editor: UInt8 = 12
+    /// From this format on, the `ErasureLedger` knows the stages of erasures. The first rewrite for one adopts it.
+    package static let finish: UInt8 = 13
+    /// From this format on, folded messages can be spilled. The owner of a partition with editable rooms adopts it.
+    package static let spill: UInt8 = 14
+    /// From this format on, the state has `roomsWithCopies`. A partition adopts it with its first copy.
+    static let origin: UInt8 = 15
+    package static let newest = origin
+
+    /// The format that partitions adopt at a feature level.
+    package static func adopted(at featureLevel: UInt16) -> UInt8 {
+        switch featureLevel {
+        case ...1: first
+        case 2: deletion
+        case 3: user
+        case 4: identity
+        default: forward
+        }
+    }
+}
