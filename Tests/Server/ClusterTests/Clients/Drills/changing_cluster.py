@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "Examples"))
-from regions import Region
+from region import Region
 from starter import until
 
 GATEWAY, ADMIN, REDIS, GOSSIP = 8000, 9000, 6379, 7947

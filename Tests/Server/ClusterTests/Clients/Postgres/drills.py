@@ -16,7 +16,7 @@ from shop import FAILED, Shop, Writers, messages, metric, publish, same, subscri
 
 # isort: split
 from doc_pages import Page
-from regions import Region, until
+from region import Region, until
 from starter import main
 
 # The columns that Centrifugo's consumer expects.

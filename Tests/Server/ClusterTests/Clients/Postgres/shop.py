@@ -19,7 +19,7 @@ from database import PASSWORD, Database
 from psycopg.types.json import Jsonb
 
 # isort: split
-from regions import Region, until
+from region import Region, until
 
 FAILED = "failed-rows"
 ROOMS = [f"orders:{number}" for number in range(8)]
