@@ -22,7 +22,7 @@ extension RealProcesses {
 
         @Test("revocations that are retried in a burst still cover postdated tokens", .thorough)
         func burst() async throws {
-            let result = try await Python.run("Examples/revocations.py", [Executable.vencejo()], within: 540)
+            let result = try await Python.run("Rules/revocations.py", [Executable.vencejo()], within: 540)
             #expect(result.exit == .code(0), "\(result.lines.joined(separator: "\n"))")
         }
 

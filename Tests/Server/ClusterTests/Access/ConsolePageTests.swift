@@ -9,7 +9,7 @@ extension RealProcesses {
     )
     struct ConsolePageTests {
         private func run(_ tests: String...) async throws {
-            let result = try await Python.run("Examples/console_page.py", [Executable.vencejo()] + tests, within: 900)
+            let result = try await Python.run("Pages/console_page.py", [Executable.vencejo()] + tests, within: 900)
             let isPassed = tests.allSatisfy { result.lines.contains("passed \($0)") }
             #expect(isPassed, "\(result.lines.suffix(60).joined(separator: "\n"))")
         }

@@ -7,13 +7,13 @@ extension RealProcesses {
         @Test("every workload of the soak succeeds", .thorough)
         func workloads() async throws {
             let arguments = [try Executable.vencejo(), "--minutes", "1"]
-            let result = try await Python.run("Drills/soak.py", arguments, within: 600)
+            let result = try await Python.run("Soak/soak.py", arguments, within: 600)
             #expect(result.exit == .code(0), "\(result.lines.suffix(200).joined(separator: "\n"))")
         }
 
         @Test("the soak fails on growth and on errors, but not on a warm-up")
         func verdict() async throws {
-            let result = try await Python.run("Drills/soak_verdict_tests.py", [], within: 120)
+            let result = try await Python.run("Soak/soak_verdict_tests.py", [], within: 120)
             #expect(result.exit == .code(0), "\(result.lines.joined(separator: "\n"))")
         }
     }

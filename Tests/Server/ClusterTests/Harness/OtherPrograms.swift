@@ -16,7 +16,10 @@ enum Python {
 
     static let hasRedis = has("redis")
 
-    static func script(_ name: String) -> String { Checkout.root + "/Tests/Server/ClusterTests/Clients/" + name }
+    /// A script in a folder of `Tests/Python`. A name without a folder is one of the older scripts in `Clients`.
+    static func script(_ name: String) -> String {
+        Checkout.root + (name.contains("/") ? "/Tests/Python/" : "/Tests/Server/ClusterTests/Clients/") + name
+    }
 
     /// Runs one of the scripts to completion.
     static func run(_ script: String, _ arguments: [String], within seconds: Double = 120) async throws

@@ -22,7 +22,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 for server in RedisProcess.currentServers {
                     let arguments = [try Executable.vencejo(), String(cluster.nodes[0].resp), server]
-                    let result = try await Python.run("redis_migration.py", arguments)
+                    let result = try await Python.run("Redis/redis_migration.py", arguments)
                     #expect(result.exit == .code(0) && result.lines.last == "good", "\(server): \(result.lines)")
                 }
             }
@@ -36,7 +36,7 @@ extension RealProcesses {
             arguments: RedisProcess.currentServers
         )
         func follow(server: String) async throws {
-            let script = [Python.executable, Python.script("Examples/follow.py"), try Executable.vencejo()]
+            let script = [Python.executable, Python.script("Redis/follow.py"), try Executable.vencejo()]
             let result = try await Executable.run("/usr/bin/env", ["TARGET=" + server] + script, within: 500)
             #expect(result.exit == .code(0), "\(result.lines)")
         }

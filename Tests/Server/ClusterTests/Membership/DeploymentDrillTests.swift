@@ -13,7 +13,7 @@ extension RealProcesses {
         private func drill(_ options: String..., within seconds: Double) async throws {
             let haproxy = try #require(haproxyProgram)
             let arguments = [try Executable.vencejo(), haproxy] + options
-            let result = try await Python.run("Drills/deployment.py", arguments, within: seconds)
+            let result = try await Python.run("Membership/deployment.py", arguments, within: seconds)
             #expect(result.exit == .code(0), "\(result.lines.suffix(150).joined(separator: "\n"))")
         }
 

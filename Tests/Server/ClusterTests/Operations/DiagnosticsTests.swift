@@ -26,7 +26,7 @@ extension RealProcesses {
                 try await cluster.startAndAwaitReady()
                 if mode == .cluster { try await cluster.awaitPreferredOwners() }
                 let arguments = [try Executable.vencejo(), cluster.configurationPath]
-                let result = try await Python.run("diagnostics.py", arguments, within: 240)
+                let result = try await Python.run("Operations/diagnostics.py", arguments, within: 240)
                 try #require(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")
                 guard mode == .cluster else { return }
                 await cluster.kill(1)

@@ -10,20 +10,22 @@ extension RealProcesses {
     )
     struct ExampleTests {
         private func run(_ script: String, _ names: [String] = []) async throws {
-            let run = try await Python.run("Examples/" + script, [Executable.vencejo()] + names, within: 540)
+            let run = try await Python.run(script, [Executable.vencejo()] + names, within: 540)
             #expect(run.exit == .code(0), "\(run.lines.joined(separator: "\n"))")
         }
 
         @Test("Centrifugo's server libraries, unusual JSON and files from Windows are understood")
-        func ordinaryInput() async throws { try await run("ordinary_input.py") }
+        func ordinaryInput() async throws { try await run("Backends/ordinary_input.py") }
 
         @Test("the operator's procedures work as their pages give them")
-        func procedures() async throws { try await run("doc_procedures.py", Effort.of(["api_keys"], thorough: [])) }
+        func procedures() async throws {
+            try await run("Manual/doc_procedures.py", Effort.of(["api_keys"], thorough: []))
+        }
 
         @Test("a reload changes the application, and leaves other clients alone")
         func reloads() async throws {
             try await run(
-                "reloads.py",
+                "Operations/reloads.py",
                 Effort.of(
                     [
                         "cluster", "command", "hooks", "new_rules", "consumer", "stream_keys", "room_prefix_cluster",
@@ -35,16 +37,16 @@ extension RealProcesses {
         }
 
         @Test func `messages are moderated and erased, and every reader can follow that`() async throws {
-            try await run("moderation.py")
+            try await run("Edits/moderation.py")
         }
 
         @Test func `the copies of an erased message are found by their origin`() async throws {
-            try await run("copies.py")
+            try await run("Edits/copies.py")
         }
 
         @Test func `no retained message is missing from a folded read`() async throws {
             let quick = ["spilled", "earlier", "filtered", "appended_bytes", "live_bytes"]
-            try await run("folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
+            try await run("Edits/folds.py", Effort.of(quick, thorough: quick + ["dropped", "costs"]))
         }
 
         @Test("the manual's examples do what their pages say")
@@ -53,7 +55,7 @@ extension RealProcesses {
                 "recipes", "recipes_after_init", "retry_without_quorum", "syntax", "command_lines", "quick_start",
                 "http_api", "scheduling", "editing",
             ]
-            try await run("doc_examples.py", Effort.of(quick, thorough: []))
+            try await run("Manual/doc_examples.py", Effort.of(quick, thorough: []))
         }
     }
 }

@@ -11,7 +11,7 @@ extension RealProcesses {
     struct OpenAPITests {
         @Test("docs/openapi.yaml describes the real replies of every method")
         func replies() async throws {
-            let run = try await Python.run("Examples/openapi.py", [Executable.vencejo()], within: 540)
+            let run = try await Python.run("Manual/openapi.py", [Executable.vencejo()], within: 540)
             #expect(run.exit == .code(0), "\(run.lines.joined(separator: "\n"))")
         }
     }

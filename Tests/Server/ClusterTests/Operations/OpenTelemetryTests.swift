@@ -68,7 +68,7 @@ extension RealProcesses {
     struct OpenTelemetryTests {
         @Test("a trace reaches subscribers, hooks, webhooks and the collector in every mode, which may also hang")
         func drill() async throws {
-            let result = try await Python.run("traces.py", [try Executable.vencejo()], within: 300)
+            let result = try await Python.run("Operations/traces.py", [try Executable.vencejo()], within: 300)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
     }

@@ -5,7 +5,11 @@ extension RealProcesses {
     @Suite(.enabled(if: Python.has("websockets"), "needs a Python with websockets"))
     struct EarlierProgramTests {
         private func run(_ name: String) async throws {
-            let result = try await Python.run("earlier_programs.py", [try Executable.vencejo(), name], within: 300)
+            let result = try await Python.run(
+                "Backends/earlier_programs.py",
+                [try Executable.vencejo(), name],
+                within: 300
+            )
             #expect(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")
         }
 

@@ -14,7 +14,7 @@ extension RealProcesses {
             }
 
         private func run(_ name: String, _ options: String...) async throws {
-            let script = "\(Checkout.root)/Tests/Server/ClusterTests/Clients/Machines/\(name)"
+            let script = "\(Checkout.root)/Tests/Python/Machines/\(name)"
             let arguments = ["--net", "--mount", Python.executable, script, try Executable.vencejo()] + options
             let result = try await Executable.run("/usr/bin/unshare", arguments, within: 900)
             #expect(result.lines.last == "passed", "\(result.lines.suffix(60).joined(separator: "\n"))")

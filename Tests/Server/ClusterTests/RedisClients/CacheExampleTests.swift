@@ -15,7 +15,7 @@ extension RealProcesses {
             try await ProcessCluster.run(options) { cluster in
                 try await cluster.startAndAwaitReady()
                 try await cluster.awaitPreferredOwners()
-                let result = try await Python.run("cache_invalidation.py", cluster.nodes.map { String($0.resp) })
+                let result = try await Python.run("Redis/cache_invalidation.py", cluster.nodes.map { String($0.resp) })
                 #expect(result.exit == .code(0) && result.lines.last == "good", "\(result.lines)")
             }
         }

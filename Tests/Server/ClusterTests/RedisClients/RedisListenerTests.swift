@@ -22,7 +22,7 @@ extension RealProcesses {
             .enabled(if: Python.hasRedis, "needs Python with redis; see VENCEJO_PYTHON")
         )
         func unixSocket() async throws {
-            let result = try await Python.run("Examples/unix_socket.py", [try Executable.vencejo()])
+            let result = try await Python.run("Redis/unix_socket.py", [try Executable.vencejo()])
             #expect(result.exit == .code(0), "\(result.lines)")
         }
 

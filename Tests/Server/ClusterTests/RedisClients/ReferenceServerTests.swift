@@ -17,7 +17,10 @@ extension RealProcesses {
             try await ProcessCluster.run(redisClients()) { cluster in
                 try await cluster.startAndAwaitReady()
                 for server in RedisProcess.currentServers {
-                    let result = try await Python.run("redis_differential.py", [String(cluster.nodes[1].resp), server])
+                    let result = try await Python.run(
+                        "Redis/redis_differential.py",
+                        [String(cluster.nodes[1].resp), server]
+                    )
                     #expect(result.exit == .code(0) && result.lines.last == "good", "\(server): \(result.lines)")
                 }
             }

@@ -4,7 +4,11 @@ extension RealProcesses {
     @Suite(.enabled(if: Python.has("socket"), "needs Python"))
     struct HistoryCostTests {
         private func run(_ scenario: String...) async throws {
-            let result = try await Python.run("history_costs.py", [try Executable.vencejo()] + scenario, within: 300)
+            let result = try await Python.run(
+                "Rooms/history_costs.py",
+                [try Executable.vencejo()] + scenario,
+                within: 300
+            )
             #expect(result.lines.last == "passed", "\(result.lines.suffix(40).joined(separator: "\n"))")
         }
 

@@ -48,7 +48,7 @@ extension RealProcesses {
         func users(mode: RunMode) async throws {
             try await run(mode, "") { cluster in
                 for scene in ["attempts", "keys"] + (mode == .cluster ? ["limits"] : []) {
-                    let (exit, lines) = try await Python.run("identity.py", arguments(scene, cluster))
+                    let (exit, lines) = try await Python.run("Backends/identity.py", arguments(scene, cluster))
                     #expect(exit == .code(0), "\(scene): \(lines)")
                 }
             }
@@ -71,7 +71,7 @@ extension RealProcesses {
                 secret = "whsec_\(Data(Self.secret.utf8).base64EncodedString())"
                 """
             try await run(.cluster, sections) { cluster in
-                try await Python.with("identity.py", arguments("move", cluster, port: port)) { python, lines in
+                try await Python.with("Backends/identity.py", arguments("move", cluster, port: port)) { python, lines in
                     func says(_ word: String) async throws -> Bool {
                         try await eventually(within: 90) { lines.all.contains(word) || python.exit != nil }
                             && lines.all.contains(word)

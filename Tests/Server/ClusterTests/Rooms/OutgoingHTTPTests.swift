@@ -10,7 +10,11 @@ extension RealProcesses {
             ["gunicorn", "php", "node", "tinyproxy"].allSatisfy { installed($0) != nil } && nginx != nil
 
         private func run(_ arguments: String...) async throws {
-            let result = try await Python.run("http_backends.py", [try Executable.vencejo()] + arguments, within: 900)
+            let result = try await Python.run(
+                "Backends/http_backends.py",
+                [try Executable.vencejo()] + arguments,
+                within: 900
+            )
             #expect(result.lines.last == "passed", "\(result.lines.suffix(30).joined(separator: "\n"))")
         }
 

@@ -98,7 +98,7 @@ extension RealProcesses {
                 give_up_on = [422]
 
                 """
-            try await run("prefix_webhook.py", ["\(port)", new, old], killing: "chat:0", sections)
+            try await run("Backends/prefix_webhook.py", ["\(port)", new, old], killing: "chat:0", sections)
         }
 
         @Test("a webhook gets the rooms of a prefix on a node with more shards than partitions")

@@ -1,0 +1,430 @@
+"""Changes the application's settings of running nodes. Usage: reloads.py VENCEJO [TEST ...]"""
+
+import json
+import re
+import signal
+import socket
+import subprocess
+import threading
+import time
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import redis
+from websockets.exceptions import ConnectionClosed
+from websockets.sync.client import connect
+
+from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main, until
+
+BACKEND = "http://localhost:7000"
+WEBHOOK = f'[[webhook]]\nname = "orders"\nurl = "{BACKEND}/first"\nroom = "orders"\nsecret = "{SECRET}"\n'
+
+
+def namespace(prefix, *settings):
+    return "\n".join(["[[namespace]]", f'prefix = "{prefix}"', *settings, ""])
+
+
+def app(name):
+    return f'[[pusher_app]]\nid = "{name}"\nkey = "{name}"\nsecret = "{SECRET}"\nroom_prefix = "{name}:"\n'
+
+
+def reload(starter, *tables, options=(), code=0):
+    """Returns what each node reports."""
+    starter.configure(*tables)
+    command = [PROGRAM, "reload", "--json", *options]
+    done = subprocess.run(command, cwd=starter.folder, env=starter.environment, capture_output=True, check=False)
+    assert done.returncode == code, done.stdout + done.stderr
+    return json.loads(done.stdout)["nodes"]
+
+
+def api(starter, method, **parameters):
+    url = starter.localize("http://localhost:8000/api/" + method)
+    request = urllib.request.Request(url, json.dumps(parameters).encode(), {"X-API-Key": API_KEY})
+    return json.load(urllib.request.urlopen(request, timeout=30))
+
+
+def join(starter, room, node=0, **options):
+    url = f"ws://{starter.host}:{8000 + 10 * node}/ws"
+    link = starter.enter_context(connect(url, max_queue=None, **options))
+    link.send(json.dumps({"type": "join", "room": room, "id": 1}))
+    link.answer = next(frame for frame in frames(link) if frame.get("id") == 1)
+    return link
+
+
+def frames(link):
+    while True:
+        yield json.loads(link.recv(30))
+
+
+def close_code(link):
+    try:
+        for _ in frames(link):
+            pass
+    except ConnectionClosed as closed:
+        return closed.rcvd.code
+
+
+def backend(starter, result=lambda request: {}):
+    """Agrees to everything. Returns the list of its requests."""
+    requests = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            requests.append((self.path, self.headers, body))
+            with suppress(OSError):
+                self.send_response_only(200)
+                self.end_headers()
+                self.wfile.write(json.dumps({"result": result(json.loads(body))}).encode())
+
+    server = starter.enter_context(ThreadingHTTPServer((starter.host, 7000), Handler))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    starter.callback(server.shutdown)
+    return requests
+
+
+def serve(starter, *tables, mode="standalone", **settings):
+    if mode == "redis":
+        starter.spawn("redis-server", "--bind", starter.host, "--port", "6500", "--save", "")
+        settings |= {"cluster_backplane": "redis", "redis_url": f"redis://{starter.host}:6500"}
+    starter.serve(*tables, nodes=1 if mode == "standalone" else 3, auth_api_key=API_KEY, **settings)
+    if mode == "cluster":
+        starter.await_url("http://localhost:9000/health/cluster", starter.nodes[0])
+
+
+def under_traffic(starter, mode, rounds=6):
+    """Clients whom the changes do not concern lose and repeat nothing. Nor does a webhook."""
+    requests = backend(starter)
+    webhooks = [] if mode == "redis" else [WEBHOOK]
+    serve(starter, app("shop"), *webhooks, mode=mode)
+    links = [join(starter, "orders", node) for node in starter.nodes]
+    pusher = starter.enter_context(connect(f"ws://{starter.host}:8000/app/shop?protocol=7"))
+    stop, sent = threading.Event(), []
+
+    def publish():
+        while not stop.wait(0.01):
+            order = f"order {len(sent)}."
+            while "result" not in api(starter, "publish", channel="orders", data=order, idempotency_key=order):
+                pass
+            sent.append(order)
+
+    publisher = threading.Thread(target=publish, daemon=True)
+    publisher.start()
+    for turn in range(rounds):
+        tables = [namespace(f"t{turn}:", 'class = "best_effort"'), app(f"a{turn}"), app("shop")]
+        tables += [hook.replace("/first", f"/turn{turn}") for hook in webhooks]
+        tables += [hook.replace("orders", f"w{turn}") for hook in webhooks]
+        for report in reload(starter, *tables):
+            assert report["applied"] and not report["waiting_for_restart"] + report["waiting_for_majority"], report
+        with connect(f"ws://{starter.host}:8000/app/a{turn}?protocol=7") as link:
+            assert "connection_established" in link.recv(30)
+        answer = api(starter, "publish", channel=f"t{turn}:room", data=1)
+        assert not answer["result"].get("offset"), f"stored in a best-effort room: {answer}"
+    stop.set()
+    publisher.join()
+    api(starter, "publish", channel="orders", data="the end")
+    for link in links:
+        received = []
+        while "the end" not in (text := link.recv(30)):
+            received += re.findall(r"order \d+\.", text)
+        assert received == sent, f"{len(received)} of {len(sent)} messages"
+    pusher.send(json.dumps({"event": "pusher:ping", "data": {}}))
+    assert any(frame["event"] == "pusher:pong" for frame in frames(pusher))
+    if webhooks:
+        until(lambda: any("the end" in body for *_, body in requests), "the webhook")
+        assert requests[-1][0] == f"/turn{rounds - 1}"
+        posted = re.findall(r"order \d+\.", "".join(body for *_, body in requests))
+        # A new cluster may still be moving partitions, which can repeat a batch.
+        if "no longer owns" in starter.run("vencejo", "events"):
+            posted = list(dict.fromkeys(posted))
+        assert posted == sent, f"{len(posted)} of {len(sent)} events: {[one for one in sent if posted.count(one) != 1]}"
+
+
+def command(starter):
+    """A dry run and a file with an error change nothing."""
+    origins = '[auth]\norigins = ["https://a.example", "https://b.example"]'
+    public = [namespace(prefix, "anonymous_subscribe = true") for prefix in ("lobby", "news:")]
+    serve(starter, origins, *public, app("shop"), auth_token_secret=SECRET, admin_audit_log="audit")
+    reader, other = join(starter, "news:1"), join(starter, "lobby", origin="https://a.example")
+    foreigner = join(starter, "lobby", origin="https://b.example")
+    pusher = starter.enter_context(connect(f"ws://{starter.host}:8000/app/shop?protocol=7"))
+    news = namespace("news:", "anonymous_subscribe = false", "retention = { count = 5 }")
+    wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nrooms_per_connection = 77")
+
+    (report,) = reload(starter, *wanted, options=["--dry-run"])
+    assert report["clients_losing_rooms"] == 3 and "news:" in report["shortened_retention"][0], report
+    assert report["waiting_for_restart"] == ["limits.rooms_per_connection"] and not report["waiting_for_majority"]
+    starter.configure(*wanted, namespace("x:", "presense = true"))
+    assert "presense" in starter.run("vencejo", "reload", check=False)
+    request = urllib.request.Request(starter.localize("http://localhost:9000/reload"), method="POST")
+    assert "presense" in json.load(urllib.request.urlopen(request, timeout=30))["error"]
+    api(starter, "publish", channel="news:1", data="still here")
+    assert any("still here" in json.dumps(frame) for frame in frames(reader))
+
+    reload(starter, *wanted)
+    assert any(frame.get("type") == "left" for frame in frames(reader))
+    assert join(starter, "news:1").answer["type"] == "error"
+    assert (close_code(foreigner), close_code(pusher)) == (3507, 4001)
+    api(starter, "publish", channel="lobby", data="untouched")
+    assert any("untouched" in json.dumps(frame) for frame in frames(other))
+    until(lambda: "/reload" in (starter.folder / "audit").read_text(), "the audit log")
+
+
+def hooks(starter):
+    """Hooks get their fixed headers, which no output shows. The last means of authentication stays."""
+    requests = backend(starter)
+    login = f'[auth]\nconnect_url = "{BACKEND}/connect"\norigins = ["https://a.example"]\n'
+    serve(starter, login)
+    reports = reload(starter, login + 'hook_headers = { X-Gate = "open sesame" }')
+    join(starter, "lobby")
+    assert [headers["X-Gate"] for _, headers, _ in requests] == ["open sesame"]
+    shown = json.dumps(reports) + starter.run("vencejo", "config", "check", "--print")
+    shown += (starter.folder / "log").read_text()
+    assert "X-Gate" in shown and "sesame" not in shown
+    (report,) = reload(starter, code=1)
+    assert "authentication" in report["obstacle"] and not report["applied"], report
+    join(starter, "lobby")
+    assert len(requests) == 2
+
+
+def hook_key(starter):
+    """A fixed X-API-Key replaces the node's own. An obstacle after SIGHUP is reported."""
+    requests = backend(starter)
+    login = f'[auth]\nconnect_url = "{BACKEND}/connect"\nconnect_headers = []\norigins = ["https://a.example"]\n'
+    serve(starter, login + 'hook_headers = { x-api-key = "gate" }')
+    join(starter, "lobby")
+    assert requests[0][1].get_all("X-API-Key") == ["gate"]
+    starter.configure()
+    starter.nodes[0].send_signal(signal.SIGHUP)
+    until(lambda: "ReloadFailed" in starter.run("vencejo", "status", "--json", check=False), "the condition")
+
+
+def stream_keys(starter):
+    """The idempotency keys of a publish hook count for every kind of write to /streams."""
+    backend(starter, lambda request: {"idempotency_key": request["data"]})
+    hooked = namespace("s", "anonymous_publish = true", f'publish_url = "{BACKEND}/publish"')
+    serve(starter, hooked, "[auth]\nconnect_headers = []")
+    writes = [
+        ("PUT", "aba", {}),
+        ("POST", "bc", {"Stream-Seq": "1"}),
+        ("POST", "cad", {"Producer-Id": "p", "Producer-Epoch": "0", "Producer-Seq": "0"}),
+        ("POST", "dd", {}),
+        ("POST", "ed", {"Stream-Closed": "true"}),
+    ]
+    for method, messages, headers in writes:
+        url, body = starter.localize("http://localhost:8000/streams/s"), json.dumps(list(messages)).encode()
+        request = urllib.request.Request(url, body, headers | {"Content-Type": "application/json"}, method=method)
+        urllib.request.urlopen(request, timeout=30).close()
+    stored = api(starter, "history", channel="s", limit=-1)["result"]["publications"]
+    assert [one["data"] for one in stored] == list("abcde"), stored
+
+
+def pusher_client(starter, channels, node):
+    link = starter.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * node}/app/shop", max_queue=None))
+    for channel in channels:
+        link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
+    return link
+
+
+def occupied_channels(requests):
+    latest = {event["channel"]: event["name"] for *_, body in requests for event in json.loads(body)["events"]}
+    return {channel for channel, name in latest.items() if name == "channel_occupied"}
+
+
+def first_pusher_webhook(starter):
+    """The first webhook with channel events brings the lifecycle room, and the last one may leave and return."""
+    requests = backend(starter)
+    hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
+    serve(starter, app("shop"), mode="cluster")
+    links = [pusher_client(starter, [f"c{node}"], node) for node in range(3)]
+
+    def expect(*channels):
+        until(lambda: occupied_channels(requests) == set(channels), lambda: f"{channels}: {requests}")
+
+    assert not any(node["waiting_for_restart"] for node in reload(starter, hooked))
+    expect("c0", "c1", "c2")
+    reload(starter, app("shop"))
+    links[0].close()
+    pusher_client(starter, ["later"], 0)
+    reload(starter, hooked)
+    expect("later", "c1", "c2")
+    starter.nodes[2].kill()
+    expect("later", "c1")
+
+
+def room_prefix(starter, mode):
+    """The webhook of a Pusher app knows which channels are occupied after they have moved to other rooms."""
+    requests = backend(starter)
+    hooked = app("shop") + f'webhook_url = "{BACKEND}/pusher"\n'
+    serve(starter, hooked, mode=mode)
+    subscribe, occupied = partial(pusher_client, starter), partial(occupied_channels, requests)
+    channels = [f"c{number}" for number in range(150)]
+    for start in range(0, 150, 50):
+        subscribe(channels[start : start + 50], start // 50 % len(starter.nodes))
+    until(lambda: occupied() == set(channels), "the channels")
+    for prefix, order in ("store:", sorted(starter.nodes)), ("mall:", sorted(starter.nodes, reverse=True)):
+        starter.configure(hooked.replace('"shop:"', f'"{prefix}"'))
+        # The one client has moved before the other nodes reload, so that the webhook's node is early or late.
+        for node in order:
+            url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+            urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).close()
+            if node == order[0]:
+                subscribe([channels[0], prefix[:-1]], node)
+            time.sleep(1)
+        until(lambda prefix=prefix: occupied() == {channels[0], prefix[:-1]}, "the client that has returned")
+    starter.configure(hooked)
+    for node in starter.nodes.values():
+        node.kill()
+        node.wait()
+    for node in list(starter.nodes):
+        starter.start_node(node)
+    until(lambda: not occupied(), "the channels of the former prefix")
+
+
+def many_revocations(starter):
+    """Concurrent revocations at all nodes share changes, and none is lost."""
+    serve(starter, mode="cluster", auth_token_secret=SECRET)
+
+    def revoke(number):
+        url = starter.localize(f"http://localhost:{9000 + 10 * (number % 3)}/revoke?user=u{number // 2}")
+        return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status
+
+    with ThreadPoolExecutor(24) as pool:
+        assert set(pool.map(revoke, range(600))) == {200}
+    for node in starter.nodes:
+        url = starter.localize(f"http://localhost:{9000 + 10 * node}/metrics")
+        metrics = urllib.request.urlopen(url, timeout=30).read().decode()
+        share = re.search(r'records_usage_ratio\S*revocations\S* (\S+)', metrics)[1]
+        assert round(float(share) * 1_000_000) == 300, share
+
+
+def full_revocations(starter):
+    """Below level 6, the limit is near. There, a new user is refused alone, and the others in its change are not."""
+    serve(starter, auth_token_secret=SECRET, cluster_highest_feature_level=5)
+
+    def revoke(number):
+        url = starter.localize(f"http://localhost:9000/revoke?user={number:0250}")
+        try:
+            return urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30).status == 200
+        except urllib.error.HTTPError as error:
+            assert b"records would take more" in error.read()
+            return False
+
+    with ThreadPoolExecutor(24) as pool:
+        assert not all(list(pool.map(revoke, range(4500))))
+        mixed = [number for known in range(200) for number in (known, 10_000 + known)]
+        assert list(pool.map(revoke, mixed)) == [True, False] * 200
+
+
+def new_rules(starter):
+    """A new role limits at once, and a client of /ws is told to come back for a room that has got a hook."""
+    serve(starter, namespace("a:", "anonymous_subscribe = true"))
+    link = join(starter, "a:room")
+    role = '[[role]]\nname = "anonymous"\npublishes_per_address = 5'
+    hooked = namespace("a:", "anonymous_subscribe = true", f'subscribe_url = "{BACKEND}/subscribe"')
+    report = reload(starter, hooked, role, '[auth]\nconnect_headers = []')[0]
+    assert "role" in report["applied"] and not report["waiting_for_restart"], report
+    assert close_code(link) == 3011
+
+
+def first_connect_hook(starter):
+    """A subscriber is told that `join_leave` has gone, and a guest that a hook now decides although tokens did before."""
+    backend(starter)
+    room = partial(namespace, "a:", "anonymous_subscribe = true", "presence = true")
+    origins = '[auth]\norigins = ["https://a.example"]\n'
+    serve(starter, room("join_leave = true"), origins, auth_token_secret=SECRET)
+    sdk = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    for number, command in enumerate([{"connect": {}}, {"subscribe": {"channel": "a:1", "join_leave": True}}], 1):
+        sdk.send(json.dumps({"id": number, **command}))
+        assert "error" not in json.loads(sdk.recv(30).splitlines()[0])
+    reload(starter, room(), origins)
+    while '"code":2500' not in sdk.recv(30):
+        pass
+    reload(starter, room(), origins + f'connect_url = "{BACKEND}/connect"')
+    assert close_code(sdk) == 3011
+
+
+def consumer(starter):
+    """A consumer that has to resubscribe is not charged with an attempt. A monitor without the right is closed."""
+    jobs = ["anonymous_subscribe = true", "max_attempts = 1", 'dead_letter_room = "failed"']
+    serve(starter, namespace("jobs", 'ack_timeout = "60s"', *jobs))
+    link = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    monitor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
+    monitor.sendall(b"MONITOR\r\n")
+    assert monitor.recv(5) == b"+OK\r\n"
+
+    def expect(text):
+        while text not in (frame := link.recv(30)):
+            assert "given_up" not in frame and "error" not in frame, frame
+
+    def subscribe(number):
+        link.send(json.dumps({"id": number, "subscribe": {"channel": "jobs", "ack": {"cursor": "c"}}}))
+
+    link.send(json.dumps({"id": 1, "connect": {}}))
+    subscribe(2)
+    expect('"subscribe"')
+    api(starter, "publish", channel="jobs", data="a job")
+    expect("a job")
+    reload(starter, namespace("jobs", 'ack_timeout = "61s"', *jobs))
+    expect('"unsubscribe"')
+    subscribe(3)
+    expect("a job")
+    reload(starter, '[auth]\ndefault_access = "deny"\n[tls]\nallow_plaintext = true')
+    assert monitor.recv(100) == b""
+    # A default user with rules of its own keeps them.
+    editor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
+    editor.sendall(b"ACL SETUSER default +keys\r\n")
+    assert editor.recv(100) == b"+OK\r\n"
+    assert "ACL GETUSER default" in str(reload(starter)[0]["warnings"])
+
+
+def majority(starter):
+    """Settings that can delete data wait until most nodes have them."""
+    serve(starter, mode="cluster")
+    starter.configure(namespace("short:", 'class = "best_effort"'), '[[key_category]]\nprefix = "c:"\nttl = "1h"')
+
+    def reload_node(node):
+        url = starter.localize(f"http://localhost:{9000 + 10 * node}/reload")
+        return json.load(urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=30))
+
+    def is_in_force():
+        with redis.Redis(starter.host, 6379) as keys:
+            keys.set("c:1", 1)
+            return not api(starter, "publish", channel="short:1", data=1)["result"].get("offset"), keys.ttl("c:1") > 0
+
+    assert reload_node(0)["waiting_for_majority"] and is_in_force() == (False, False)
+    assert not reload_node(1)["waiting_for_majority"]
+    until(lambda: is_in_force() == (True, True), "the new settings")
+
+
+def watched(starter):
+    """As in a pod whose ConfigMap has changed."""
+    starter.start_node = lambda _: starter.nodes.update({0: starter.spawn(PROGRAM, "serve", *options)})
+    options = ("--node", "n1", "--watch-config")
+    serve(starter)
+    starter.configure(namespace("new:", 'class = "best_effort"'))
+    until(lambda: not api(starter, "publish", channel="new:1", data=1)["result"].get("offset"), "the new namespace")
+
+
+def level_memory(starter):
+    """What a reload replaces is freed."""
+    serve(starter)
+    status = Path(f"/proc/{starter.nodes[0].pid}/status")
+    sizes = []
+    for turn in range(100):
+        reload(starter, *(namespace(f"t{turn}-{number}:") + app(f"a{turn}-{number}") for number in range(40)))
+        sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]))
+    assert sizes[-1] - sizes[20] < 8000, f"KiB: {sizes[::10]}"
+
+
+TESTS = {mode: partial(under_traffic, mode=mode) for mode in ("standalone", "cluster", "redis")}
+TESTS |= {test.__name__: test for test in (command, hooks, new_rules, consumer, majority, watched, level_memory)}
+TESTS |= {test.__name__: test for test in (hook_key, stream_keys, many_revocations, full_revocations)}
+TESTS |= {test.__name__: test for test in (first_pusher_webhook, first_connect_hook)}
+TESTS |= {f"room_prefix_{mode}": partial(room_prefix, mode=mode) for mode in ("standalone", "cluster")}
+main({name: (test, Starter) for name, test in TESTS.items()})

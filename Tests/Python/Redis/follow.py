@@ -1,0 +1,385 @@
+"""Drills of `vencejo export --follow`, against a real Redis or Valkey.
+
+Usage: [TARGET=redis-server] follow.py VENCEJO [DRILL…]
+"""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from harness.nodes import PROGRAM, Starter, main, until
+
+SERVER = os.environ.get("TARGET", "redis-server")
+TARGET_PORT = 7379
+RECORD = b"vencejo:export"
+LIBRARY = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"
+TAKE_JOB = """
+    local job = redis.call('LPOP', KEYS[1])
+    if job then redis.call('ZADD', KEYS[2], ARGV[1], job) redis.call('HINCRBY', 'taken', job % 7, 1) end
+"""
+
+
+def connect(starter, port, db=0):
+    client = redis.Redis(starter.host, port, db, protocol=2, socket_timeout=30)
+    client.response_callbacks.clear()
+    return client.execute_command
+
+
+def start_target(starter):
+    server = starter.spawn(SERVER, "--bind", starter.host, "--port", str(TARGET_PORT), "--protected-mode", "no")
+    until(lambda: connect(starter, TARGET_PORT)("PING"), ignoring=[redis.RedisError])
+    return server
+
+
+class Export:
+    def __init__(self, starter, *options):
+        command = [PROGRAM, "export", "--follow", f"redis://{starter.host}:{TARGET_PORT}", "--json", *options]
+        self.process = subprocess.Popen(
+            command, cwd=starter.folder, env=starter.environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+        )
+        starter.callback(self.process.wait)
+        starter.callback(self.process.kill)
+        self.lines = []
+        self.reader = threading.Thread(target=lambda: self.lines.extend(map(json.loads, self.process.stdout)))
+        self.reader.start()
+
+    def await_equal(self):
+        known = len(self.lines) + 1
+        until(lambda: any(line.get("equal") for line in self.lines[known:]), lambda: self.lines[-1:])
+
+    def result(self):
+        status = self.process.wait(60)
+        self.reader.join()
+        assert (status == 0) == self.lines[-1]["complete"]
+        return self.lines[-1]
+
+    def finish(self):
+        self.process.send_signal(signal.SIGINT)
+        assert self.result()["complete"], self.lines[-1]
+
+
+def value(call, key):
+    kind = call("TYPE", key)
+    if kind == b"hash":
+        fields = sorted(call("HKEYS", key))
+        return fields, call("HMGET", key, *fields), call("HPEXPIRETIME", key, "FIELDS", len(fields), *fields)
+    if kind == b"stream":
+        return call("XRANGE", key, "-", "+"), call("XPENDING", key, "g")
+    queries = {b"string": "GET", b"list": "LRANGE 0 -1", b"set": "SORT ALPHA", b"zset": "ZRANGE 0 -1 WITHSCORES"}
+    name, *options = queries[kind].split()
+    return call(name, key, *options)
+
+
+def contents(starter, port):
+    found = {}
+    for db in (0, 3):
+        call = connect(starter, port, db)
+        found |= {(db, key): (value(call, key), call("PEXPIRETIME", key)) for key in call("KEYS", "*") if key != RECORD}
+    return found
+
+
+def compare(starter, port=6379):
+    ours, theirs = contents(starter, port), contents(starter, TARGET_PORT)
+    assert ours and ours == theirs, [key for key in ours | theirs if ours.get(key) != theirs.get(key)][:9]
+
+
+@contextmanager
+def working(starter, port):
+    """A job queue, a script, a consumer group and a cache, in two databases."""
+    stop = threading.Event()
+
+    def work():
+        call, other = connect(starter, port), connect(starter, port, 3)
+        call("XGROUP", "CREATE", "events", "g", "0", "MKSTREAM")
+        while not stop.wait(0.002):
+            step = random.randrange(100000)
+            with suppress(redis.ConnectionError):
+                call("RPUSH", "jobs", step, step + 1)
+                call("EVAL", TAKE_JOB, 2, "jobs", "running", step)
+                call("XADD", "events", "MAXLEN", 50, "*", "step", step)
+                call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "events", ">")
+                call("HSETEX", "sessions", "EX", 9000, "FIELDS", 1, step % 50, step)
+                other("SET", f"cache:{step % 300}", step, "EX", 9000)
+                other("DEL", f"cache:{step * 7 % 300}")
+
+    with ThreadPoolExecutor(1) as pool:
+        worker = pool.submit(work)
+        try:
+            yield
+        finally:
+            stop.set()
+        worker.result()
+
+
+def node_kills(starter):
+    starter.serve(nodes=3)
+    start_target(starter)
+    connect(starter, 6381)("FUNCTION", "LOAD", LIBRARY)
+    export = Export(starter)
+    with working(starter, 6381):
+        for index in (0, 1):
+            time.sleep(1.5)
+            starter.nodes[index].kill()
+            starter.nodes[index].wait()
+            time.sleep(1.5)
+            starter.start_node(index)
+            starter.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", starter.nodes[index])
+    stopped = time.monotonic()
+    export.await_equal()
+    print(f"equal {time.monotonic() - stopped:.1f} s after the last write")
+    compare(starter)
+    # A change that only concerns a consumer group.
+    node = connect(starter, 6379)
+    node("XACK", "events", "g", node("XPENDING", "events", "g")[2])
+    export.finish()
+    compare(starter)
+    assert connect(starter, TARGET_PORT)("FCALL", "seven", 0) == 7
+
+
+def drained_source(starter):
+    starter.serve(nodes=3)
+    start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    starter.run("vencejo", "drain", "n1")
+    connect(starter, 6381)("SET", "after", "the drain")
+    until(lambda: connect(starter, TARGET_PORT)("GET", "after"))
+    export.finish()
+
+
+def used_target(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    node("MSET", "a", "new", "b", "new")
+    target("MSET", "a", "old", "gone", "old")
+    assert "--replace" in Export(starter).result()["error"]
+    assert target("GET", "a") == b"old"
+    export = Export(starter, "--replace")
+    export.await_equal()
+    export.finish()
+    compare(starter)
+    # A later run goes on with its own target, and finds what has changed meanwhile.
+    node("DEL", "b")
+    export = Export(starter)
+    export.await_equal()
+    compare(starter)
+    node("FLUSHALL")
+    node("SET", "c", 1)
+    export.finish()
+    compare(starter)
+
+
+def applications_went_back(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    node("SET", "a", "ours")
+    export = Export(starter)
+    export.await_equal()
+    target("EVAL", "redis.call('SET', 'a', 'theirs')", 0)
+    node("SET", "a", "stale")
+    assert "somebody else" in export.result()["error"]
+    assert "somebody else" in Export(starter, "--replace").result()["error"]
+    assert target("GET", "a") == b"theirs"
+
+
+def target_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    export = Export(starter)
+    with working(starter, 6379):
+        until(lambda: export.lines)
+        connect(starter, TARGET_PORT)("SAVE")
+        server.kill()
+        server.wait()
+        start_target(starter)
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+def restart_gently(starter, server, *commands):
+    """Redis runs the commands, saves and exits before the export can look again."""
+    pipeline = redis.Redis(starter.host, TARGET_PORT, protocol=2, retry=Retry(NoBackoff(), 0)).pipeline(False)
+    for command in (*commands, ("SHUTDOWN", "SAVE")):
+        pipeline.execute_command(*command)
+    with suppress(redis.ConnectionError):
+        pipeline.execute()
+    server.wait()
+    return start_target(starter)
+
+
+def gentle_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    node = connect(starter, 6379)
+    for size in (3, 3000):
+        node("SADD", f"numbers:{size}", *range(size))
+        node("SADD", f"words:{size}", *(f"w{n}" for n in range(size)))
+        node("RPUSH", f"list:{size}", *range(size))
+        node("HSET", f"hash:{size}", *range(2 * size))
+        node("ZADD", f"scores:{size}", *(part for n in range(size) for part in (n / 7 * 1e18, n)))
+        node("MSET", f"number:{size}", size, f"text:{size}", "ab" * size)
+    export = Export(starter)
+    with working(starter, 6379):
+        time.sleep(1)
+        known = len(export.lines)
+        until(lambda: any(not line["in_pass"] for line in export.lines[known:]))
+        node("HSETEX", "brief", "PX", 150, "FIELDS", 1, "gone", 1)
+        node("HSET", "brief", "kept", 1)
+        time.sleep(0.1)
+        restart_gently(starter, server)
+        time.sleep(1)
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+def write_before_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    connect(starter, 6379)("MSET", "a", "ours", "b", "ours")
+    for command in ("SET", "a", "theirs"), ("SET", "new", 1), ("DEL", "b"), ("EXPIRE", "a", 9000):
+        connect(starter, TARGET_PORT)("FLUSHALL")
+        export = Export(starter)
+        export.await_equal()
+        server = restart_gently(starter, server, command)
+        assert "somebody else" in export.result()["error"], command
+        assert contents(starter, TARGET_PORT) != contents(starter, 6379), command
+
+
+def write_between_restarts(starter):
+    """The target crashes back to a snapshot, takes a write, and restarts again."""
+    starter.serve()
+    server = start_target(starter)
+    node = connect(starter, 6379)
+    node("SET", "a", "old")
+    export = Export(starter)
+    export.await_equal()
+    connect(starter, TARGET_PORT)("SAVE")
+    node("SET", "a", "new")
+    until(lambda: connect(starter, TARGET_PORT)("GET", "a") == b"new")
+    export.process.send_signal(signal.SIGSTOP)
+    server.kill()
+    server.wait()
+    restart_gently(starter, start_target(starter), ("SET", "a", "theirs"))
+    export.process.send_signal(signal.SIGCONT)
+    assert "somebody else" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "a") == b"theirs"
+
+
+def unwatched_restart(starter):
+    starter.serve()
+    server = start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    export.process.send_signal(signal.SIGSTOP)
+    target = connect(starter, TARGET_PORT)
+    target("SET", "theirs", 1)
+    target("SAVE")
+    server.kill()
+    server.wait()
+    start_target(starter)
+    time.sleep(1)
+    export.process.send_signal(signal.SIGCONT)
+    assert "somebody else" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "theirs") == b"1"
+
+
+def foreign_library(starter):
+    starter.serve()
+    start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    connect(starter, TARGET_PORT)("FUNCTION", "LOAD", LIBRARY)
+    assert "somebody else" in export.result()["error"]
+
+
+def library_before_start(starter):
+    starter.serve()
+    start_target(starter)
+    target = connect(starter, TARGET_PORT)
+    target("FUNCTION", "LOAD", LIBRARY)
+    assert "--replace" in Export(starter).result()["error"]
+    assert target("FCALL", "seven", 0) == 7
+
+
+def library_during_outage(starter):
+    starter.serve()
+    start_target(starter)
+    export = Export(starter)
+    export.await_equal()
+    starter.nodes[0].kill()
+    starter.nodes[0].wait()
+    time.sleep(1)
+    target = connect(starter, TARGET_PORT)
+    target("FUNCTION", "LOAD", LIBRARY)
+    assert "somebody else" in export.result()["error"]
+    assert target("FCALL", "seven", 0) == 7
+
+
+def eviction(starter):
+    starter.serve()
+    start_target(starter)
+    connect(starter, TARGET_PORT)("CONFIG", "SET", "maxmemory", "4mb", "maxmemory-policy", "volatile-lru")
+    export = Export(starter)
+    for key in range(80):
+        connect(starter, 6379)("SET", key, os.urandom(100_000), "EX", 9000)
+        time.sleep(0.01)
+    assert "maxmemory" in export.result()["error"]
+
+
+def restored_source(starter):
+    starter.serve()
+    start_target(starter)
+    connect(starter, 6379)("SET", "a", "old")
+    starter.run("vencejo", "backup", "--to", "backup.vjb")
+    connect(starter, 6379)("SET", "a", "new")
+    export = Export(starter)
+    export.await_equal()
+    starter.nodes[0].kill()
+    starter.nodes[0].wait()
+    (starter.folder / "data").rename(starter.folder / "lost")
+    starter.run("vencejo", "restore", "backup.vjb", "--node", "n1")
+    starter.start_node(0)
+    assert "restored" in export.result()["error"]
+    assert connect(starter, TARGET_PORT)("GET", "a") == b"new"
+
+
+def large_key(starter):
+    starter.serve()
+    start_target(starter)
+    node, target = connect(starter, 6379), connect(starter, TARGET_PORT)
+    for _ in range(100):
+        node("RPUSH", "large", *(os.urandom(100) for _ in range(2000)))
+    export = Export(starter)
+    export.await_equal()
+    waits = []
+    for step in range(40):
+        node("LSET", "large", 0, step)
+        start = time.monotonic()
+        node("SET", "small", step)
+        until(lambda step=step: target("GET", "small") == b"%d" % step, pause=0.005)
+        waits.append(time.monotonic() - start)
+    print(f"beside 20 MB that change, a key took {sorted(waits)[20]:.3f} s, at worst {max(waits):.3f} s")
+    export.await_equal()
+    export.finish()
+    compare(starter)
+
+
+if __name__ == "__main__":
+    drills = [node_kills, used_target, applications_went_back, target_restart, unwatched_restart, foreign_library]
+    drills += [library_before_start, library_during_outage, eviction, restored_source, large_key, drained_source]
+    drills += [gentle_restart, write_before_restart, write_between_restarts]
+    main({drill.__name__: (drill, Starter) for drill in drills})

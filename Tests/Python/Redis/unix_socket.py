@@ -1,0 +1,34 @@
+"""Redis clients on a Unix socket. Usage: unix_socket.py VENCEJO"""
+
+import stat
+
+import redis
+
+from harness.nodes import Starter, main
+
+
+def serves(starter):
+    path = starter.folder / "redis.sock"
+    text = starter.base.read_text().replace('id = "n1"\n', f'id = "n1"\nresp_socket = "{path}"\n')
+    starter.base = starter.folder / "base.toml"
+    starter.base.write_text(text)
+    starter.serve(resp_socket_mode="660", resp_password="a-password-of-the-tests")
+    assert stat.S_IMODE(path.stat().st_mode) == 0o660
+    try:
+        redis.Redis(unix_socket_path=str(path)).get("a")
+        raise AssertionError("the socket needs no password")
+    except redis.AuthenticationError:
+        pass
+    client = redis.Redis(unix_socket_path=str(path), password="a-password-of-the-tests")
+    assert client.set("a", 1) and client.client_info()["addr"] == f"{path}:0"
+    # A killed node leaves the file behind, and one that exits removes it.
+    starter.nodes[0].kill()
+    starter.nodes[0].wait()
+    starter.serve()
+    assert client.get("a") == b"1"
+    client.close()
+    starter.nodes[0].terminate()
+    assert starter.nodes[0].wait(60) == 0 and not path.exists()
+
+
+main({"serves": (serves, Starter)})

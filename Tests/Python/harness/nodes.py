@@ -1,0 +1,123 @@
+"""Runs nodes with the shipped cluster.toml. Each cluster has a loopback address of its own, and the usual ports."""
+
+import os
+import random
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness.waiting import until as until
+
+ROOT = next(folder for folder in Path(__file__).resolve().parents if (folder / "Package.swift").exists())
+PROGRAM = os.path.abspath(sys.argv[1])
+API_KEY, SECRET = "an-api-key-of-the-tests-only", "a-token-secret-of-the-tests-only-0123456789"
+os.environ["no_proxy"] = "*"
+
+
+class Starter(ExitStack):
+    def __init__(self):
+        super().__init__()
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        self.host = "127." + ".".join(str(random.randrange(1, 255)) for _ in range(3))
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("VENCEJO_")}
+        self.environment["PATH"] = f"{self.folder}:{os.environ['PATH']}"
+        self.nodes, self.base = {}, ROOT / "cluster.toml"
+        (self.folder / "vencejo").symlink_to(PROGRAM)
+
+    def localize(self, text):
+        return re.sub(r"localhost|127\.0\.0\.1", self.host, text).replace("redis-cli", f"redis-cli -h {self.host}")
+
+    def initialize(self):
+        """Replaces the shipped file with that of `vencejo init`, for its first node alone and with optional TLS."""
+        files, hosts = self.folder / "vencejo-cluster/n1", ["a.invalid", "b.invalid", "c.invalid"]
+        self.run("vencejo", "init", *hosts, "--config-dir", files, "--data-dir", self.folder / "data")
+        self.base = files / "cluster.toml"
+        text = re.sub(r'\[\[node]]\nid = "n[23]"\n(.+\n)+', "", self.base.read_text())
+        self.base.write_text(text.replace(hosts[0], "localhost"))
+        self.environment.update(line.split("=", 1) for line in (files / "secrets.env").read_text().split())
+        self.environment.update(VENCEJO_TLS_REQUIRED="false", VENCEJO_ADMIN_TLS="false")
+
+    def remove_demo_rooms(self):
+        """Does what the shipped file asks for in production."""
+        text = re.sub(r'\[\[namespace]]\nprefix = "demo:"\n(.+\n)+', "", self.base.read_text())
+        self.base = self.folder / "base.toml"
+        self.base.write_text(text)
+
+    def configure(self, *additions):
+        """Adds TOML to the file as a reader would: a table that the file has already gets the new keys."""
+        text = self.base.read_text()
+        for table in re.split(r"(?m)^(?=\[)", "\n".join(additions)):
+            header = table.partition("\n")[0] + "\n"
+            is_known = re.fullmatch(r"\[\w+\]\n", header) and "\n" + header in text
+            text = text.replace("\n" + header, f"\n{table}\n", 1) if is_known else f"{text}\n{table}"
+        (self.folder / "cluster.toml").write_text(self.localize(text))
+
+    def serve(self, *additions, nodes=1, **settings):
+        """Starts a standalone node or all three. Settings are named as in `auth_api_key="…"`."""
+        self.configure(*additions)
+        small = {"cluster_threads": 1, "cluster_partitions": 2, "log_min_free_disk": 0, "admin_host": self.host}
+        settings = {"cluster_mode": "standalone" if nodes == 1 else "cluster", **small, **settings}
+        self.environment.update({"VENCEJO_" + name.upper(): str(value) for name, value in settings.items()})
+        for index in range(nodes):
+            self.start_node(index)
+        for index in range(nodes):
+            self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", self.nodes[index])
+
+    def start_node(self, index):
+        self.nodes[index] = self.spawn(PROGRAM, "serve", "--node", f"n{index + 1}")
+
+    def spawn(self, *command):
+        with open(self.folder / "log", "a") as log:
+            process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+    def await_url(self, url, process):
+        deadline = time.monotonic() + 60
+        while process.poll() is None and time.monotonic() < deadline:
+            try:
+                return urllib.request.urlopen(self.localize(url), timeout=5).read()
+            except OSError:
+                time.sleep(0.02)
+        raise AssertionError(f"no answer from {url}:\n{(self.folder / 'log').read_text()[-2000:]}")
+
+    def run(self, *command, check=True):
+        """Returns the command's output, followed by its errors."""
+        done = subprocess.run(
+            command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=90, check=False
+        )
+        assert done.returncode == 0 or not check, f"{command}:\n{done.stdout}{done.stderr}"
+        return done.stdout + done.stderr
+
+
+class SkippedError(Exception):
+    """Something that a test needs is not installed."""
+
+
+def main(tests):
+    """Runs the tests that the command line names, or all. Each is a function and a factory for its Starter."""
+
+    def passes(name):
+        function, make = tests[name]
+        try:
+            with make() as starter:
+                function(starter)
+            print("passed", name)
+        except SkippedError as reason:
+            print("skipped", name, reason)
+        except Exception:
+            print("FAILED", name, traceback.format_exc())
+            return False
+        return True
+
+    with ThreadPoolExecutor(3) as pool:
+        results = list(pool.map(passes, sys.argv[2:] or tests))
+    sys.exit(not all(results))

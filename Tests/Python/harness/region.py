@@ -1,0 +1,174 @@
+"""A cluster whose file is written from a dictionary of settings, and that may have a standby."""
+
+import json
+import re
+import threading
+import time
+from contextlib import closing, suppress
+from functools import partial
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import redis
+from websockets.exceptions import ConnectionClosed
+from websockets.sync.client import connect
+
+from harness.nodes import API_KEY, ROOT, Starter
+from harness.nodes import until as wait
+
+SECRET = "a-region-secret-of-the-tests-only"
+NAMESPACES = "".join(
+    f'[[namespace]]\nprefix = "{prefix}"\n{line}\nanonymous_subscribe = true\nanonymous_publish = true\n'
+    for prefix, line in [("", 'class = "guaranteed"'), ("live", 'class = "best_effort"'), ("table", "keyed = true")]
+)
+
+
+until = partial(wait, pause=0.1, ignoring=[OSError, redis.RedisError])
+
+
+class Region(Starter):
+    """One cluster. Its settings can be changed between starts."""
+
+    def __init__(self):
+        super().__init__()
+        self.size, self.tables = 1, NAMESPACES
+        self.address = f"ws://{self.host}:8000"
+        self.settings = {
+            "cluster.partitions": 4, "cluster.threads": 2, "cluster.busy_polling": False, "cluster.io_uring": False,
+            "cluster.secret": f"the secret of {self.host}", "admin.host": self.host, "auth.api_key": API_KEY,
+            "log.min_free_disk": 0, "log.wal_file_size": "4MiB", "region.address": self.address,
+            "region.secret": SECRET, "region.move_clients_after": "1s", "region.switchover_timeout": "40s",
+        }
+
+    def install(self, program):
+        (self.folder / "vencejo").unlink()
+        (self.folder / "vencejo").symlink_to(program)
+
+    def start_node(self, index):
+        self.nodes[index] = self.spawn("vencejo", "serve", "--node", f"n{index + 1}")
+
+    def level(self):
+        return json.loads(self.http(9000, "/status")[1])["featureLevel"]
+
+    def certificate(self):
+        """Runs the command of the manual, and returns the settings for its files."""
+        page = (ROOT / "docs/operations/regions.md").read_text()
+        self.run("sh", "-c", re.search(r"openssl req .*\\\n.*", page)[0])
+        files = {"ca": "crt", "certificate": "crt", "key": "key"}
+        return {f"region.tls_{name}": f"{self.folder}/region.{ending}" for name, ending in files.items()}
+
+    def add_standby(self, size=1):
+        standby = self.enter_context(type(self)())
+        standby.size, standby.settings["region.initial_role"] = size, "standby"
+        files = self.certificate()
+        for one, other in [(self, standby), (standby, self)]:
+            one.settings |= files | {"region.peers": [f"{other.host}:{7950 + 10 * n}" for n in range(other.size)]}
+        return standby
+
+    def write(self, changes=None):
+        settings = self.settings | {"cluster.replication_factor": self.size} | (changes or {})
+        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
+        ports = {"gateway": 8000, "admin": 9000, "mesh": 7946, "resp": 6379, "region": 7950}
+        for n in range(self.size):
+            lines += ["[[node]]", f'id = "n{n + 1}"', f'host = "{self.host}"', f'data_dir = "data/n{n + 1}"']
+            lines += [f"{name}_port = {port + 10 * n}" for name, port in ports.items()]
+        (self.folder / "cluster.toml").write_text("\n".join([*lines, self.tables]))
+
+    def start(self, changes=None, path="/health/ready"):
+        self.write(changes)
+        for index in range(self.size):
+            self.start_node(index)
+        for index, node in self.nodes.items():
+            self.await_url(f"http://localhost:{9000 + 10 * index}{path}", node)
+        until(lambda: self.level() >= 4)
+
+    def signal(self, number):
+        for node in self.nodes.values():
+            node.send_signal(number)
+
+    def kill(self, erase=False):
+        for node in self.nodes.values():
+            node.kill()
+            node.wait()
+        if erase:
+            self.run("rm", "-r", "data")
+
+    def http(self, port, path, body=None, method=None):
+        with closing(HTTPConnection(self.host, port, timeout=30)) as connection:
+            headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
+            if port == 9000 and "admin.password" in self.settings:
+                headers["Authorization"] = "Bearer " + self.settings["admin.password"]
+            connection.request(method or ("POST" if body else "GET"), path, body and json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def api(self, method, channel, **fields):
+        return json.loads(self.http(8000, f"/api/{method}", {"channel": channel, **fields})[1])
+
+    def publish(self, room, data, **fields):
+        return until(lambda: self.api("publish", room, data=data, idempotency_key=data, **fields).get("result"))
+
+    def history(self, room):
+        """The epoch, and the offset and data of each message."""
+        result = until(lambda: self.api("history", room, limit=100).get("result"))
+        return result.get("epoch"), [(each["offset"], each["data"]) for each in result.get("publications", [])]
+
+    def redis(self, **options):
+        return self.enter_context(redis.Redis(self.host, decode_responses=True, socket_timeout=30, **options))
+
+    def socket(self, path="/connection/websocket"):
+        return self.enter_context(connect(self.address + path, open_timeout=30))
+
+    def command(self, **command):
+        """The reply to one command of the Centrifugo protocol."""
+        with self.socket() as socket:
+            for each in [{"id": 1, "connect": {}}, {"id": 2, **command}]:
+                socket.send(json.dumps(each))
+                lines = (json.loads(line) for frame in iter(lambda: socket.recv(30), "") for line in frame.splitlines())
+                reply = next(line for line in lines if "id" in line)
+            return reply
+
+    def accepts(self, token):
+        with self.socket() as socket, suppress(ConnectionClosed):
+            socket.send(json.dumps({"id": 1, "connect": {"token": token}}))
+            return '"connect"' in socket.recv(30)
+        return False
+
+    def status(self):
+        return self.run("vencejo", "region", "status", check=False)
+
+    def says(self, text):
+        until(lambda: text in self.status(), self.status)
+
+    def is_primary(self):
+        return self.http(9000, "/health/primary")[0] == 200
+
+    def catch_up(self):
+        """Waits until this standby claims to have all that was written so far."""
+        now = time.time() * 1000
+
+        def has_caught_up():
+            progress = json.loads(self.run("vencejo", "region", "status", "--json", check=False))["progress"]
+            return (progress["partitions"], progress["copying"]) == (5, 0) and progress["completeUntil"] > now
+
+        until(has_caught_up, self.status)
+
+    def promote(self, *flags):
+        return json.loads(self.run("vencejo", "promote", "--json", *flags))
+
+    def receive_webhooks(self):
+        """Returns a list that collects the bodies of this cluster's webhooks."""
+        bodies = []
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self):
+                bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+                self.send_response_only(204)
+                self.end_headers()
+
+        server = self.enter_context(HTTPServer((self.host, 7000), Handler))
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        self.callback(server.shutdown)
+        self.settings["auth.webhook_secret"] = "whsec_" + "cmVnaW9u" * 4
+        self.tables += f'[[webhook]]\nname = "hook"\nurl = "http://{self.host}:7000/"\nroom = "orders"\n'
+        return bodies
