@@ -1,0 +1,1 @@
+../../../../Python/Membership/deployment.py

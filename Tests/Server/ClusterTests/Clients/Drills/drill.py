@@ -1,0 +1,1 @@
+../../../../Python/Drills/drill.py

@@ -1,0 +1,1 @@
+../../../../Python/Soak/soak.py

@@ -1,0 +1,1 @@
+../../../../Python/Regions/regions.py

@@ -1,0 +1,1 @@
+../../../../Python/Postgres/costs.py
