@@ -14,7 +14,8 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
-ROOT = Path(__file__).resolve().parents[3]
+from harness.checkout import ROOT
+
 sys.path.insert(0, str(ROOT / "scripts/stages"))
 from local_node import OPEN_ROOMS, local_node  # noqa: E402
 

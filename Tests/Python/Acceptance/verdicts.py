@@ -9,7 +9,8 @@ import unittest
 from pathlib import Path
 from types import SimpleNamespace
 
-ROOT = Path(__file__).resolve().parents[3]
+from harness.checkout import ROOT
+
 sys.path.insert(0, str(ROOT / "scripts/stages"))
 import checks  # noqa: E402
 from checks import FAILED, PASSED, UNCHECKED  # noqa: E402

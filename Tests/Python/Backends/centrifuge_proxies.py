@@ -19,9 +19,9 @@ import jwt
 import websockets
 from aiohttp import web
 from centrifuge import Client, ReplyError, SubscriptionEventHandler
-from http_backends import running
+from http_backends import listening
 
-from harness.waiting import free_ports
+from harness.processes import free_ports
 
 PORT, BACKEND, MESH, GOSSIP, ADMIN, RESP = free_ports(6)
 SECRET = "the-secret-of-this-test-0123456789"
@@ -379,6 +379,6 @@ program = os.path.abspath(sys.argv[1])
 with tempfile.TemporaryDirectory() as folder:
     os.chdir(folder)
     Path("cluster.toml").write_text(SETTINGS)
-    with running([program, "serve", "--node", "n1"], PORT, "node.log"):
+    with listening([program, "serve", "--node", "n1"], PORT, "node.log"):
         asyncio.run(main())
 print("passed")

@@ -18,11 +18,13 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from signal import SIGKILL, SIGTERM
 
 from websockets.sync.client import connect
 
 from harness import waiting
-from harness.waiting import free_ports
+from harness.clients import call_api
+from harness.processes import free_ports, listens, running
 
 ANSWER = '{"result":{"user":"","data":1}}'
 OK = b"HTTP/1.1 200 OK\r\n"
@@ -75,18 +77,16 @@ def until(condition, what, seconds=30):
 
 
 @contextmanager
-def running(command, port, log, environment=None, stop=subprocess.Popen.terminate):
-    with open(log, "w") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output, env=os.environ | (environment or {}))
-    try:
-        until(lambda: socket.create_connection(("127.0.0.1", port)).close() is None, command[0])
-        yield process
-    except Exception:
-        print(Path(log).read_text()[-1000:], flush=True)
-        raise
-    finally:
-        stop(process)
-        process.wait()
+def listening(command, port, log, environment=None, ending=SIGTERM):
+    """Runs a server with an empty log, and yields it once its port is open. A failure prints the end of the log."""
+    Path(log).write_text("")
+    with running(command, log, ending, env=os.environ | (environment or {})) as process:
+        try:
+            until(lambda: listens(port), command[0])
+            yield process
+        except Exception:
+            print(Path(log).read_text()[-1000:], flush=True)
+            raise
 
 
 @contextmanager
@@ -97,8 +97,8 @@ def backend(name, nginx):
     Path(file).write_text(source.replace("ANSWER", ANSWER).replace("PORT", str(port)))
     Path("proxy.conf").write_text(f"Listen 127.0.0.1\nPort {proxy}\nMaxClients 100\nUpstream http 127.0.0.1:{port}\n")
     with (
-        running([word.replace("PORT", str(port)).replace("NGINX", nginx) for word in command], port, "server.log"),
-        running(["tinyproxy", "-d", "-c", "proxy.conf"], proxy, "proxy.log", stop=subprocess.Popen.kill),
+        listening([word.replace("PORT", str(port)).replace("NGINX", nginx) for word in command], port, "server.log"),
+        listening(["tinyproxy", "-d", "-c", "proxy.conf"], proxy, "proxy.log", ending=SIGKILL),
     ):
         yield port, proxy
 
@@ -134,10 +134,11 @@ def node(hook="", webhooks=(), settings="", environment=None):
     for index, url in enumerate(webhooks):
         text += f'[[webhook]]\nname = "w{index}"\nroom = "orders"\nurl = "{url}"\nbatch_size = 1\n'
     Path("cluster.toml").write_text(text)
-    with running([VENCEJO, "serve", "--node", "n1"], port, "node.log", environment, subprocess.Popen.kill) as process:
+    with listening([VENCEJO, "serve", "--node", "n1"], port, "node.log", environment, SIGKILL) as process:
         # A new node serves at once, but is only ready when it has reached its feature level.
         until(lambda: urllib.request.urlopen(f"http://127.0.0.1:{admin}/health/ready", timeout=30).read(), "the node")
-        assert ("libcurl" in Path(f"/proc/{process.pid}/maps").read_text()) == bool(hook or webhooks or "//" in settings)
+        has_libcurl = "libcurl" in Path(f"/proc/{process.pid}/maps").read_text()
+        assert has_libcurl == bool(hook or webhooks or "//" in settings)
         yield port
 
 
@@ -146,10 +147,8 @@ def node_log():
 
 
 def publish(port, channel="orders", **fields):
-    body = json.dumps({"channel": channel, **fields}).encode()
-    request = urllib.request.Request(f"http://127.0.0.1:{port}/api/publish", body, {"Authorization": "apikey key"})
-    with urllib.request.urlopen(request, timeout=30) as response:
-        return "result" in json.load(response)
+    reply = call_api(f"127.0.0.1:{port}", "publish", {"channel": channel, **fields}, {"Authorization": "apikey key"})
+    return "result" in reply
 
 
 def ask(page, command, **fields):

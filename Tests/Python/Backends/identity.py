@@ -9,12 +9,12 @@ import signal
 import sys
 import threading
 import time
-import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import jwt
 from websockets.sync.client import connect
 
+from harness.clients import call_api
 from harness.waiting import until
 
 SCENE, SECRET, PORT = sys.argv[1:4]
@@ -23,9 +23,7 @@ events, receiver_is_up = [], threading.Event()
 
 
 def api(method, **fields):
-    url = f"http://{next(gateways)}/api/{method}"
-    request = urllib.request.Request(url, json.dumps(fields).encode(), {"X-API-Key": "backend"})
-    answer = json.load(urllib.request.urlopen(request, timeout=30))
+    answer = call_api(next(gateways), method, fields, {"X-API-Key": "backend"})
     return answer.get("result", answer)
 
 

@@ -14,7 +14,6 @@ import cent
 import jwt
 import requests
 from websockets.exceptions import ConnectionClosed
-from websockets.sync.client import connect
 
 from harness.nodes import API_KEY, SECRET, Starter, main
 
@@ -44,7 +43,7 @@ class Client:
     def __init__(self, node, user, path="/connection/websocket"):
         token = jwt.encode({"sub": user}, SECRET)
         headers = {"Authorization": "Bearer " + token} if path == "/ws" else {}
-        self.socket = node.enter_context(connect(f"ws://{node.host}:8000{path}", additional_headers=headers))
+        self.socket = node.websocket(path, additional_headers=headers)
         self.lines = (line for frame in iter(lambda: self.socket.recv(30), None) for line in frame.splitlines())
         if not headers:
             self.id = self.ask({"id": 1, "connect": {"token": token}}, "connect")["connect"]["client"]

@@ -3,17 +3,16 @@
 Usage: prefix_webhook.py RECEIVER_PORT NEW_SECRET OLD_SECRET TOKEN_SECRET ONE OTHER OWNER REDIS_PORT
 """
 
-import json
 import socket
 import sys
 import threading
-import urllib.request
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from standardwebhooks import Webhook
 
 from harness import waiting
+from harness.clients import call_api
 
 PORT, NEW_SECRET, OLD_SECRET, _, ONE, _, OWNER, _ = sys.argv[1:]
 ROOMS = [f"chat:{number}" for number in range(400)]
@@ -46,9 +45,7 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 def call(method, **fields):
-    body = json.dumps(fields).encode()
-    request = urllib.request.Request(f"http://{ONE}/api/{method}", body, {"X-API-Key": "backend"})
-    return json.load(urllib.request.urlopen(request, timeout=30))["result"]
+    return call_api(ONE, method, fields, {"X-API-Key": "backend"})["result"]
 
 
 def broadcast(rooms, data):

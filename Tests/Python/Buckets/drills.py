@@ -22,6 +22,8 @@ from http.client import HTTPConnection
 
 from store import BUCKET, KEY, REGION, SECRET, Page, Store, until
 
+from harness.processes import halt
+
 FOLDER, CHAIN = f"s3://{BUCKET}/vencejo", f"s3://{BUCKET}/chain"
 API_KEY = "an-api-key-of-the-tests-only"
 
@@ -113,8 +115,7 @@ def interruptions(page: Page, store: Store) -> None:
         process, release = begin()
         assert len(clean_up()) == 2, "a running upload stays"
         if way == "killed":
-            process.kill()
-            process.wait()
+            halt(process)
             assert "no *.backup files" in page.run("vencejo", "backup", "check", FOLDER, check=False)
         elif way == "silent":
             store.age = 1000

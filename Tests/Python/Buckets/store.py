@@ -5,7 +5,6 @@ import hmac
 import json
 import re
 import socket
-import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,8 +16,8 @@ from pathlib import Path
 from urllib.parse import parse_qs, quote
 
 from harness.manual import Page
-from harness.nodes import until
-from harness.waiting import free_ports
+from harness.processes import free_ports
+from harness.waiting import until
 
 KEY, SECRET, REGION, BUCKET = "TESTKEY", "a/test+secret", "eu-west-3", "my-bucket"
 Headers = dict[str, str]
@@ -76,9 +75,7 @@ class Store:
         page.spawn(weed, f"-logdir={folder}", "server", *options.split(), *(f"{n}={p}" for n, p in ports.items()))
         proxy = ThreadingHTTPServer((self.host, 0), Proxy)
         proxy.store = self
-        threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        page.callback(proxy.server_close)
-        page.callback(proxy.shutdown)
+        page.run_backend(proxy)
         self.url = f"http://{self.host}:{proxy.server_port}"
         for name in [name for name in page.environment if name.startswith("AWS_")]:
             del page.environment[name]

@@ -18,6 +18,7 @@ from pathlib import Path
 import stand_ins
 from stand_ins import SCRATCH, Node
 
+from harness.processes import running
 from harness.waiting import until
 
 for kind in "net", "mnt":
@@ -68,13 +69,9 @@ def service(name: str, **variables: str) -> Iterator[socket.socket]:
         manager.bind(f"\0{name}")
         manager.settimeout(60)
         environment = ENVIRONMENT | variables | dict(NOTIFY_SOCKET=f"@{name}")
-        node = subprocess.Popen([VENCEJO, "serve", "--config", CONFIG, "--node", name], cwd=HOME, env=environment)
-        try:
+        with running([VENCEJO, "serve", "--config", CONFIG, "--node", name], cwd=HOME, env=environment):
             assert manager.recv(99).startswith(b"READY=1")
             yield manager
-        finally:
-            node.kill()
-            node.wait()
 
 
 def disk() -> dict[str, str]:

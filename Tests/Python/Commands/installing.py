@@ -5,7 +5,6 @@ Usage, as root: unshare --net --mount installing.py VENCEJO
 
 import json
 import os
-import socket
 import ssl
 import subprocess
 from http.server import BaseHTTPRequestHandler
@@ -14,6 +13,7 @@ from socketserver import StreamRequestHandler
 
 from stand_ins import SCRATCH, VENCEJO, Cluster, Down, Node, closed_port, member, report, run_all, serve
 
+from harness.processes import listens, spawn
 from harness.waiting import until
 
 for kind in "net", "mnt":
@@ -46,7 +46,7 @@ def test_two_doctors_check_their_secrets_and_certificates():
         environment = os.environ | secrets | dict(SSL_CERT_FILE="server-ca.crt", VENCEJO_NODE=node)
         environment |= {f"VENCEJO_{key.upper()}": str(value) for key, value in settings.items()}
         command = [VENCEJO, "doctor", "--json", "--wait", wait]
-        return subprocess.Popen(command, cwd=OURS / node, env=environment, stdout=subprocess.PIPE, text=True)
+        return spawn(command, cwd=OURS / node, env=environment, stdout=subprocess.PIPE, text=True)
 
     def check(process, expected):
         expect(process.communicate(timeout=50)[0], expected)
@@ -59,7 +59,7 @@ def test_two_doctors_check_their_secrets_and_certificates():
         network n2 mesh: unchecked""")
     old, new = "o" * 32, "n" * 32
     second = doctor("n2", "60s", cluster_secret=new, cluster_secondary_secret=old)
-    until(lambda: socket.create_connection(("10.0.0.2", 7946)).close() or True, ignoring=[OSError])
+    until(lambda: listens(7946, "10.0.0.2"))
     check(doctor("n1"), "network n2 handshake: failed: cluster.name or cluster.secret differs\nclock n2: unchecked")
     check(doctor("n1", cluster_secret=new, cluster_name="other"), "network n2 handshake: failed")
     foreign = dict(mesh_tls_certificate=THEIRS / "n1/mesh.crt", mesh_tls_key=THEIRS / "n1/mesh.key")

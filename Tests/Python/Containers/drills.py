@@ -12,8 +12,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from engine import DEPLOY, Container, Engine, Stack, run, until
+from engine import Container, Engine, Stack, run, until
 from traffic import Client, Traffic
+
+from harness.checkout import DEPLOY
 
 
 async def get(url, *options):
@@ -28,7 +30,7 @@ async def image(engine):
     redis_cli = ["redis-cli", "-a", "secret"]
 
     node = await Container.start("first", *options, "--volume=data:/var/lib/vencejo", engine.image)
-    await until("the node is healthy", node.is_healthy)
+    await until(node.is_healthy, "the node is healthy")
     assert re.search(r"Name:\tvencejo\n.*Uid:\t10001", (await node.execute("cat", "/proc/1/status")).stdout, re.S)
     assert re.search(r"shards=1\b", await node.log())
     assert re.search(r"process_memory_limit_bytes\S* 268435456", await get("127.0.0.1:9000/metrics"))
@@ -44,12 +46,12 @@ async def image(engine):
     assert await node.podman("wait") == "0"
 
     node = await Container.start("second", *options, "--volume=data:/var/lib/vencejo", engine.image)
-    await until("the replacement is healthy", node.is_healthy)
+    await until(node.is_healthy, "the replacement is healthy")
     assert (await run(*redis_cli, "get", "kept")).stdout == "yes"
     await node.podman("stop", "--time=45")
 
     node = await Container.start("other-user", *options, "--user=123456:0", engine.image)
-    await until("an arbitrary user can run it", node.is_healthy)
+    await until(node.is_healthy, "an arbitrary user can run it")
     await node.podman("stop", "--time=45")
 
     unknown_name = ["--env=VENCEJO_NODE_HOST=late.test", "--env=VENCEJO_NODE_BIND="]
@@ -76,7 +78,7 @@ async def cluster(engine):
         targets = json.loads(await get("127.0.0.1:9090/api/v1/targets"))["data"]["activeTargets"]
         return [target["health"] for target in targets] == ["up"] * 3
 
-    await until("Prometheus scrapes all nodes", is_scraped)
+    await until(is_scraped, "Prometheus scrapes all nodes")
     assert json.loads(await get("127.0.0.1:9090/api/v1/rules"))["data"]["groups"]
     assert (await run("redis-cli", "-p", 6380, "-a", stack.secrets["RESP_PASSWORD"], "ping")).stdout == "PONG"
     await stack.nodes[0].execute("vencejo", "status")
@@ -101,13 +103,13 @@ async def redis(engine):
     async def old_master_follows():
         return "master_link_status:up" in (await run("redis-cli", "info", check=False)).stdout
 
-    await until("the Sentinels know each other and the replicas", sentinels_are_complete)
+    await until(sentinels_are_complete, "the Sentinels know each other and the replicas")
     await stack.compose("kill", "redis-master")
     await stack["sentinel1"].until_logged("+switch-master")
     await traffic.verify()
     await stack.compose("down")
     await stack.up()
-    await until("the old master is a replica", old_master_follows)
+    await until(old_master_follows, "the old master is a replica")
     await traffic.verify()
     await traffic.stop()
 
@@ -176,7 +178,7 @@ async def balancers(engine):
         balancer = await Container.start(name, f"--network={stack.name}_default", f"--volume={volume}", *arguments)
         url = f"https://{await balancer.address()}"
         client = Client(url, token, tls, source="198.18.0.7", headers={"X-Forwarded-For": "192.0.2.1"})
-        await until(f"{name} answers", client.can_connect)
+        await until(client.can_connect, f"{name} answers")
         await check_affinity(name, url, token, tls)
         flows.append(Traffic(client, name, stack.secrets["API_KEY"]))
 

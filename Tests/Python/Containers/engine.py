@@ -6,10 +6,14 @@ import os
 import resource
 import shutil
 import subprocess
-import time
+from functools import partial
 from pathlib import Path
 
-DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
+from harness.checkout import DEPLOY
+from harness.processes import spawn
+from harness.waiting import until_async
+
+until = partial(until_async, seconds=120, pause=0.5)
 
 
 async def run(*command, check=True):
@@ -17,13 +21,6 @@ async def run(*command, check=True):
     output, errors = (stream.decode().strip() for stream in await process.communicate())
     assert not check or process.returncode == 0, f"{command}: {output}\n{errors}"
     return subprocess.CompletedProcess(command, process.returncode, output, errors)
-
-
-async def until(what, condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not await condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        await asyncio.sleep(0.5)
 
 
 class Engine:
@@ -68,8 +65,8 @@ class Engine:
             DOCKER_HOST=f"unix://{self.socket}",
         )
         serve = ["podman", "system", "service", "--time=0", f"unix://{self.socket}"]
-        self.service = subprocess.Popen(serve, stderr=subprocess.DEVNULL)
-        await until("Podman listens", lambda: asyncio.to_thread(self.socket.exists))
+        self.service = spawn(serve, stderr=subprocess.DEVNULL)
+        await until(lambda: asyncio.to_thread(self.socket.exists), "Podman listens")
 
     async def print_logs(self):
         for name in (await run("podman", "ps", "--all", "--format={{.Names}}")).stdout.split():
@@ -107,7 +104,7 @@ class Container:
         async def is_logged():
             return text in await self.log()
 
-        await until(f"{self.name} logs {text}", is_logged)
+        await until(is_logged, f"{self.name} logs {text}")
 
     async def is_healthy(self):
         """Runs the image's health check. Without systemd, Podman does not schedule it."""
@@ -147,7 +144,7 @@ class Stack:
     async def up(self, *arguments):
         await self.compose("up", "--detach", "--pull=never", *arguments)
         for node in self.nodes:
-            await until(f"{node.name} is healthy", node.is_healthy)
+            await until(node.is_healthy, f"{node.name} is healthy")
 
     async def token(self):
         return (await self.nodes[0].execute("vencejo", "token", "--user", "ana")).stdout

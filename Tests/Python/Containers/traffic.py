@@ -104,7 +104,7 @@ class Traffic:
                 assert numbers == list(range(len(numbers))), (self.room, transport, numbers)
             return self.acknowledged >= goal and all(len(numbers) >= goal for numbers in self.received.values())
 
-        await until(f"messages flow in {self.room}", has_arrived)
+        await until(has_arrived, f"messages flow in {self.room}")
 
     async def stop(self):
         for task in self.tasks:

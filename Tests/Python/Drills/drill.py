@@ -16,7 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from incidents import DRILLS, ORIGIN, OUTBOX, WEBHOOK
-from lab import DEPLOY, Client, Lab, until
+from lab import Client, Lab, until
+
+from harness.checkout import DEPLOY
 
 FORGED_TOKEN = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJldmUifQ." + "A" * 43
 EXPLAINED_BY_EVENTS = {

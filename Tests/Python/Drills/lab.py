@@ -16,9 +16,11 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from harness import waiting
+from harness.checkout import DEPLOY
+from harness.clients import exchange
+from harness.processes import running
 
 HERE = Path(__file__).resolve().parent
-DEPLOY = HERE.parents[2] / "deploy"
 GATEWAY, ADMIN, PROMETHEUS = 8000, 9000, 9090
 BACKEND = "http://127.0.0.1:7000/"
 # Relaxed timers keep many unoptimized clusters stable on a small machine.
@@ -41,13 +43,8 @@ def port(base, node):
 
 
 def http(number, path, body=None):
-    connection = HTTPConnection("127.0.0.1", number, timeout=30)
-    try:
-        headers = {"X-API-Key": SETTINGS["auth.api_key"]}
-        connection.request("POST" if body else "GET", path, body and json.dumps(body), headers)
-        return json.load(connection.getresponse())
-    finally:
-        connection.close()
+    link = HTTPConnection("127.0.0.1", number, timeout=30)
+    return json.loads(exchange(link, path, body, {"X-API-Key": SETTINGS["auth.api_key"]})[1])
 
 
 until = partial(waiting.until, seconds=120, pause=0.5, ignoring=[OSError, HTTPException, json.JSONDecodeError])
@@ -93,10 +90,7 @@ class Lab(ExitStack):
         self.hosts = {}
 
     def spawn(self, name, command, **options):
-        log = self.enter_context(open(f"{name}.log", "a"))
-        process = self.enter_context(subprocess.Popen(command, stdout=log, stderr=log, **options))
-        self.callback(process.kill)
-        return process
+        return self.enter_context(running(command, f"{name}.log", **options))
 
     def run(self, command, check=True):
         words = [self.vencejo if word == "vencejo" else word for word in shlex.split(command)]

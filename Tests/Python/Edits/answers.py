@@ -170,9 +170,7 @@ async def write(cluster: Starter, answers: list[Answer]) -> None:
         cluster.nodes[victim].kill()
         await writers
         cluster.nodes[victim].wait()
-        cluster.start_node(victim)
-        ready = f"http://localhost:{9000 + 10 * victim}/health/ready"
-        await asyncio.to_thread(cluster.await_url, ready, cluster.nodes[victim])
+        await asyncio.to_thread(cluster.restart_node, victim)
     for answer in answers:
         await answer.call("publish", data={"done": True}, idempotency_key="done")
         history = await answer.call("history", folded=True, limit=10)

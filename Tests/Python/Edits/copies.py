@@ -2,22 +2,22 @@
 
 import hmac
 import json
-import threading
-import urllib.request
+import signal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import jwt
 from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, SECRET, Starter, main, until
+from harness.clients import frame
+from harness.nodes import API_KEY, SECRET, Starter, main
+from harness.processes import halt
+from harness.waiting import until
 
 BACKEND = "http://localhost:7000"
 
 
 def api(starter, method, **parameters):
-    url = starter.localize("http://localhost:8000/api/" + method)
-    request = urllib.request.Request(url, json.dumps(parameters).encode(), {"X-API-Key": API_KEY})
-    answer = json.load(urllib.request.urlopen(request, timeout=30))
+    answer = starter.call_api(method, **parameters)
     assert "error" not in answer, answer
     return answer["result"]
 
@@ -31,8 +31,7 @@ def serve(starter, *tables):
 
 
 def restart(starter, *tables):
-    starter.nodes[0].terminate()
-    starter.nodes[0].wait()
+    halt(starter.nodes[0], signal.SIGTERM)
     serve(starter, *tables)
 
 
@@ -47,19 +46,13 @@ def files_with(starter, text):
     return [path for path in data if text.encode() in path.read_bytes()]
 
 
-def frame(link, text):
-    while text not in (found := link.recv(30)):
-        pass
-    return json.loads(found)
-
-
 def former_room(starter):
     """A dead letter is found in a former dead_letter_room behind other messages, and no restore brings it back."""
     jobs = '[[namespace]]\nprefix = "jobs"\nanonymous_subscribe = true\nack_timeout = "100ms"\nmax_attempts = 1\n'
     serve(starter, jobs + 'dead_letter_room = "lost"')
     for number in range(20):
         api(starter, "publish", channel="lost", data=number)
-    worker = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    worker = starter.websocket()
     worker.send('{"id":1,"connect":{}}\n{"id":2,"subscribe":{"channel":"jobs","ack":{"cursor":"work"}}}')
     frame(worker, '"subscribe"')
     deep = json.loads("[" * 63 + '"private"' + "]" * 63)
@@ -108,14 +101,13 @@ def renamed_user(starter):
             self.end_headers()
             self.wfile.write(json.dumps({"result": {"data": request.get("data", {}) | {"user": "Somebody"}}}).encode())
 
-    server = starter.enter_context(ThreadingHTTPServer((starter.host, 7000), Handler))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    starter.callback(server.shutdown)
+    starter.run_backend(ThreadingHTTPServer((starter.host, 7000), Handler))
     webhook = f'[[webhook]]\nname = "w"\nurl = "{BACKEND}/gone"\nroom = "chat"\nsecret = "{SECRET}"\ngive_up_on = [410]'
     origins = '[auth]\norigins = ["http://localhost"]'
-    serve(starter, f'[[namespace]]\nprefix = "chat"\neditable = true\npublish_url = "{BACKEND}/publish"', webhook, origins)
+    hooked = f'[[namespace]]\nprefix = "chat"\neditable = true\npublish_url = "{BACKEND}/publish"'
+    serve(starter, hooked, webhook, origins)
     for user in "ann", "bob":
-        link = starter.enter_context(connect(f"ws://{starter.host}:8000/ws?token={jwt.encode({'sub': user}, SECRET)}"))
+        link = starter.websocket(f"/ws?token={jwt.encode({'sub': user}, SECRET)}")
         link.send(json.dumps({"id": 1, "room": "chat", "user": user, "content": "by " + user}))
         frame(link, '"ack"')
 

@@ -9,23 +9,23 @@ import json
 import os
 import random
 import re
+import signal
 import urllib.parse
 import urllib.request
 from pathlib import Path
 
 import redis
-from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, SECRET, Starter, main, until
+from harness.nodes import API_KEY, SECRET, Starter, main
+from harness.processes import halt
+from harness.waiting import until
 
 PLAIN = '[[namespace]]\nprefix = "chat:"\nanonymous_subscribe = true\n'
 EDITABLE = PLAIN + "editable = true\n"
 
 
 def api(starter, method, **parameters):
-    url = starter.localize("http://localhost:8000/api/" + method)
-    request = urllib.request.Request(url, json.dumps(parameters).encode(), {"X-API-Key": API_KEY})
-    answer = json.load(urllib.request.urlopen(request, timeout=30))
+    answer = starter.call_api(method, **parameters)
     assert "error" not in answer, answer
     return answer.get("result", answer)
 
@@ -36,10 +36,8 @@ def serve(starter, *tables, **settings):
 
 
 def restart(starter):
-    starter.nodes[0].terminate()
-    starter.nodes[0].wait()
-    starter.start_node(0)
-    starter.await_url("http://localhost:9000/health/ready", starter.nodes[0])
+    halt(starter.nodes[0], signal.SIGTERM)
+    starter.restart_node(0)
 
 
 def folded(starter, room):
@@ -134,7 +132,7 @@ def appended_bytes(starter):
 def live_bytes(starter):
     """An SDK that uses JSON can join the bytes of a message, however it began."""
     serve(starter, EDITABLE)
-    link = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    link = starter.websocket()
     link.send('{"id":1,"connect":{}}\n{"id":2,"subscribe":{"channel":"chat:1"}}')
     replies = (json.loads(line) for _ in itertools.count() for line in link.recv(30).splitlines())
     assert any("subscribe" in reply for reply in replies)
@@ -188,4 +186,5 @@ def costs(starter):
     print(result)
 
 
-main({test.__name__: (test, Starter) for test in (costs, dropped, spilled, earlier, filtered, appended_bytes, live_bytes)})
+TESTS = [costs, dropped, spilled, earlier, filtered, appended_bytes, live_bytes]
+main({test.__name__: (test, Starter) for test in TESTS})

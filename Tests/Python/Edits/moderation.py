@@ -4,35 +4,22 @@ import json
 import os
 import re
 import time
-import urllib.request
 from pathlib import Path
 
 import jwt
 import redis
-from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, SECRET, Starter, main, until
+from harness.clients import frame
+from harness.nodes import API_KEY, SECRET, Starter, main
+from harness.waiting import until
 
 EDITABLE = '[[namespace]]\nprefix = "chat"\neditable = true\nclient_edits = true\nanonymous_subscribe = true\n'
 APP = f'[[pusher_app]]\nid = "1"\nkey = "key"\nsecret = "{SECRET}"\nroom_prefix = ""\n'
 
 
-def api(starter, method, **parameters):
-    url = starter.localize("http://localhost:8000/api/" + method)
-    request = urllib.request.Request(url, json.dumps(parameters).encode(), {"X-API-Key": API_KEY})
-    return json.load(urllib.request.urlopen(request, timeout=30))
-
-
 def serve(starter, *tables, **settings):
     starter.serve(*tables, auth_api_key=API_KEY, admin_password=SECRET, **settings)
-    until(lambda: "result" in api(starter, "history", channel="chat", limit=1, folded=True), "folded reads")
-
-
-def frame(link, text):
-    """The next frame that contains the text."""
-    while text not in (found := link.recv(30)):
-        pass
-    return json.loads(found)
+    until(lambda: "result" in starter.call_api("history", channel="chat", limit=1, folded=True), "folded reads")
 
 
 def offsets(starter):
@@ -40,7 +27,7 @@ def offsets(starter):
     serve(starter, EDITABLE, APP)
 
     def open_link(path, command, confirmation):
-        link = starter.enter_context(connect(f"ws://{starter.host}:8000{path}"))
+        link = starter.websocket(path)
         link.send(json.dumps(command))
         frame(link, confirmation)
         return link
@@ -57,8 +44,8 @@ def offsets(starter):
     pusher = [open_link(path, subscribe, "succeeded") for path in ("/app/key", "/app/key/offsets?protocol=7")]
     readers = [subscriber()] + [subscriber("CLIENT", "CAPA", "offsets", protocol=version) for version in (2, 3)]
     data = {"text": "hello"}
-    api(starter, "publish", channel="chat", data=data)
-    api(starter, "message_erase", channel="chat", offset=1)
+    starter.call_api("publish", channel="chat", data=data)
+    starter.call_api("message_erase", channel="chat", offset=1)
 
     envelope = {"type": "publication", "room": "chat", "offset": 1, "data": data}
     assert [frame(link, "hello") for link in plain] == [data, envelope]
@@ -76,27 +63,27 @@ def one_message(starter):
     serve(starter, EDITABLE)
 
     def fetch(offset, **more):
-        return api(starter, "history", channel="chat", offset=offset, **more)["result"].get("publications", [])
+        return starter.call_api("history", channel="chat", offset=offset, **more)["result"].get("publications", [])
 
-    api(starter, "publish", channel="chat", data="a", tags={"old": "1"})
-    api(starter, "message_edit", channel="chat", offset=1, data="b", new_tags={"new": "1"})
-    api(starter, "publish", channel="chat", data="c")
+    starter.call_api("publish", channel="chat", data="a", tags={"old": "1"})
+    starter.call_api("message_edit", channel="chat", offset=1, data="b", new_tags={"new": "1"})
+    starter.call_api("publish", channel="chat", data="c")
     (message,) = fetch(1, folded=True)
     assert (message["data"], message["tags"], message["change"]["changed_by"]) == ("b", {"new": "1"}, "backend")
     assert message["change"]["changed_at"] == fetch(2)[0]["time"] and fetch(2)[0]["change"]["new_tags"]
     assert [fetch(1)[0]["data"], fetch(2, folded=True), fetch(4), fetch(99, folded=True)] == ["a", [], [], []]
     refused = [{"offset": 2}, {"offset": 9}, {"offset": 1, "expected_version": 1}, {"offset": 1, "epoch": "1"}]
-    reasons = [api(starter, "message_remove", channel="chat", **fields)["error"]["reason"] for fields in refused]
+    reasons = [starter.call_api("message_remove", channel="chat", **fields)["error"]["reason"] for fields in refused]
     assert reasons == ["not_a_message", "unknown_message", "version_conflict", "wrong_epoch"]
 
 
 def level_5(starter):
     """Edits work as they did, and new tags are refused."""
     serve(starter, EDITABLE, cluster_highest_feature_level=5)
-    api(starter, "publish", channel="chat", data="a")
-    assert api(starter, "message_edit", channel="chat", offset=1, data="b", new_tags={})["error"]["code"] == 108
-    api(starter, "message_edit", channel="chat", offset=1, data="c")
-    (message,) = api(starter, "history", channel="chat", offset=1, folded=True)["result"]["publications"]
+    starter.call_api("publish", channel="chat", data="a")
+    assert starter.call_api("message_edit", channel="chat", offset=1, data="b", new_tags={})["error"]["code"] == 108
+    starter.call_api("message_edit", channel="chat", offset=1, data="c")
+    (message,) = starter.call_api("history", channel="chat", offset=1, folded=True)["result"]["publications"]
     assert message["change"] == {"kind": "folded", "message": 1, "version": 2}
 
 
@@ -104,17 +91,17 @@ def user_search(starter):
     """Erasing a user reads the log about once, and finds what only a backend's edit is left of."""
     serve(starter, EDITABLE + "retention = { count = 2 }", auth_token_secret=SECRET, cluster_partitions=1)
     token = jwt.encode({"sub": "ann"}, SECRET)
-    ann = starter.enter_context(connect(f"ws://{starter.host}:8000/ws?token={token}"))
+    ann = starter.websocket(f"/ws?token={token}")
     rooms = ["chat"] + [f"room{number}" for number in range(0, 2000, 20)]
     for _ in range(3):
         calls = [{"publish": {"channel": f"room{number}", "data": os.urandom(300).hex()}} for number in range(2000)]
         for start in range(0, 2000, 500):
-            api(starter, "batch", commands=calls[start : start + 500], parallel=True)
+            starter.call_api("batch", commands=calls[start : start + 500], parallel=True)
     for room in rooms:
         ann.send(json.dumps({"id": 1, "room": room, "user": "ann", "content": "private"}))
         frame(ann, '"ack"')
-    api(starter, "message_edit", channel="chat", offset=1, data="still private")
-    api(starter, "message_remove", channel="chat", offset=1)
+    starter.call_api("message_edit", channel="chat", offset=1, data="still private")
+    starter.call_api("message_remove", channel="chat", offset=1)
     time.sleep(1)
 
     def bytes_read():
@@ -128,7 +115,7 @@ def user_search(starter):
     assert bytes_read() - before < 16 << 20, "the log has about 4 MB, and is searched for messages and for dead letters"
     assert erase()["complete"]
     for room in rooms:
-        assert "private" not in json.dumps(api(starter, "history", channel=room, limit=-1)), room
+        assert "private" not in json.dumps(starter.call_api("history", channel=room, limit=-1)), room
     assert erase("--dry-run")["messages"] == 0
 
 
@@ -138,10 +125,10 @@ def largest_message(starter):
     sizes |= {"raft_max_uncommitted_bytes": "64MiB", "log_tail_ring_bytes": "32MiB", "log_wal_file_size": "64MiB"}
     serve(starter, EDITABLE, cluster_partitions=1, **sizes)
     for size in 60_000, 60_000, (16 << 20) - 200:
-        assert "result" in api(starter, "publish", channel="files", data="x" * size)
-    assert "too large" in api(starter, "publish", channel="files", data="x" * ((16 << 20) - 30))["error"]["message"]
+        assert "result" in starter.call_api("publish", channel="files", data="x" * size)
+    assert "too large" in starter.call_api("publish", channel="files", data="x" * ((16 << 20) - 30))["error"]["message"]
     starter.run("vencejo", "erase", "--room", "files", "--offset", "1")
-    (message,) = api(starter, "history", channel="files", offset=3)["result"]["publications"]
+    (message,) = starter.call_api("history", channel="files", offset=3)["result"]["publications"]
     assert len(message["data"]) == (16 << 20) - 200
 
 

@@ -10,7 +10,6 @@ import json
 import os
 import queue
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -20,6 +19,8 @@ from contextlib import contextmanager
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+from harness.processes import listens, spawn
 
 NGINX, SDK, KILLED, DRAINED, STEADY, *PROXIES = sys.argv[1:]
 CONFIGURATION = f"""
@@ -58,17 +59,12 @@ class Page(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def running(*command):
-    child = subprocess.Popen(command, stderr=subprocess.DEVNULL, start_new_session=True)
+def process_group(*command):
+    child = spawn(command, stderr=subprocess.DEVNULL, start_new_session=True)
     try:
         yield
     finally:
         os.killpg(child.pid, signal.SIGKILL)
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", int(port))) == 0
 
 
 def publish(number, is_last=False):
@@ -95,13 +91,13 @@ with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
     flags = ["--headless", "--no-sandbox", "--disable-background-networking", "--no-proxy-server"]
     page = f"http://127.0.0.1:{server.server_port}/#{','.join([KILLED, STEADY, *PROXIES])}"
     with (
-        running(NGINX, "-p", directory, "-e", "stderr", "-c", "nginx.conf"),
-        running("chromium", *flags, f"--user-data-dir={directory}/profile", "--remote-debugging-port=0", page),
+        process_group(NGINX, "-p", directory, "-e", "stderr", "-c", "nginx.conf"),
+        process_group("chromium", *flags, f"--user-data-dir={directory}/profile", "--remote-debugging-port=0", page),
     ):
         expect("ready")
         print("ready", flush=True)
         count, deadline = 0, time.monotonic() + 120
-        while listens(DRAINED):
+        while listens(int(DRAINED)):
             count += 1
             publish(count)
             time.sleep(0.05)

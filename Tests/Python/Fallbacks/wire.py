@@ -10,6 +10,8 @@ import sys
 from contextlib import contextmanager
 from http.client import HTTPConnection
 
+from harness.processes import running
+
 PORTS = [int(port) for port in sys.argv[1:]]
 BINARY = "application/octet-stream"
 
@@ -33,11 +35,8 @@ def events(stream):
 @contextmanager
 def curl(port, *options):
     url = f"http://127.0.0.1:{port}/sse?room=first&room=second"
-    with subprocess.Popen(["curl", "-sN", "--noproxy", "*", "-m60", *options, url], stdout=subprocess.PIPE) as child:
-        try:
-            yield events(child.stdout)
-        finally:
-            child.kill()
+    with running(["curl", "-sN", "--noproxy", "*", "-m60", *options, url], stdout=subprocess.PIPE) as child:
+        yield events(child.stdout)
 
 
 def resume():

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -18,6 +17,8 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from typing import NamedTuple
 
+from harness.checkout import DEPLOY
+from harness.processes import running
 from harness.waiting import until
 
 
@@ -27,7 +28,6 @@ class Node(NamedTuple):
     pid: int
 
 
-DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
 PROGRAM, PORT = sys.argv[1], int(sys.argv[2])
 NODES = {f"n{number}": Node(*map(int, text.split(":"))) for number, text in enumerate(sys.argv[3:], 1)}
 IS_NGINX = PROGRAM.endswith("nginx")
@@ -143,9 +143,6 @@ def drill() -> None:
 
 with tempfile.TemporaryDirectory() as directory:
     variables = os.environ | {"PLAIN_PORT": str(PORT)}
-    with subprocess.Popen([PROGRAM, *configure(Path(directory))], env=variables) as balancer:
-        try:
-            drill()
-        finally:
-            balancer.kill()
+    with running([PROGRAM, *configure(Path(directory))], env=variables):
+        drill()
 print("passed")

@@ -4,8 +4,10 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
+
+from harness import waiting
+from harness.processes import TIED, spawn
 
 
 def isolate():
@@ -19,11 +21,11 @@ def isolate():
         sys.exit(subprocess.run(command, cwd=scratch, env=environment, check=False).returncode)
 
 
-UNSHARE = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
+UNSHARE = [*TIED, "unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
 
 
 def start(command):
-    return subprocess.Popen(["bash", "-ec", command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    return spawn(["bash", "-ec", command], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
 def shell(command, status=0):
@@ -34,14 +36,8 @@ def shell(command, status=0):
 
 
 def until(command):
-    deadline = time.monotonic() + 120
-    while True:
-        try:
-            return shell(command)
-        except AssertionError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(1)
+    """Repeats a command until it succeeds, and returns its output, which may be empty."""
+    return waiting.until(lambda: [shell(command)], command, seconds=120, pause=1, ignoring=[AssertionError])[0]
 
 
 def private_system(home):
@@ -59,7 +55,7 @@ def boot(address):
     """Starts a machine. Its home directory is ./ADDRESS, and `ADDRESS/run COMMAND` runs a shell command on it."""
     home = Path(address).absolute()
     script = private_system(home) + "echo up; sleep infinity & wait"
-    holder = subprocess.Popen([*UNSHARE, "bash", "-ec", script], stdout=subprocess.PIPE)
+    holder = spawn([*UNSHARE, "bash", "-ec", script], stdout=subprocess.PIPE)
     assert holder.stdout.readline() == b"up\n"
     enter = f"nsenter --target {holder.pid} --net --mount --pid=/proc/{holder.pid}/ns/pid_for_children"
     (home / "run").write_text(f'#!/bin/sh\nexec {enter} bash -c "cd {home}; $*"\n')

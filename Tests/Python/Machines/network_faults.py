@@ -9,7 +9,6 @@ import socket
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import Any
 from machines import boot, isolate, shell, start
 
 from harness import waiting
+from harness.clients import exchange
 
 isolate()
 # `isolate` turns every argument into a path.
@@ -32,11 +32,13 @@ def on(node: int, command: str) -> str:
     return f"10.0.0.{node}/run {shlex.quote(command)}"
 
 
+def fetch(node: int, port: int, path: str, body: dict | None = None, **headers: str) -> str:
+    link = HTTPConnection(f"10.0.0.{node}", port, timeout=20)
+    return exchange(link, path, body, {"Host": "localhost", **headers})[1]
+
+
 def http(node: int, port: int, path: str, body: dict | None = None) -> dict[str, Any]:
-    with closing(HTTPConnection(f"10.0.0.{node}", port, timeout=20)) as connection:
-        headers = {"X-API-Key": KEY, "Host": "localhost"}
-        connection.request("POST" if body else "GET", path, body and json.dumps(body), headers)
-        return json.load(connection.getresponse())
+    return json.loads(fetch(node, port, path, body, **{"X-API-Key": KEY}))
 
 
 def report(node: int) -> dict[str, Any]:
@@ -60,9 +62,7 @@ def await_cause(node: int, text: str) -> None:
 
 
 def links_up(node: int) -> int:
-    with closing(HTTPConnection(f"10.0.0.{node}", 9000, timeout=20)) as connection:
-        connection.request("GET", "/metrics", headers={"Host": "localhost"})
-        lines = connection.getresponse().read().decode().splitlines()
+    lines = fetch(node, 9000, "/metrics").splitlines()
     return sum(int(float(line.split()[-1])) for line in lines if line.startswith("mesh_link_up{"))
 
 

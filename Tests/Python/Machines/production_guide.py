@@ -13,9 +13,10 @@ from pathlib import Path
 
 from machines import boot, isolate, private_system, shell, until
 
+from harness.checkout import ROOT
+
 isolate()
 HERE = Path(__file__).parent
-ROOT = HERE.parents[2]
 SCRATCH = Path.cwd()
 STAND_INS = {
     "ssh": f'[ "$1" != -n ] || shift; exec {SCRATCH}/$1/run "${{@:2}}"',

@@ -12,6 +12,7 @@ import requests
 
 from harness.manual import EXAMPLES, Page, blocks, example, until
 from harness.nodes import SECRET, main
+from harness.processes import halt
 
 
 def commands(console):
@@ -102,8 +103,7 @@ def one_survivor(page):
     page.stop_node(2)
     page.shell("vencejo publish lobby kept")
     for node in page.nodes.values():
-        node.kill()
-        node.wait()
+        halt(node)
     page.shell(page.block("sh"))
     page.start_node(0)
     until(lambda: "kept" in page.shell("vencejo history lobby", check=False))

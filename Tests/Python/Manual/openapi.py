@@ -7,9 +7,10 @@ import urllib.request
 import jwt
 import yaml
 from jsonschema import Draft202012Validator
-from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, ROOT, SECRET, Starter, main, until
+from harness.checkout import ROOT
+from harness.nodes import API_KEY, SECRET, Starter, main
+from harness.waiting import until
 
 DOCUMENT = yaml.safe_load((ROOT / "docs/openapi.yaml").read_text())
 TABLES = """
@@ -120,7 +121,7 @@ def tables(api):
 
 def connections(api, starter):
     for user in "ann", "bob":
-        link = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+        link = starter.websocket()
         link.send(json.dumps({"id": 1, "connect": {"token": jwt.encode({"sub": user, "info": {"a": 1}}, SECRET)}}))
         link.recv(30)
         assert api("subscribe", user=user, channel="chat", info={"b": 2})["num_clients"]

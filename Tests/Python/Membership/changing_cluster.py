@@ -1,9 +1,9 @@
 """A cluster whose nodes are restarted, added and removed. Each of its processes has a log of its own."""
 
-import subprocess
 
-from harness.nodes import until
+from harness.processes import TIED
 from harness.region import Region
+from harness.waiting import until
 
 GATEWAY, ADMIN, REDIS, GOSSIP = 8000, 9000, 6379, 7947
 # How many seconds anything may take on a busy machine.
@@ -17,12 +17,7 @@ def port(base, index):
 class Cluster(Region):
     def launch(self, name, *command, **options):
         """Starts a process that cannot outlive the calling thread, even if this script is killed."""
-        with open(self.folder / f"{name}.log", "a") as log:
-            options = {"cwd": self.folder, "env": self.environment, "stdout": log, "stderr": log} | options
-            process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *command], **options)
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+        return self.spawn(*TIED, *command, log=f"{name}.log", **options)
 
     def last_lines(self, name, count):
         return (self.folder / f"{name}.log").read_text(errors="replace").strip().splitlines()[-count:]
@@ -48,9 +43,6 @@ class Cluster(Region):
             return self.http(int(number), "/" + path)[0] == 200
 
         until(answers, url, PATIENCE, ignoring=[OSError])
-
-    def await_ready(self, index):
-        self.await_url(f"http://localhost:{port(ADMIN, index)}/health/ready", self.nodes[index])
 
     def await_status(self):
         """Waits until `vencejo status` exits with 0, as the manual asks before the next change."""

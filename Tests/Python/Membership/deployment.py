@@ -17,7 +17,8 @@ from collections import Counter
 import deployment_clients as clients
 from changing_cluster import ADMIN, GATEWAY, PATIENCE, REDIS, Cluster, port
 
-from harness.nodes import ROOT, until
+from harness.checkout import ROOT
+from harness.waiting import until
 
 # The balancers also list the node that joins later.
 NODES = range(4)

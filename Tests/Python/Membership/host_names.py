@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from harness import waiting
+from harness.processes import running
 
 VENCEJO = os.path.abspath(sys.argv[1])
 records = {}
@@ -43,9 +44,7 @@ def answer_queries(server):
 
 
 def spawn(command, **options):
-    process = stack.enter_context(subprocess.Popen(command, **options))
-    stack.callback(process.kill)
-    return process
+    return stack.enter_context(running(command, **options))
 
 
 def machine(number, hosts=""):
@@ -77,8 +76,7 @@ def configure(bind):
 
 
 def serve(there, number):
-    with open(f"log{number}", "w") as output:
-        return spawn([*there, VENCEJO, "serve", "--node", f"n{number}"], stdout=output, stderr=output)
+    return spawn([*there, VENCEJO, "serve", "--node", f"n{number}"], log=f"log{number}")
 
 
 def log(number):

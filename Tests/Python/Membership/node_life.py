@@ -19,7 +19,8 @@ from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatu
 from websockets.sync.client import connect
 
 from harness.nodes import PROGRAM, SECRET, SkippedError, main
-from harness.nodes import until as wait
+from harness.processes import halt
+from harness.waiting import until as wait
 
 until = partial(wait, seconds=PATIENCE, ignoring=[OSError, HTTPException, redis.ConnectionError])
 
@@ -286,8 +287,7 @@ def workers_after_pause(cluster):
     cluster.nodes[2].send_signal(signal.SIGCONT)
     cluster.await_status()
     start_workers(cluster, 2)
-    cluster.nodes[2].kill()
-    cluster.nodes[2].wait()
+    halt(cluster.nodes[2])
     cluster.start_node(2)
     cluster.await_ready(2)
     cluster.await_status()
@@ -456,8 +456,7 @@ def locked_out_while_away(cluster):
         answers[user] = send(f"AUTH {user} p").recv(100)
         thaw.join()
         cluster.await_status()
-    cluster.nodes[2].terminate()
-    cluster.nodes[2].wait()
+    halt(cluster.nodes[2], signal.SIGTERM)
     admin.execute_command("ACL", "SETUSER", "stopped", "off")
     cluster.start_node(2)
     answers["stopped"] = until(lambda: try_to_send("AUTH stopped p"), "the node to listen").recv(100)
@@ -532,8 +531,7 @@ def row_without_quorum(cluster):
     ann = set_pointer(cluster, "ann")
     await_pointers(cluster, ["ann"])
     for index in (1, 2):
-        cluster.nodes[index].kill()
-        cluster.nodes[index].wait()
+        halt(cluster.nodes[index])
     until(lambda: "error" in cluster.api("map_publish", "table", key="probe", data=1), "the loss of the quorum")
     until(lambda: "error" in cluster.api("map_read_state", "pointers", limit=10), "the room to lose its owner")
     ann.socket.close()

@@ -11,13 +11,14 @@ import sys
 import tarfile
 import threading
 import tomllib
-import urllib.request
 from pathlib import Path
 
 import jwt
 import redis
 from websockets.sync.client import connect
 
+from harness.clients import call_api
+from harness.processes import spawn
 from harness.waiting import until
 
 VENCEJO, CONFIG = sys.argv[1:]
@@ -32,10 +33,8 @@ def run(*arguments):
 
 
 def api(method, **body):
-    url = f"http://127.0.0.1:{NODES[0]['gateway_port']}/api/{method}"
     headers = {"X-API-Key": AUTH["api_key"], "Content-Type": "application/json"}
-    with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers)) as response:
-        return json.load(response)["result"]
+    return call_api(f"127.0.0.1:{NODES[0]['gateway_port']}", method, body, headers, timeout=None)["result"]
 
 
 class Client:
@@ -61,7 +60,7 @@ class Client:
 class Trace:
     def __init__(self, *filters):
         command = [VENCEJO, "trace", *filters, "--for", "2m", "--json", "--config", CONFIG]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        self.process = spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         assert self.process.stderr.readline().startswith("Tracing on n1, n2, n3")
         self.records = []
         threading.Thread(target=self.read, daemon=True).start()

@@ -19,7 +19,9 @@ import redis
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main, until
+from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, main
+from harness.processes import halt
+from harness.waiting import until
 
 BACKEND = "http://localhost:7000"
 WEBHOOK = f'[[webhook]]\nname = "orders"\nurl = "{BACKEND}/first"\nroom = "orders"\nsecret = "{SECRET}"\n'
@@ -42,15 +44,8 @@ def reload(starter, *tables, options=(), code=0):
     return json.loads(done.stdout)["nodes"]
 
 
-def api(starter, method, **parameters):
-    url = starter.localize("http://localhost:8000/api/" + method)
-    request = urllib.request.Request(url, json.dumps(parameters).encode(), {"X-API-Key": API_KEY})
-    return json.load(urllib.request.urlopen(request, timeout=30))
-
-
 def join(starter, room, node=0, **options):
-    url = f"ws://{starter.host}:{8000 + 10 * node}/ws"
-    link = starter.enter_context(connect(url, max_queue=None, **options))
+    link = starter.websocket("/ws", node, max_queue=None, **options)
     link.send(json.dumps({"type": "join", "room": room, "id": 1}))
     link.answer = next(frame for frame in frames(link) if frame.get("id") == 1)
     return link
@@ -82,9 +77,7 @@ def backend(starter, result=lambda request: {}):
                 self.end_headers()
                 self.wfile.write(json.dumps({"result": result(json.loads(body))}).encode())
 
-    server = starter.enter_context(ThreadingHTTPServer((starter.host, 7000), Handler))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    starter.callback(server.shutdown)
+    starter.run_backend(ThreadingHTTPServer((starter.host, 7000), Handler))
     return requests
 
 
@@ -103,13 +96,13 @@ def under_traffic(starter, mode, rounds=6):
     webhooks = [] if mode == "redis" else [WEBHOOK]
     serve(starter, app("shop"), *webhooks, mode=mode)
     links = [join(starter, "orders", node) for node in starter.nodes]
-    pusher = starter.enter_context(connect(f"ws://{starter.host}:8000/app/shop?protocol=7"))
+    pusher = starter.websocket("/app/shop?protocol=7")
     stop, sent = threading.Event(), []
 
     def publish():
         while not stop.wait(0.01):
             order = f"order {len(sent)}."
-            while "result" not in api(starter, "publish", channel="orders", data=order, idempotency_key=order):
+            while "result" not in starter.call_api("publish", channel="orders", data=order, idempotency_key=order):
                 pass
             sent.append(order)
 
@@ -123,11 +116,11 @@ def under_traffic(starter, mode, rounds=6):
             assert report["applied"] and not report["waiting_for_restart"] + report["waiting_for_majority"], report
         with connect(f"ws://{starter.host}:8000/app/a{turn}?protocol=7") as link:
             assert "connection_established" in link.recv(30)
-        answer = api(starter, "publish", channel=f"t{turn}:room", data=1)
+        answer = starter.call_api("publish", channel=f"t{turn}:room", data=1)
         assert not answer["result"].get("offset"), f"stored in a best-effort room: {answer}"
     stop.set()
     publisher.join()
-    api(starter, "publish", channel="orders", data="the end")
+    starter.call_api("publish", channel="orders", data="the end")
     for link in links:
         received = []
         while "the end" not in (text := link.recv(30)):
@@ -152,7 +145,7 @@ def command(starter):
     serve(starter, origins, *public, app("shop"), auth_token_secret=SECRET, admin_audit_log="audit")
     reader, other = join(starter, "news:1"), join(starter, "lobby", origin="https://a.example")
     foreigner = join(starter, "lobby", origin="https://b.example")
-    pusher = starter.enter_context(connect(f"ws://{starter.host}:8000/app/shop?protocol=7"))
+    pusher = starter.websocket("/app/shop?protocol=7")
     news = namespace("news:", "anonymous_subscribe = false", "retention = { count = 5 }")
     wanted = ('[auth]\norigins = ["https://a.example"]', public[0], news, "[limits]\nrooms_per_connection = 77")
 
@@ -163,14 +156,14 @@ def command(starter):
     assert "presense" in starter.run("vencejo", "reload", check=False)
     request = urllib.request.Request(starter.localize("http://localhost:9000/reload"), method="POST")
     assert "presense" in json.load(urllib.request.urlopen(request, timeout=30))["error"]
-    api(starter, "publish", channel="news:1", data="still here")
+    starter.call_api("publish", channel="news:1", data="still here")
     assert any("still here" in json.dumps(frame) for frame in frames(reader))
 
     reload(starter, *wanted)
     assert any(frame.get("type") == "left" for frame in frames(reader))
     assert join(starter, "news:1").answer["type"] == "error"
     assert (close_code(foreigner), close_code(pusher)) == (3507, 4001)
-    api(starter, "publish", channel="lobby", data="untouched")
+    starter.call_api("publish", channel="lobby", data="untouched")
     assert any("untouched" in json.dumps(frame) for frame in frames(other))
     until(lambda: "/reload" in (starter.folder / "audit").read_text(), "the audit log")
 
@@ -184,7 +177,7 @@ def hooks(starter):
     join(starter, "lobby")
     assert [headers["X-Gate"] for _, headers, _ in requests] == ["open sesame"]
     shown = json.dumps(reports) + starter.run("vencejo", "config", "check", "--print")
-    shown += (starter.folder / "log").read_text()
+    shown += starter.log()
     assert "X-Gate" in shown and "sesame" not in shown
     (report,) = reload(starter, code=1)
     assert "authentication" in report["obstacle"] and not report["applied"], report
@@ -220,12 +213,12 @@ def stream_keys(starter):
         url, body = starter.localize("http://localhost:8000/streams/s"), json.dumps(list(messages)).encode()
         request = urllib.request.Request(url, body, headers | {"Content-Type": "application/json"}, method=method)
         urllib.request.urlopen(request, timeout=30).close()
-    stored = api(starter, "history", channel="s", limit=-1)["result"]["publications"]
+    stored = starter.call_api("history", channel="s", limit=-1)["result"]["publications"]
     assert [one["data"] for one in stored] == list("abcde"), stored
 
 
 def pusher_client(starter, channels, node):
-    link = starter.enter_context(connect(f"ws://{starter.host}:{8000 + 10 * node}/app/shop", max_queue=None))
+    link = starter.websocket("/app/shop", node, max_queue=None)
     for channel in channels:
         link.send(json.dumps({"event": "pusher:subscribe", "data": {"channel": channel}}))
     return link
@@ -279,8 +272,7 @@ def room_prefix(starter, mode):
         until(lambda prefix=prefix: occupied() == {channels[0], prefix[:-1]}, "the client that has returned")
     starter.configure(hooked)
     for node in starter.nodes.values():
-        node.kill()
-        node.wait()
+        halt(node)
     for node in list(starter.nodes):
         starter.start_node(node)
     until(lambda: not occupied(), "the channels of the former prefix")
@@ -333,12 +325,12 @@ def new_rules(starter):
 
 
 def first_connect_hook(starter):
-    """A subscriber is told that `join_leave` has gone, and a guest that a hook now decides although tokens did before."""
+    """A subscriber is told that `join_leave` has gone, and a guest that a hook now decides instead of tokens."""
     backend(starter)
     room = partial(namespace, "a:", "anonymous_subscribe = true", "presence = true")
     origins = '[auth]\norigins = ["https://a.example"]\n'
     serve(starter, room("join_leave = true"), origins, auth_token_secret=SECRET)
-    sdk = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    sdk = starter.websocket()
     for number, command in enumerate([{"connect": {}}, {"subscribe": {"channel": "a:1", "join_leave": True}}], 1):
         sdk.send(json.dumps({"id": number, **command}))
         assert "error" not in json.loads(sdk.recv(30).splitlines()[0])
@@ -353,7 +345,7 @@ def consumer(starter):
     """A consumer that has to resubscribe is not charged with an attempt. A monitor without the right is closed."""
     jobs = ["anonymous_subscribe = true", "max_attempts = 1", 'dead_letter_room = "failed"']
     serve(starter, namespace("jobs", 'ack_timeout = "60s"', *jobs))
-    link = starter.enter_context(connect(f"ws://{starter.host}:8000/connection/websocket"))
+    link = starter.websocket()
     monitor = starter.enter_context(socket.create_connection((starter.host, 6379), timeout=30))
     monitor.sendall(b"MONITOR\r\n")
     assert monitor.recv(5) == b"+OK\r\n"
@@ -368,7 +360,7 @@ def consumer(starter):
     link.send(json.dumps({"id": 1, "connect": {}}))
     subscribe(2)
     expect('"subscribe"')
-    api(starter, "publish", channel="jobs", data="a job")
+    starter.call_api("publish", channel="jobs", data="a job")
     expect("a job")
     reload(starter, namespace("jobs", 'ack_timeout = "61s"', *jobs))
     expect('"unsubscribe"')
@@ -395,7 +387,7 @@ def majority(starter):
     def is_in_force():
         with redis.Redis(starter.host, 6379) as keys:
             keys.set("c:1", 1)
-            return not api(starter, "publish", channel="short:1", data=1)["result"].get("offset"), keys.ttl("c:1") > 0
+            return not starter.call_api("publish", channel="short:1", data=1)["result"].get("offset"), keys.ttl("c:1") > 0
 
     assert reload_node(0)["waiting_for_majority"] and is_in_force() == (False, False)
     assert not reload_node(1)["waiting_for_majority"]
@@ -408,7 +400,7 @@ def watched(starter):
     options = ("--node", "n1", "--watch-config")
     serve(starter)
     starter.configure(namespace("new:", 'class = "best_effort"'))
-    until(lambda: not api(starter, "publish", channel="new:1", data=1)["result"].get("offset"), "the new namespace")
+    until(lambda: not starter.call_api("publish", channel="new:1", data=1)["result"].get("offset"), "the new namespace")
 
 
 def level_memory(starter):

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from socket import create_connection
 from typing import Any
 from urllib.request import Request, urlopen
 
@@ -28,9 +27,11 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
 from opentelemetry.sdk.trace import TracerProvider
 from websockets.sync.client import connect
 
-from harness.waiting import free_ports, until
+from harness.checkout import ROOT
+from harness.processes import free_ports, listens, running
+from harness.waiting import until
 
-MANUAL = Path(__file__).resolve().parents[3] / "docs/operations/opentelemetry.md"
+MANUAL = ROOT / "docs/operations/opentelemetry.md"
 KEY, PAYLOAD = "the key of the backend", "not for the collector"
 SETTINGS = f"""
 cluster = {{ partitions = 2, threads = 1, busy_polling = false, secret = "a secret that is only good for drills" }}
@@ -120,10 +121,9 @@ class Node:
             f"admin_port = {self.admin}\nmesh_port = {mesh}\ngossip_port = {gossip}\n"
         )
 
-    def start(self, environment: dict[str, str]) -> None:
-        with self.log.open("w") as log:
-            command = [sys.argv[1], "serve", "--node", self.name, "--config", self.folder / "cluster.toml"]
-            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+    def start(self, stack: ExitStack, environment: dict[str, str]) -> None:
+        command = [sys.argv[1], "serve", "--node", self.name, "--config", self.folder / "cluster.toml"]
+        self.process = stack.enter_context(running(command, self.log, env=environment))
 
     def is_ready(self) -> bool:
         assert self.process.poll() is None, self.log.read_text()
@@ -158,7 +158,7 @@ class Node:
 
 
 @contextmanager
-def running(count: int = 1, **variables: str) -> Iterator[tuple[Backend, list[Node]]]:
+def deployment(count: int = 1, **variables: str) -> Iterator[tuple[Backend, list[Node]]]:
     with ExitStack() as stack:
         folder, backend = Path(stack.enter_context(tempfile.TemporaryDirectory())), Backend()
         ports = free_ports(4 * count)
@@ -174,9 +174,7 @@ def running(count: int = 1, **variables: str) -> Iterator[tuple[Backend, list[No
             "OTEL_BSP_SCHEDULE_DELAY": "20",
         }
         for node in nodes:
-            node.start(environment | variables)
-            stack.callback(node.process.wait)
-            stack.callback(node.process.kill)
+            node.start(stack, environment | variables)
         for node in nodes:
             until(node.is_ready, "a ready node", ignoring=[OSError])
         yield backend, nodes
@@ -208,7 +206,7 @@ def follow_example(backend: Backend, nodes: list[Node]) -> dict[str, str]:
 
 
 def cluster() -> None:
-    with running(3) as (backend, nodes):
+    with deployment(3) as (backend, nodes):
         tags = follow_example(backend, nodes)
         name = next(name for name, span in backend.spans(tags["traceparent"]) if span.name == "vencejo committed")
         owner, survivor, _ = sorted(nodes, key=lambda node: node.name != name)
@@ -221,16 +219,16 @@ def redis() -> None:
         return print("skipped: no redis-server")
     [port] = free_ports(1)
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as server, ExitStack() as stack:
-        stack.callback(server.kill)
-        until(lambda: create_connection(("127.0.0.1", port)), "Redis", ignoring=[OSError]).close()
-        with running(2, VENCEJO_CLUSTER_BACKPLANE="redis", REDIS_URL=f"redis://127.0.0.1:{port}/0") as (backend, nodes):
+    with running(command, stdout=subprocess.DEVNULL):
+        until(lambda: listens(port), "Redis")
+        url = f"redis://127.0.0.1:{port}/0"
+        with deployment(2, VENCEJO_CLUSTER_BACKPLANE="redis", REDIS_URL=url) as (backend, nodes):
             assert [follow_example(backend, nodes)] == nodes[1].tags("orders")
 
 
 def standalone() -> None:
     variables = {"OTEL_EXPORTER_OTLP_HEADERS": "Authorization=Bearer%20abc", "OTEL_SERVICE_NAME": "realtime"}
-    with running(**variables) as (backend, [node]):
+    with deployment(**variables) as (backend, [node]):
         backend.refusals.append(503)
         follow_example(backend, [node])
         headers, body = backend.calls("/v1/traces")[0]
@@ -273,7 +271,7 @@ def standalone() -> None:
 def hanging() -> None:
     """A collector that hangs, and a flood of sampled messages, hold up neither publishes nor the shutdown."""
     variables = {"OTEL_BSP_MAX_QUEUE_SIZE": "8", "VENCEJO_OPENTELEMETRY_MAX_SPANS_PER_SECOND": "20"}
-    with running(OTEL_EXPORTER_OTLP_TIMEOUT="600000", **variables) as (backend, [node]):
+    with deployment(OTEL_EXPORTER_OTLP_TIMEOUT="600000", **variables) as (backend, [node]):
         backend.responds.clear()
         node.post("/api/broadcast", {"channels": [f"r{n}" for n in range(200)], "data": 1}, {"traceparent": parent(1)})
         until(lambda: backend.requests, "a batch")
@@ -286,7 +284,7 @@ def hanging() -> None:
 
 def stopping() -> None:
     """Refused spans are counted with one warning, and the last ones are sent at shutdown."""
-    with running(OTEL_BSP_SCHEDULE_DELAY="600000", OTEL_BSP_MAX_EXPORT_BATCH_SIZE="4") as (backend, [node]):
+    with deployment(OTEL_BSP_SCHEDULE_DELAY="600000", OTEL_BSP_MAX_EXPORT_BATCH_SIZE="4") as (backend, [node]):
         backend.refusals += [400, PARTIAL]
         for _ in range(5):
             node.publish("orders", {"traceparent": parent(1)})
@@ -298,7 +296,7 @@ def stopping() -> None:
 
 
 def off() -> None:
-    with running(VENCEJO_OPENTELEMETRY_ENABLED="false", OTEL_EXPORTER_OTLP_PROTOCOL="grpc") as (backend, [node]):
+    with deployment(VENCEJO_OPENTELEMETRY_ENABLED="false", OTEL_EXPORTER_OTLP_PROTOCOL="grpc") as (backend, [node]):
         node.publish("hooked", {"traceparent": parent(1), "X-Request-ID": "order-7"})
         with node.client(publish={"channel": "hooked", "data": 1, "tags": {"traceparent": parent(2)}}):
             until(lambda: len(backend.calls("/webhook")) == 2, "the webhook")

@@ -10,8 +10,10 @@ import time
 from pathlib import Path
 
 from kubelet import CORE, Kubelet, api, certificate, get, secret, start_control_plane
-from sandbox import ROOT, SMALL, main, request, shell, step, until
+from sandbox import SMALL, main, request, shell, step, until
 from traffic import Traffic
+
+from harness.checkout import ROOT
 
 CHART = ROOT / "deploy/helm/vencejo"
 VALUES = {

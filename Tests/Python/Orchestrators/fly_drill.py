@@ -6,10 +6,12 @@ Usage: unshare --net --pid --mount-proc --kill-child python fly_drill.py VENCEJO
 import resource
 import secrets
 import signal
-
 import tomllib
-from sandbox import ROOT, SMALL, Container, main, records, request, step, until, volume
+
+from sandbox import SMALL, Container, main, records, request, step, until, volume
 from traffic import Traffic
+
+from harness.checkout import ROOT
 
 FLY = tomllib.loads((ROOT / "deploy/fly/fly.toml").read_text())
 NAMES = ["CLUSTER_SECRET", "ADMIN_PASSWORD", "AUTH_TOKEN_SECRET", "AUTH_API_KEY", "RESP_PASSWORD"]

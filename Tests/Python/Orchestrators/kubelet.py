@@ -5,12 +5,13 @@ import json
 import os
 import re
 import signal
-import subprocess
 import time
 from collections import deque
 from pathlib import Path
 
 from sandbox import GATEWAY, Container, background, records, request, shell, until, volume
+
+from harness.processes import spawn
 
 CORE = "/api/v1/namespaces/default"
 CONTROLLERS = "statefulset,job,endpointslice,disruption,serviceaccount,garbagecollector,pvc-protection"
@@ -41,8 +42,7 @@ def certificate(name, subject):
 
 def start_control_plane():
     def daemon(command):
-        with open(command.split()[0] + ".log", "w") as log:
-            subprocess.Popen(command.split(), stdout=log, stderr=log)
+        spawn(command.split(), command.split()[0] + ".log")
 
     certificate("api", f"IP:{GATEWAY}")
     Path("tokens").write_text("admin,admin,1,system:masters\n")

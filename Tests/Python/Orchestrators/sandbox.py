@@ -21,7 +21,9 @@ from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+from harness import waiting
+from harness.processes import halt, spawn
+
 GATEWAY = "192.0.2.1"
 USER = 10001
 # A small cluster, whose rooms fit into one page of history.
@@ -45,12 +47,14 @@ def step(text):
 
 
 def until(condition, what):
-    deadline = time.monotonic() + 240
-    while not (value := condition()):
-        assert not failures, failures[0]
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.5)
-    return value
+    """Gives up early if a thread has failed."""
+
+    def holds():
+        value = condition()
+        assert value or not failures, failures[0]
+        return value
+
+    return waiting.until(holds, what, seconds=240, pause=0.5)
 
 
 def background(function, *arguments):
@@ -106,7 +110,7 @@ class Container:
         self.ipv4, self.ipv6 = f"192.0.2.{number}", f"2001:db8::{number}"
         self.log = Path(f"{number:03}-{name}.log")
         self.root = Path(f"root{number}").resolve()
-        self.network = subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec sleep 1d"], stdout=subprocess.PIPE)
+        self.network = spawn(["unshare", "-n", "sh", "-c", "echo; exec sleep 1d"], stdout=subprocess.PIPE)
         self.network.stdout.readline()
         self.enter = f"nsenter --target {self.network.pid} --net"
         shell(f"ip link add c{number} master switch up type veth peer name eth0 netns {self.network.pid}")
@@ -130,13 +134,8 @@ class Container:
             *(f"mount --rbind {source} {self.root}{path}" for path, source in mounts.items()),
             f"exec chroot --userspec {USER}:{USER} {self.root} env -C {directory} {shlex.join(command)} >&2",
         ]
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(
-                [*self.enter.split(), "unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", "\n".join(script)],
-                env=self.environment,
-                stdout=subprocess.PIPE,
-                stderr=log,
-            )
+        isolated = [*self.enter.split(), "unshare", "--mount", "--pid", "--kill-child", "sh", "-ec", "\n".join(script)]
+        self.process = spawn(isolated, self.log, env=self.environment, stdout=subprocess.PIPE)
         self.pid = int(self.process.stdout.readline())
 
     def run(self, *command):
@@ -151,8 +150,7 @@ class Container:
         return self.process.wait()
 
     def remove(self):
-        self.network.kill()
-        self.network.wait()
+        halt(self.network)
 
 
 def main(drill):

@@ -15,6 +15,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 from harness.chromium import Browser, Tab, until
+from harness.clients import call_api
 from harness.nodes import API_KEY, SECRET, Starter, main
 
 PASSWORD, READ_PASSWORD = "a pässword of the tests only", "a-read-password-of-the-tests"
@@ -93,9 +94,8 @@ def join(starter, user, room, port=8000, **options):
 
 
 def publish(starter, room, key=API_KEY):
-    body = json.dumps({"channel": room, "data": {"text": "hello"}}).encode()
-    request = urllib.request.Request(f"http://{starter.host}:8000/api/publish", body, {"X-API-Key": key})
-    urllib.request.urlopen(request, timeout=60).close()
+    message = {"channel": room, "data": {"text": "hello"}}
+    call_api(f"{starter.host}:8000", "publish", message, {"X-API-Key": key}, timeout=60)
 
 
 def misplaced_partitions(starter):

@@ -17,7 +17,8 @@ from statistics import median
 from shop import FAILED, ROOMS, Shop, messages, publish, same, subscribe
 
 from harness.database import program
-from harness.nodes import API_KEY, until
+from harness.nodes import API_KEY
+from harness.waiting import until
 
 WRITERS = 16
 

@@ -330,7 +330,8 @@ def erased_failed_rows(shop: Shop) -> None:
     shop.open()
     broadcasts = [("broadcast", {"channels": ["orders", "table"], "data": text}) for text in ("private", "public")]
     invalid = {"data": "invalid", "unknown_member": 1}
-    shop.insert(*broadcasts, ("publish", invalid | {"channel": "desk"}), ("broadcast", invalid | {"channels": ["desk"]}))
+    to_desk = [("publish", invalid | {"channel": "desk"}), ("broadcast", invalid | {"channels": ["desk"]})]
+    shop.insert(*broadcasts, *to_desk)
     until(lambda: len(messages(shop, FAILED)) == 4, "the failed rows")
     shop.await_empty()
 

@@ -18,6 +18,7 @@ import psycopg
 from psycopg.types.json import Jsonb
 
 from harness.database import PASSWORD, Database
+from harness.processes import halt
 from harness.region import Region, until
 
 FAILED = "failed-rows"
@@ -86,9 +87,6 @@ class Shop(Region):
             print(*(f"--- {name} at {self.host}\n{text[-3000:]}" for name, text in logs.items()), sep="\n")
         return super().__exit__(*failure)
 
-    def log(self) -> str:
-        return (self.folder / "log").read_text(errors="replace") if (self.folder / "log").exists() else ""
-
     def create_table(self, *options: str) -> None:
         self.sql(self.run("vencejo", "postgres", "schema", *options))
         self.grant()
@@ -117,12 +115,7 @@ class Shop(Region):
         return until(readers, "one node that reads the outbox")[0]
 
     def kill_node(self, index: int) -> None:
-        self.nodes[index].kill()
-        self.nodes[index].wait()
-
-    def restart_node(self, index: int) -> None:
-        self.start_node(index)
-        self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", self.nodes[index])
+        halt(self.nodes[index])
 
     def insert(self, *rows: tuple[str, Any]) -> None:
         """Inserts methods and payloads in one transaction."""

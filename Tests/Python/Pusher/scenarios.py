@@ -14,13 +14,14 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 
 import nacl.secret
 import pusher
 import pysher
 import requests
 import websocket
+
+from harness.waiting import until_equal
 
 PORTS = [int(port) for port in sys.argv[1].split(",")]
 TIMEOUT = 40
@@ -34,9 +35,7 @@ def equal(actual, expected):
 
 
 def eventually(read, expected):
-    deadline = time.monotonic() + TIMEOUT
-    while read() != expected and time.monotonic() < deadline:
-        time.sleep(0.02)
+    until_equal(read, expected, TIMEOUT, pause=0.02)
     equal(read(), expected)
 
 
@@ -258,7 +257,8 @@ def subscribers_are_counted_on_all_nodes():
 def a_crash_and_a_drain_lose_no_event_and_leave_no_ghost(victim, drain):
     # With this many channels, each node owns some.
     channels = [f"presence-{number}" for number in range(8)]
-    ann, bob, cyd, bobs_tab = (Client(node, user=user) for node, user in zip([0, 1, 2, 2], ["ann", "bob", "cyd", "bob"]))
+    places = [(0, "ann"), (1, "bob"), (2, "cyd"), (2, "bob")]
+    ann, bob, cyd, bobs_tab = (Client(node, user=user) for node, user in places)
     for channel in channels:
         for client in [cyd, bobs_tab, bob, ann]:
             client.pysher.subscribe(channel)

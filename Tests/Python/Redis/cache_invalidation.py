@@ -7,16 +7,15 @@ Prints "good" at the end; anything else is a failure, with its reason.
 
 import runpy
 import sys
-import time
-from pathlib import Path
 from types import SimpleNamespace
 
 import redis
 from redis.cache import CacheConfig
 
-example = SimpleNamespace(
-    **runpy.run_path(str(Path(__file__).resolve().parents[3] / "docs/examples/cache_patterns.py"))
-)
+from harness.checkout import ROOT
+from harness.waiting import until_equal
+
+example = SimpleNamespace(**runpy.run_path(str(ROOT / "docs/examples/cache_patterns.py")))
 ports = [int(port) for port in sys.argv[1:]]
 
 
@@ -32,11 +31,8 @@ def call(client, line):
 
 
 def eventually(client, line, wanted):
-    end = time.monotonic() + 30
     read = (lambda: client.get(line[4:])) if line.startswith("GET ") else (lambda: call(client, line))
-    while (got := read()) != wanted:
-        assert time.monotonic() < end, f"{line}: got {got!r}, wanted {wanted!r}"
-        time.sleep(0.005)
+    until_equal(read, wanted, seconds=30, pause=0.005, what=line)
 
 
 def fails(kind, function, *arguments):

@@ -17,7 +17,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from harness.nodes import PROGRAM, Starter, main, until
+from harness.nodes import PROGRAM, Starter, main
+from harness.processes import halt
+from harness.waiting import until
 
 SERVER = os.environ.get("TARGET", "redis-server")
 TARGET_PORT = 7379
@@ -44,11 +46,7 @@ def start_target(starter):
 class Export:
     def __init__(self, starter, *options):
         command = [PROGRAM, "export", "--follow", f"redis://{starter.host}:{TARGET_PORT}", "--json", *options]
-        self.process = subprocess.Popen(
-            command, cwd=starter.folder, env=starter.environment, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
-        )
-        starter.callback(self.process.wait)
-        starter.callback(self.process.kill)
+        self.process = starter.spawn(*command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         self.lines = []
         self.reader = threading.Thread(target=lambda: self.lines.extend(map(json.loads, self.process.stdout)))
         self.reader.start()
@@ -129,11 +127,10 @@ def node_kills(starter):
     with working(starter, 6381):
         for index in (0, 1):
             time.sleep(1.5)
-            starter.nodes[index].kill()
-            starter.nodes[index].wait()
+            halt(starter.nodes[index])
             time.sleep(1.5)
             starter.start_node(index)
-            starter.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", starter.nodes[index])
+            starter.await_ready(index)
     stopped = time.monotonic()
     export.await_equal()
     print(f"equal {time.monotonic() - stopped:.1f} s after the last write")
@@ -201,8 +198,7 @@ def target_restart(starter):
     with working(starter, 6379):
         until(lambda: export.lines)
         connect(starter, TARGET_PORT)("SAVE")
-        server.kill()
-        server.wait()
+        halt(server)
         start_target(starter)
     export.await_equal()
     export.finish()
@@ -271,8 +267,7 @@ def write_between_restarts(starter):
     node("SET", "a", "new")
     until(lambda: connect(starter, TARGET_PORT)("GET", "a") == b"new")
     export.process.send_signal(signal.SIGSTOP)
-    server.kill()
-    server.wait()
+    halt(server)
     restart_gently(starter, start_target(starter), ("SET", "a", "theirs"))
     export.process.send_signal(signal.SIGCONT)
     assert "somebody else" in export.result()["error"]
@@ -288,8 +283,7 @@ def unwatched_restart(starter):
     target = connect(starter, TARGET_PORT)
     target("SET", "theirs", 1)
     target("SAVE")
-    server.kill()
-    server.wait()
+    halt(server)
     start_target(starter)
     time.sleep(1)
     export.process.send_signal(signal.SIGCONT)
@@ -320,8 +314,7 @@ def library_during_outage(starter):
     start_target(starter)
     export = Export(starter)
     export.await_equal()
-    starter.nodes[0].kill()
-    starter.nodes[0].wait()
+    halt(starter.nodes[0])
     time.sleep(1)
     target = connect(starter, TARGET_PORT)
     target("FUNCTION", "LOAD", LIBRARY)
@@ -348,8 +341,7 @@ def restored_source(starter):
     connect(starter, 6379)("SET", "a", "new")
     export = Export(starter)
     export.await_equal()
-    starter.nodes[0].kill()
-    starter.nodes[0].wait()
+    halt(starter.nodes[0])
     (starter.folder / "data").rename(starter.folder / "lost")
     starter.run("vencejo", "restore", "backup.vjb", "--node", "n1")
     starter.start_node(0)

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import redis
 
-from harness.waiting import free_ports, until
+from harness.processes import free_ports, running
+from harness.waiting import until
 
 VENCEJO = os.path.abspath(sys.argv[1])
 FLAG = "--change-key-partitions"
@@ -56,12 +57,9 @@ def connect(database: int = 0) -> redis.Redis:
 
 @contextmanager
 def node() -> Iterator[redis.Redis]:
-    with open("log", "a") as log, subprocess.Popen([VENCEJO, "serve", "--node", "n1"], stdout=log, stderr=log) as child:
-        try:
-            until(lambda: connect().dbsize() >= 0, Path("log").read_text, ignoring=[redis.RedisError])
-            yield connect()
-        finally:
-            child.kill()
+    with running([VENCEJO, "serve", "--node", "n1"], "log"):
+        until(lambda: connect().dbsize() >= 0, Path("log").read_text, ignoring=[redis.RedisError])
+        yield connect()
 
 
 def fill(database: int) -> None:

@@ -8,9 +8,11 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 
 import redis
+
+from harness.processes import running
+from harness.waiting import until
 
 # For each subject, the commands that both servers get, those for Redis, and those for Valkey. <a|b> is a choice.
 SUBJECTS = [
@@ -113,20 +115,16 @@ def compare(ours, theirs, is_valkey, rounds):
 def main(port, program, rounds="8"):
     with tempfile.TemporaryDirectory() as home:
         options = ["--port", "0", "--unixsocket", f"{home}/socket", "--save", ""]
-        process = subprocess.Popen([program, *options], cwd=home, stdout=subprocess.DEVNULL)
-        try:
+        with running([program, *options], cwd=home, stdout=subprocess.DEVNULL) as process:
             settings = {"protocol": 2, "socket_timeout": 60}
-            theirs = None
-            while not theirs and process.poll() is None:
-                try:
-                    theirs = Server(lambda: redis.UnixDomainSocketConnection(f"{home}/socket", **settings))
-                except redis.ConnectionError:
-                    time.sleep(0.05)
+
+            def connect():
+                assert process.poll() is None, f"{program} has exited"
+                return Server(lambda: redis.UnixDomainSocketConnection(f"{home}/socket", **settings))
+
+            theirs = until(connect, program, seconds=120, ignoring=[redis.ConnectionError])
             ours = Server(lambda: redis.Connection("127.0.0.1", int(port), **settings))
             differences = list(compare(ours, theirs, program.endswith("valkey-server"), int(rounds)))
-        finally:
-            process.kill()
-            process.wait()
     print("\n".join(differences) or "good")
     return bool(differences)
 

@@ -13,7 +13,8 @@ from functools import partial
 
 import redis
 
-from harness.waiting import free_ports, until
+from harness.processes import free_ports, running
+from harness.waiting import until
 
 VENCEJO, PORT, SERVER = sys.argv[1:]
 NODE = f"127.0.0.1:{PORT}"
@@ -58,19 +59,10 @@ wait_until = partial(until, pause=0.02, ignoring=[redis.ConnectionError])
 
 
 @contextlib.contextmanager
-def running(*arguments, **options):
-    with subprocess.Popen(arguments, **options) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-@contextlib.contextmanager
 def server(folder, *options):
     [port] = free_ports(1)
     address = ["--bind", "127.0.0.1", "--port", str(port)]
-    with running(SERVER, *address, "--dir", folder, "--loglevel", "warning", *options):
+    with running([SERVER, *address, "--dir", folder, "--loglevel", "warning", *options]):
         call = connect(port)
         wait_until(lambda: call("DBSIZE") is not None)
         yield call, port
@@ -113,7 +105,8 @@ def clear(call):
 
 def import_live(source, port, node):
     clear(node)
-    with running(VENCEJO, "import", f"redis://127.0.0.1:{port}", "--to", NODE, "--json", stdout=subprocess.PIPE) as job:
+    command = [VENCEJO, "import", f"redis://127.0.0.1:{port}", "--to", NODE, "--json"]
+    with running(command, stdout=subprocess.PIPE) as job:
         assert any(json.loads(line)["ready"] for line in job.stdout)
         write(source, "live:")
         for name in ("h", "s", "z"):

@@ -5,6 +5,7 @@ import stat
 import redis
 
 from harness.nodes import Starter, main
+from harness.processes import halt
 
 
 def serves(starter):
@@ -22,8 +23,7 @@ def serves(starter):
     client = redis.Redis(unix_socket_path=str(path), password="a-password-of-the-tests")
     assert client.set("a", 1) and client.client_info()["addr"] == f"{path}:0"
     # A killed node leaves the file behind, and one that exits removes it.
-    starter.nodes[0].kill()
-    starter.nodes[0].wait()
+    halt(starter.nodes[0])
     starter.serve()
     assert client.get("a") == b"1"
     client.close()

@@ -13,7 +13,9 @@ from http.client import HTTPConnection
 
 import redis
 
-from harness.nodes import PROGRAM, ROOT, SkippedError, main
+from harness.checkout import ROOT
+from harness.nodes import PROGRAM, SkippedError, main
+from harness.processes import running
 from harness.region import SECRET, Region, until
 
 
@@ -197,9 +199,7 @@ def sdk(east):
     script = ROOT / "Tests/Server/ClusterTests/Clients/centrifuge_recover.py"
     log = east.folder / "sdk"
     command = [sys.executable, script, east.address + "/connection/websocket", "orders"]
-    client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=east.enter_context(log.open("w")), bufsize=0)
-    east.callback(client.wait)
-    east.callback(client.kill)
+    client = east.enter_context(running(command, log, stdin=subprocess.PIPE, stderr=None, bufsize=0))
     until(lambda: "subscribed" in log.read_text())
     east.publish("orders", "seen")
     west.catch_up()

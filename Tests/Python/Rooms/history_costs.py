@@ -11,13 +11,13 @@ import json
 import os
 import random
 import socket
-import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from harness.waiting import free_ports, until
+from harness.processes import free_ports, halt, spawn
+from harness.waiting import until
 
 VENCEJO = os.path.abspath(sys.argv[1])
 KEY = "history-costs-0123456789abcdef"
@@ -54,9 +54,8 @@ class Node:
             anonymous_publish = true
             retention = {{ bytes = 0, count = 0 }}
             """)
-        with open(self.folder / "log", "a") as log:
-            command = [program, "serve", "--config", self.folder / "cluster.toml", "--node", "n1"]
-            self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        command = [program, "serve", "--config", self.folder / "cluster.toml", "--node", "n1"]
+        self.process = spawn(command, self.folder / "log")
         until(self.is_serving, lambda: (self.folder / "log").read_text()[-2000:], 200, 0.1)
 
     def is_serving(self):
@@ -68,8 +67,7 @@ class Node:
 
     def kill(self):
         if self.process:
-            self.process.kill()
-            self.process.wait()
+            halt(self.process)
 
     def ask(self, method, **fields):
         body = json.dumps(fields)

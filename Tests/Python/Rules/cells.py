@@ -14,7 +14,9 @@ import jwt
 import redis
 from ways import APPS, GATEWAY, PATIENCE, REDIS, Outbox, Redis, Refusal, ServerAPI
 
-from harness.nodes import API_KEY, SECRET, Starter, until
+from harness.clients import exchange
+from harness.nodes import API_KEY, SECRET, Starter
+from harness.waiting import until
 
 try:
     from harness import database
@@ -102,18 +104,11 @@ class Site(Starter):
         class Server(ThreadingHTTPServer):
             request_queue_size = 256
 
-        server = self.enter_context(Server((self.host, BACKEND), Handler))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.callback(server.shutdown)
+        self.run_backend(Server((self.host, BACKEND), Handler))
 
     def request(self, port, path, body=None, headers=None, method="POST", node=0):
         link = HTTPConnection(self.host, port + 10 * (node % len(self.nodes)), timeout=PATIENCE)
-        try:
-            link.request(method, path, body and json.dumps(body), headers or {})
-            response = link.getresponse()
-            return response.status, response.read().decode()
-        finally:
-            link.close()
+        return exchange(link, path, body, headers, method)
 
     def api(self, method, node=-1, **parameters):
         status, answer = self.request(GATEWAY, "/api/" + method, parameters, {"X-API-Key": API_KEY}, node=node)

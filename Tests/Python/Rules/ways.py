@@ -15,6 +15,8 @@ from urllib.parse import quote, urlencode
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
+from harness.waiting import until
+
 PATIENCE = 60
 GATEWAY, REDIS = 8000, 6379
 # Pusher apps, which share these rooms and users with the other ways in.
@@ -437,10 +439,8 @@ class Outbox(Way):
         site, table = self.cell.site, self.cell.id
         statement = f"INSERT INTO {table} (method, payload) VALUES ('publish', %s) RETURNING id"
         ((row,),) = site.database.sql(statement, json.dumps({"channel": room, "data": data, "tags": tags}))
-        deadline = time.monotonic() + PATIENCE
-        while site.database.sql(f"SELECT 1 FROM {table} WHERE id = %s", row):
-            assert time.monotonic() < deadline, "timed out waiting for the row to be published"
-            time.sleep(0.02)
+        query = f"SELECT 1 FROM {table} WHERE id = %s"
+        until(lambda: not site.database.sql(query, row), "the row to be published", PATIENCE, pause=0.02)
         for failure in site.api("history", channel="failed:" + table, limit=-1).get("publications", []):
             if failure["data"]["id"] == row:
                 raise Refusal(failure["data"]["reason"], False)

@@ -1,18 +1,18 @@
 """Redis servers and nodes in Redis mode, as child processes on the loopback interface."""
 
 import asyncio
-import ctypes
 import json
 import os
-import signal
 import socket
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import redis
+
+from harness.processes import TIED, halt, spawn
+from harness.waiting import until_async
 
 # The rules of docs/redis/redis-mode.md and redis-mode-sharding.md.
 ACL = (
@@ -22,7 +22,8 @@ ACL = (
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("VENCEJO_")}
 
 
-def free_ports() -> Iterator[int]:
+def low_ports() -> Iterator[int]:
+    """Free ports below those of outgoing connections, which could take the port of a server that is down."""
     for port in range(7000 + os.getpid() % 40 * 100, 12000):
         with socket.socket() as probe:
             try:
@@ -32,28 +33,16 @@ def free_ports() -> Iterator[int]:
         yield port
 
 
-PORTS = free_ports()
+PORTS = low_ports()
 
 
-async def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        try:
-            if await asyncio.to_thread(condition):
-                return
-        except (redis.RedisError, OSError):
-            pass
-        await asyncio.sleep(0.1)
-    raise AssertionError(f"timed out: {what}")
+async def until(condition: Callable[[], object], what: str) -> None:
+    """The condition may block, so it runs in a thread."""
+    await until_async(lambda: asyncio.to_thread(condition), what, pause=0.1, ignoring=[redis.RedisError, OSError])
 
 
-def spawn(arguments: list[str], log: Path) -> subprocess.Popen[bytes]:
-    """Starts a process that dies with this one."""
-    prctl = ctypes.CDLL(None).prctl
-    with log.open("a") as output:
-        return subprocess.Popen(
-            arguments, stdout=output, stderr=output, env=ENVIRONMENT, preexec_fn=lambda: prctl(1, signal.SIGKILL)
-        )
+def launch(arguments: list[str], log: Path) -> subprocess.Popen[bytes]:
+    return spawn([*TIED, *arguments], log, env=ENVIRONMENT)
 
 
 class Server:
@@ -70,11 +59,10 @@ class Server:
         self.start()
 
     def start(self) -> None:
-        self.process = spawn(self.arguments, self.directory / "redis.log")
+        self.process = launch(self.arguments, self.directory / "redis.log")
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        halt(self.process)
 
     def __call__(self, *words: str | int) -> Any:
         connection = redis.Connection(host="127.0.0.1", port=self.port, decode_responses=True, protocol=2)
@@ -93,14 +81,14 @@ class Cluster:
     async def add_shard(self, *slots: int) -> tuple[Server, Server]:
         """Adds a master, with a range of slots if one is given, and its replica."""
         master, replica = (Server(self.program, self.root, clustered=True) for _ in range(2))
-        await until("Redis starts", lambda: master("PING") and replica("PING"))
+        await until(lambda: master("PING") and replica("PING"), "Redis starts")
         if slots:
             master("CLUSTER", "ADDSLOTSRANGE", *slots)
         for server in (master, replica):
             for other in self.servers:
                 server("CLUSTER", "MEET", "127.0.0.1", other.port, other.bus)
             self.servers.append(server)
-        await until("the replica meets its master", lambda: replica("CLUSTER", "REPLICATE", master("CLUSTER", "MYID")))
+        await until(lambda: replica("CLUSTER", "REPLICATE", master("CLUSTER", "MYID")), "the replica meets its master")
         return master, replica
 
     async def settle(self) -> None:
@@ -110,7 +98,7 @@ class Cluster:
             is_synced = "master_link_status:down" not in server("INFO", "replication")
             return is_complete and is_synced and "cluster_state:ok" in server("CLUSTER", "INFO")
 
-        await until("the cluster is complete", lambda: all(map(is_ready, self.servers)))
+        await until(lambda: all(map(is_ready, self.servers)), "the cluster is complete")
 
     def owner(self, slot: int) -> Server:
         port = next(row[2][1] for row in self.servers[0]("CLUSTER", "SLOTS") if row[0] <= slot <= row[1])
@@ -139,7 +127,7 @@ class Nodes:
             text += "".join(f"{kind}_port = {next(PORTS)}\n" for kind in ("admin", "mesh", "gossip"))
         self.file.write_text(text)
         self.processes = [
-            spawn([program, "serve", "--node", f"n{index}", "--config", str(self.file)], root / f"node-{gateway}.log")
+            launch([program, "serve", "--node", f"n{index}", "--config", str(self.file)], root / f"node-{gateway}.log")
             for index, gateway in enumerate(self.gateways)
         ]
 
@@ -149,9 +137,8 @@ class Nodes:
 
     async def report(self, code: int, text: str = "") -> None:
         """Waits until `vencejo status` exits with `code` and prints `text`."""
-        await until(f"status {code}: {text}", lambda: (s := self.run("status")).returncode == code and text in s.stdout)
+        await until(lambda: (s := self.run("status")).returncode == code and text in s.stdout, f"status {code}: {text}")
 
     def stop(self) -> None:
         for process in self.processes:
-            process.kill()
-            process.wait()
+            halt(process)

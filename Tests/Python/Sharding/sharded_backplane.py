@@ -137,7 +137,7 @@ class Load:
             recent = self.clients[1 - node].seen[room][-50:]
             return any(data[0] == node and data[1] >= goals[room, node] for _, _, data in recent)
 
-        await until(f"messages flow {when}", lambda: all(itertools.starmap(has_arrived, goals)))
+        await until(lambda: all(itertools.starmap(has_arrived, goals)), f"messages flow {when}")
 
     async def history(self, room: str) -> list[Any]:
         messages: list[Any] = []
@@ -156,7 +156,7 @@ class Load:
         everything = [list(range(self.sent[room, node])) for node in range(2)]
         last = [[node, self.sent[room, node] - 1] for node in range(2)]
         views = [client.seen[room] for client in self.clients]
-        await until(f"{room} drains", lambda: all(m in [row[2] for row in view] for view in views for m in last))
+        await until(lambda: all(m in [row[2] for row in view] for view in views for m in last), f"{room} drains")
         log = await self.history(room) if room in STORED else None
         assert log is None or self.numbers(log) == everything, f"{room}: stored exactly once, in order"
         named: dict[tuple[str, int], Any] = {}
@@ -205,7 +205,7 @@ async def migrate(cluster: Cluster, room: str, target: Server, load: Load | None
     for server in (target, source):
         if server("ROLE")[0] == "master":
             server("CLUSTER", "SETSLOT", number, "NODE", target("CLUSTER", "MYID"))
-    await until("the move is known", lambda: cluster.owner(number) is target)
+    await until(lambda: cluster.owner(number) is target, "the move is known")
 
 
 async def resharding(root: Path) -> None:
@@ -221,7 +221,7 @@ async def resharding(root: Path) -> None:
     await load.flows("on the new master")
     for index, room in enumerate(STORED + BEST_EFFORT):
         await migrate(cluster, room, shards[index % 3][0])
-    await until("the empty master is dropped", lambda: "name=vencejo" not in added("CLIENT", "LIST"))
+    await until(lambda: "name=vencejo" not in added("CLIENT", "LIST"), "the empty master is dropped")
     await load.flows("after the resharding")
     await load.check(is_lossless=True)
     await nodes.report(0)
@@ -239,7 +239,7 @@ async def failover(root: Path) -> None:
             master.process.send_signal(signal.SIGSTOP)
         else:
             replica("CLUSTER", "FAILOVER")
-        await until("the replica is promoted", lambda replica=replica: replica("ROLE")[0] == "master")
+        await until(lambda replica=replica: replica("ROLE")[0] == "master", "the replica is promoted")
         await load.flows(f"without the old master ({fault})", BEST_EFFORT)
         if fault == "kill":
             master.start()

@@ -2,15 +2,16 @@
 
 import json
 import sys
-import threading
 from collections import defaultdict, deque
-from contextlib import closing, suppress
+from contextlib import suppress
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from harness import database
-from harness.nodes import API_KEY, PROGRAM, SECRET, Starter, until
+from harness.clients import exchange
+from harness.nodes import API_KEY, PROGRAM, SECRET, Starter
+from harness.waiting import until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "Rules"))
 from cells import ADMIN, BACKEND, HEARTBEAT, toml
@@ -133,9 +134,7 @@ class Site(Starter):
                 with suppress(OSError):
                     super().handle()
 
-        server = self.enter_context(ThreadingHTTPServer((self.host, BACKEND), Handler))
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.callback(server.shutdown)
+        self.run_backend(ThreadingHTTPServer((self.host, BACKEND), Handler))
 
     def await_request(self, path: str, content: bytes) -> None:
         until(lambda: any(content in body for body in list(self.received[path])), f"a request to {path}", pause=0.5)
@@ -149,9 +148,6 @@ class Site(Starter):
 
 
 def fetch(link: HTTPConnection, method: str, path: str, body: dict | None, headers: dict[str, str]) -> str:
-    with closing(link):
-        link.request(method, path, body and json.dumps(body), headers)
-        response = link.getresponse()
-        answer = response.read().decode()
-        assert response.status < 300, f"{path}: {response.status} {answer}"
-        return answer
+    status, answer = exchange(link, path, body, headers, method)
+    assert status < 300, f"{path}: {status} {answer}"
+    return answer

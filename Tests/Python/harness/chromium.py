@@ -5,17 +5,14 @@ import itertools
 import json
 import os
 import signal
-import time
+from functools import partial
 from pathlib import Path
 
 from websockets.sync.client import connect
 
+from harness.waiting import until_equal
 
-def until(actual, wanted):
-    deadline = time.monotonic() + 120
-    while (found := actual()) != wanted:
-        assert time.monotonic() < deadline, f"{found!r} instead of {wanted!r}"
-        time.sleep(0.1)
+until = partial(until_equal, seconds=120, pause=0.1)
 
 
 class Browser:

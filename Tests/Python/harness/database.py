@@ -15,7 +15,10 @@ from typing import Any
 
 import psycopg
 
-from harness.nodes import ROOT, SkippedError, until
+from harness.checkout import ROOT
+from harness.nodes import SkippedError
+from harness.processes import running
+from harness.waiting import until
 
 PASSWORD = "a-password-of-the-tests-only"
 PORT, BOUNCER_PORT = 5432, 6432
@@ -76,11 +79,7 @@ class Database(ExitStack):
             raise
 
     def spawn(self, *command: Any, **options: Any) -> subprocess.Popen:
-        with open(self.folder / "log", "a") as log:
-            process = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log, **options)
-        self.callback(process.wait)
-        self.callback(process.send_signal, signal.SIGQUIT)
-        return process
+        return self.enter_context(running(command, self.folder / "log", signal.SIGQUIT, cwd=self.folder, **options))
 
     def log(self) -> str:
         return (self.folder / "log").read_text(errors="replace")

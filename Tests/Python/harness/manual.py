@@ -9,8 +9,9 @@ import sys
 import textwrap
 from functools import partial
 
-from harness.nodes import API_KEY, ROOT, SkippedError, Starter
-from harness.nodes import until as wait
+from harness.checkout import ROOT
+from harness.nodes import API_KEY, SkippedError, Starter
+from harness.waiting import until as wait
 
 PRELUDE = """
 import assert from "node:assert/strict"
@@ -78,9 +79,6 @@ class Page(Starter):
     def background(self, command):
         """Starts a command that does not exit by itself. Its output goes to the log."""
         return self.spawn("bash", "-c", "exec " + self.localize(command).rstrip("& \n"))
-
-    def log(self):
-        return (self.folder / "log").read_text(errors="replace")
 
     def await_health(self):
         until(lambda: self.shell("vencejo status >/dev/null 2>&1 && echo healthy", check=False))

@@ -6,22 +6,28 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
+import threading
 import traceback
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from socketserver import BaseServer
+from typing import Any
 
-from harness.waiting import until as until
+from harness.checkout import ROOT
+from harness.clients import call_api
+from harness.processes import running
+from harness.waiting import until
 
-ROOT = next(folder for folder in Path(__file__).resolve().parents if (folder / "Package.swift").exists())
 PROGRAM = os.path.abspath(sys.argv[1])
 API_KEY, SECRET = "an-api-key-of-the-tests-only", "a-token-secret-of-the-tests-only-0123456789"
 os.environ["no_proxy"] = "*"
 
 
 class Starter(ExitStack):
+    """A scratch folder with nodes and other processes. Leaving its `with` block ends them, and removes it."""
+
     def __init__(self):
         super().__init__()
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
@@ -68,26 +74,56 @@ class Starter(ExitStack):
         for index in range(nodes):
             self.start_node(index)
         for index in range(nodes):
-            self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", self.nodes[index])
+            self.await_ready(index)
 
     def start_node(self, index):
         self.nodes[index] = self.spawn(PROGRAM, "serve", "--node", f"n{index + 1}")
 
-    def spawn(self, *command):
-        with open(self.folder / "log", "a") as log:
-            process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log)
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+    def await_ready(self, index: int) -> None:
+        self.await_url(f"http://localhost:{9000 + 10 * index}/health/ready", self.nodes[index])
 
-    def await_url(self, url, process):
-        deadline = time.monotonic() + 60
-        while process.poll() is None and time.monotonic() < deadline:
-            try:
-                return urllib.request.urlopen(self.localize(url), timeout=5).read()
-            except OSError:
-                time.sleep(0.02)
-        raise AssertionError(f"no answer from {url}:\n{(self.folder / 'log').read_text()[-2000:]}")
+    def restart_node(self, index: int) -> None:
+        """Starts a node that has exited, and waits until it is ready."""
+        self.start_node(index)
+        self.await_ready(index)
+
+    def spawn(self, *command: str | Path, log: str = "log", **options: Any) -> subprocess.Popen:
+        """Starts a process in the folder, with the nodes' environment. It is killed at the end."""
+        options = {"cwd": self.folder, "env": self.environment} | options
+        return self.enter_context(running(command, self.folder / log, **options))
+
+    def log(self) -> str:
+        """What the spawned processes have printed."""
+        path = self.folder / "log"
+        return path.read_text(errors="replace") if path.exists() else ""
+
+    def await_url(self, url: str, process: subprocess.Popen) -> bytes:
+        """Returns the first successful answer, which may be empty. Fails at once if the process exits."""
+
+        def describe() -> str:
+            return f"an answer from {url}:\n{self.log()[-2000:]}"
+
+        def answers() -> list[bytes]:
+            assert process.poll() is None, f"the process has exited before {describe()}"
+            return [urllib.request.urlopen(self.localize(url), timeout=5).read()]
+
+        return until(answers, describe, pause=0.02, ignoring=[OSError])[0]
+
+    def call_api(self, method: str, **parameters: Any) -> Any:
+        """The first node's reply to a call of the HTTP API."""
+        return call_api(f"{self.host}:8000", method, parameters, {"X-API-Key": API_KEY})
+
+    def websocket(self, path: str = "/connection/websocket", node: int = 0, **options: Any) -> Any:
+        """A connection of the `websockets` library, which only the callers of this need. It is closed at the end."""
+        from websockets.sync.client import connect
+
+        return self.enter_context(connect(f"ws://{self.host}:{8000 + 10 * node}{path}", **options))
+
+    def run_backend(self, server: BaseServer) -> None:
+        """Lets the server answer requests until the end."""
+        self.enter_context(server)
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        self.callback(server.shutdown)
 
     def run(self, *command, check=True):
         """Returns the command's output, followed by its errors."""

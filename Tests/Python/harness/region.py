@@ -2,9 +2,8 @@
 
 import json
 import re
-import threading
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -13,8 +12,11 @@ import redis
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-from harness.nodes import API_KEY, ROOT, Starter
-from harness.nodes import until as wait
+from harness.checkout import ROOT
+from harness.clients import exchange
+from harness.nodes import API_KEY, Starter
+from harness.processes import halt
+from harness.waiting import until as wait
 
 SECRET = "a-region-secret-of-the-tests-only"
 NAMESPACES = "".join(
@@ -88,19 +90,15 @@ class Region(Starter):
 
     def kill(self, erase=False):
         for node in self.nodes.values():
-            node.kill()
-            node.wait()
+            halt(node)
         if erase:
             self.run("rm", "-r", "data")
 
     def http(self, port, path, body=None, method=None):
-        with closing(HTTPConnection(self.host, port, timeout=30)) as connection:
-            headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
-            if port == 9000 and "admin.password" in self.settings:
-                headers["Authorization"] = "Bearer " + self.settings["admin.password"]
-            connection.request(method or ("POST" if body else "GET"), path, body and json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+        headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
+        if port == 9000 and "admin.password" in self.settings:
+            headers["Authorization"] = "Bearer " + self.settings["admin.password"]
+        return exchange(HTTPConnection(self.host, port, timeout=30), path, body, headers, method)
 
     def api(self, method, channel, **fields):
         return json.loads(self.http(8000, f"/api/{method}", {"channel": channel, **fields})[1])
@@ -166,9 +164,7 @@ class Region(Starter):
                 self.send_response_only(204)
                 self.end_headers()
 
-        server = self.enter_context(HTTPServer((self.host, 7000), Handler))
-        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
-        self.callback(server.shutdown)
+        self.run_backend(HTTPServer((self.host, 7000), Handler))
         self.settings["auth.webhook_secret"] = "whsec_" + "cmVnaW9u" * 4
         self.tables += f'[[webhook]]\nname = "hook"\nurl = "http://{self.host}:7000/"\nroom = "orders"\n'
         return bodies
