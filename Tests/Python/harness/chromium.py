@@ -5,11 +5,14 @@ import itertools
 import json
 import os
 import signal
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from websockets.sync.client import connect
 
+from harness.nodes import Starter
 from harness.waiting import until_equal
 
 until = partial(until_equal, seconds=120, pause=0.1)
@@ -18,7 +21,7 @@ until = partial(until_equal, seconds=120, pause=0.1)
 class Browser:
     """Speaks the DevTools protocol."""
 
-    def __init__(self, starter):
+    def __init__(self, starter: Starter) -> None:
         flags = ["--headless", "--no-sandbox", "--disable-background-networking", "--no-proxy-server"]
         process = starter.spawn("setsid", "chromium", *flags, "--user-data-dir=profile", "--remote-debugging-port=0")
         starter.callback(os.killpg, process.pid, signal.SIGKILL)
@@ -29,7 +32,7 @@ class Browser:
         )
         self.ids = itertools.count(1)
 
-    def call(self, method, session=None, **params):
+    def call(self, method: str, session: str | None = None, **params: Any) -> Any:
         command = {"id": next(self.ids), "method": method, "params": params}
         self.socket.send(json.dumps(command | ({"sessionId": session} if session else {})))
         while (reply := json.loads(self.socket.recv(60))).get("id") != command["id"]:
@@ -39,7 +42,7 @@ class Browser:
 
 
 class Tab:
-    def __init__(self, browser, url, prelude=""):
+    def __init__(self, browser: Browser, url: str, prelude: str = "") -> None:
         self.browser = browser
         target = browser.call("Target.createTarget", url="about:blank", newWindow=True)
         self.session = browser.call("Target.attachToTarget", **target, flatten=True)["sessionId"]
@@ -48,22 +51,25 @@ class Tab:
         self.call("Page.addScriptToEvaluateOnNewDocument", source=prelude)
         self.call("Page.navigate", url=url)
 
-    def call(self, method, **params):
+    def call(self, method: str, **params: Any) -> Any:
         return self.browser.call(method, self.session, **params)
 
-    def run(self, script):
+    def run(self, script: str) -> Any:
+        """The value of a JavaScript expression."""
         return self.call("Runtime.evaluate", expression=script, returnByValue=True)["result"].get("value")
 
-    def texts(self, selector):
+    def texts(self, selector: str) -> list[str]:
         return self.run(f"[...document.querySelectorAll({selector!r})].map((node) => node.textContent)")
 
-    def shows(self, selector, *texts):
+    def shows(self, selector: str, *texts: str) -> None:
+        """Waits until the selected elements have exactly these texts."""
         until(lambda: self.texts(selector), list(texts))
 
-    def resize(self, width):
+    def resize(self, width: int) -> None:
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=720, deviceScaleFactor=1, mobile=False)
 
-    def save(self, folder, prepare):
+    def save(self, folder: str | Path, prepare: Callable[[], object]) -> None:
+        """Takes a narrow and a wide screenshot in each theme."""
         for width, theme in itertools.product((360, 1280), ("light", "dark")):
             self.resize(width)
             self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": theme}])

@@ -7,7 +7,11 @@ import re
 import shutil
 import sys
 import textwrap
+from collections.abc import Callable
 from functools import partial
+from pathlib import Path
+from subprocess import Popen
+from typing import Any
 
 from harness.checkout import ROOT
 from harness.nodes import API_KEY, SkippedError, Starter
@@ -25,15 +29,17 @@ const connect = (options) => {
 EXAMPLES = {}
 
 
-def example(name):
-    def register(function):
+def example(name: str) -> Callable[[Callable], Callable]:
+    """Adds a function to `EXAMPLES`, as a test of the page with this path below docs."""
+    def register(function: Callable) -> Callable:
         EXAMPLES[function.__name__] = function, lambda: Page(name)
         return function
 
     return register
 
 
-def require(*modules):
+def require(*modules: str) -> None:
+    """Skips the test unless the modules are installed."""
     if not all(map(importlib.util.find_spec, modules)):
         raise SkippedError("needs " + " and ".join(modules))
 
@@ -41,12 +47,13 @@ def require(*modules):
 until = partial(wait, seconds=90, pause=0.1)
 
 
-def blocks(path, language):
+def blocks(path: Path, language: str) -> list[str]:
+    """A page's code blocks in one language."""
     found = re.findall(r"(?ms)^ *```(\w*)\n(.*?)^ *```", path.read_text())
     return [textwrap.dedent(text) for kind, text in found if kind == language]
 
 
-def resembles(shown, real):
+def resembles(shown: Any, real: Any) -> bool:
     """Whether a response has everything that the page shows. Epochs, times and what contains … may differ."""
     if type(shown) is not type(real):
         return False
@@ -63,31 +70,31 @@ def resembles(shown, real):
 
 
 class Page(Starter):
-    def __init__(self, name):
+    def __init__(self, name: str) -> None:
         super().__init__()
         self.path = ROOT / "docs" / name
 
-    def block(self, language, fragment=""):
+    def block(self, language: str, fragment: str = "") -> str:
         """The first block in a language that contains the fragment."""
         found = [text for text in blocks(self.path, language) if fragment in text]
         assert found, f"{self.path} has no {language} block with {fragment!r}"
         return found[0]
 
-    def shell(self, text, check=True):
+    def shell(self, text: str, check: bool = True) -> str:
         return self.run("bash", "-ec", self.localize(text).replace("Key: …", f"Key: {API_KEY}"), check=check)
 
-    def background(self, command):
+    def background(self, command: str) -> Popen:
         """Starts a command that does not exit by itself. Its output goes to the log."""
         return self.spawn("bash", "-c", "exec " + self.localize(command).rstrip("& \n"))
 
-    def await_health(self):
+    def await_health(self) -> None:
         until(lambda: self.shell("vencejo status >/dev/null 2>&1 && echo healthy", check=False))
 
-    def stop_node(self, index):
+    def stop_node(self, index: int) -> None:
         self.nodes[index].terminate()
         self.nodes[index].wait(60)
 
-    def console(self, text):
+    def console(self, text: str) -> None:
         """Runs the commands after `$`, and compares their output with the lines below them."""
         for step in re.split(r"(?m)^\$ ", text)[1:]:
             command, _, shown = step.partition("\n")
@@ -95,10 +102,10 @@ class Page(Starter):
             is_same = resembles(json.loads(shown), json.loads(real)) if shown.startswith("{") else shown == real
             assert is_same, f"{command}\nthe page shows {shown}\nbut it prints {real}"
 
-    def python(self, text, before="", after=""):
+    def python(self, text: str, before: str = "", after: str = "") -> str:
         return self.run(sys.executable, "-c", self.localize(f"{before}\n{text}\n{after}"))
 
-    def javascript(self, text, before="const client = connect()", after=""):
+    def javascript(self, text: str, before: str = "const client = connect()", after: str = "") -> str:
         """Runs a module in Node.js, with `Centrifuge`, `connect(options)`, `assert` and `await until(test)`."""
         sdk = os.environ.get("VENCEJO_CENTRIFUGE_JS")
         if not sdk or not shutil.which("node"):

@@ -9,6 +9,7 @@ import tempfile
 import threading
 import traceback
 import urllib.request
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -28,7 +29,7 @@ os.environ["no_proxy"] = "*"
 class Starter(ExitStack):
     """A scratch folder with nodes and other processes. Leaving its `with` block ends them, and removes it."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         super().__init__()
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.host = "127." + ".".join(str(random.randrange(1, 255)) for _ in range(3))
@@ -37,10 +38,11 @@ class Starter(ExitStack):
         self.nodes, self.base = {}, ROOT / "cluster.toml"
         (self.folder / "vencejo").symlink_to(PROGRAM)
 
-    def localize(self, text):
+    def localize(self, text: str) -> str:
+        """Points the loopback addresses in a text at this cluster."""
         return re.sub(r"localhost|127\.0\.0\.1", self.host, text).replace("redis-cli", f"redis-cli -h {self.host}")
 
-    def initialize(self):
+    def initialize(self) -> None:
         """Replaces the shipped file with that of `vencejo init`, for its first node alone and with optional TLS."""
         files, hosts = self.folder / "vencejo-cluster/n1", ["a.invalid", "b.invalid", "c.invalid"]
         self.run("vencejo", "init", *hosts, "--config-dir", files, "--data-dir", self.folder / "data")
@@ -50,13 +52,13 @@ class Starter(ExitStack):
         self.environment.update(line.split("=", 1) for line in (files / "secrets.env").read_text().split())
         self.environment.update(VENCEJO_TLS_REQUIRED="false", VENCEJO_ADMIN_TLS="false")
 
-    def remove_demo_rooms(self):
+    def remove_demo_rooms(self) -> None:
         """Does what the shipped file asks for in production."""
         text = re.sub(r'\[\[namespace]]\nprefix = "demo:"\n(.+\n)+', "", self.base.read_text())
         self.base = self.folder / "base.toml"
         self.base.write_text(text)
 
-    def configure(self, *additions):
+    def configure(self, *additions: str) -> None:
         """Adds TOML to the file as a reader would: a table that the file has already gets the new keys."""
         text = self.base.read_text()
         for table in re.split(r"(?m)^(?=\[)", "\n".join(additions)):
@@ -65,7 +67,7 @@ class Starter(ExitStack):
             text = text.replace("\n" + header, f"\n{table}\n", 1) if is_known else f"{text}\n{table}"
         (self.folder / "cluster.toml").write_text(self.localize(text))
 
-    def serve(self, *additions, nodes=1, **settings):
+    def serve(self, *additions: str, nodes: int = 1, **settings: object) -> None:
         """Starts a standalone node or all three. Settings are named as in `auth_api_key="…"`."""
         self.configure(*additions)
         small = {"cluster_threads": 1, "cluster_partitions": 2, "log_min_free_disk": 0, "admin_host": self.host}
@@ -76,7 +78,7 @@ class Starter(ExitStack):
         for index in range(nodes):
             self.await_ready(index)
 
-    def start_node(self, index):
+    def start_node(self, index: int) -> None:
         self.nodes[index] = self.spawn(PROGRAM, "serve", "--node", f"n{index + 1}")
 
     def await_ready(self, index: int) -> None:
@@ -125,7 +127,7 @@ class Starter(ExitStack):
         threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
         self.callback(server.shutdown)
 
-    def run(self, *command, check=True):
+    def run(self, *command: str | Path, check: bool = True) -> str:
         """Returns the command's output, followed by its errors."""
         done = subprocess.run(
             command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=90, check=False
@@ -138,10 +140,10 @@ class SkippedError(Exception):
     """Something that a test needs is not installed."""
 
 
-def main(tests):
+def main(tests: Mapping[str, tuple[Callable, Callable[[], Starter]]]) -> None:
     """Runs the tests that the command line names, or all. Each is a function and a factory for its Starter."""
 
-    def passes(name):
+    def passes(name: str) -> bool:
         function, make = tests[name]
         try:
             with make() as starter:

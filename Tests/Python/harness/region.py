@@ -7,10 +7,11 @@ from contextlib import suppress
 from functools import partial
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import Any, Self
 
 import redis
 from websockets.exceptions import ConnectionClosed
-from websockets.sync.client import connect
+from websockets.sync.client import ClientConnection, connect
 
 from harness.checkout import ROOT
 from harness.clients import exchange
@@ -31,7 +32,7 @@ until = partial(wait, pause=0.1, ignoring=[OSError, redis.RedisError])
 class Region(Starter):
     """One cluster. Its settings can be changed between starts."""
 
-    def __init__(self):
+    def __init__(self) -> None:
         super().__init__()
         self.size, self.tables = 1, NAMESPACES
         self.address = f"ws://{self.host}:8000"
@@ -42,24 +43,26 @@ class Region(Starter):
             "region.secret": SECRET, "region.move_clients_after": "1s", "region.switchover_timeout": "40s",
         }
 
-    def install(self, program):
+    def install(self, program: str) -> None:
+        """Chooses the program for commands, and for the nodes that start from now on."""
         (self.folder / "vencejo").unlink()
         (self.folder / "vencejo").symlink_to(program)
 
-    def start_node(self, index):
+    def start_node(self, index: int) -> None:
         self.nodes[index] = self.spawn("vencejo", "serve", "--node", f"n{index + 1}")
 
-    def level(self):
+    def level(self) -> int:
         return json.loads(self.http(9000, "/status")[1])["featureLevel"]
 
-    def certificate(self):
+    def certificate(self) -> dict[str, str]:
         """Runs the command of the manual, and returns the settings for its files."""
         page = (ROOT / "docs/operations/regions.md").read_text()
         self.run("sh", "-c", re.search(r"openssl req .*\\\n.*", page)[0])
         files = {"ca": "crt", "certificate": "crt", "key": "key"}
         return {f"region.tls_{name}": f"{self.folder}/region.{ending}" for name, ending in files.items()}
 
-    def add_standby(self, size=1):
+    def add_standby(self, size: int = 1) -> Self:
+        """Returns a standby that has yet to be started."""
         standby = self.enter_context(type(self)())
         standby.size, standby.settings["region.initial_role"] = size, "standby"
         files = self.certificate()
@@ -67,7 +70,7 @@ class Region(Starter):
             one.settings |= files | {"region.peers": [f"{other.host}:{7950 + 10 * n}" for n in range(other.size)]}
         return standby
 
-    def write(self, changes=None):
+    def write(self, changes: dict[str, Any] | None = None) -> None:
         settings = self.settings | {"cluster.replication_factor": self.size} | (changes or {})
         lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
         ports = {"gateway": 8000, "admin": 9000, "mesh": 7946, "resp": 6379, "region": 7950}
@@ -76,7 +79,8 @@ class Region(Starter):
             lines += [f"{name}_port = {port + 10 * n}" for name, port in ports.items()]
         (self.folder / "cluster.toml").write_text("\n".join([*lines, self.tables]))
 
-    def start(self, changes=None, path="/health/ready"):
+    def start(self, changes: dict[str, Any] | None = None, path: str = "/health/ready") -> None:
+        """Starts all nodes, and waits until each answers at the path of its admin port."""
         self.write(changes)
         for index in range(self.size):
             self.start_node(index)
@@ -84,40 +88,42 @@ class Region(Starter):
             self.await_url(f"http://localhost:{9000 + 10 * index}{path}", node)
         until(lambda: self.level() >= 4)
 
-    def signal(self, number):
+    def signal(self, number: int) -> None:
         for node in self.nodes.values():
             node.send_signal(number)
 
-    def kill(self, erase=False):
+    def kill(self, erase: bool = False) -> None:
         for node in self.nodes.values():
             halt(node)
         if erase:
             self.run("rm", "-r", "data")
 
-    def http(self, port, path, body=None, method=None):
+    def http(self, port: int, path: str, body: Any = None, method: str | None = None) -> tuple[int, str]:
         headers = {"X-API-Key": API_KEY, "Content-Type": "application/json"}
         if port == 9000 and "admin.password" in self.settings:
             headers["Authorization"] = "Bearer " + self.settings["admin.password"]
         return exchange(HTTPConnection(self.host, port, timeout=30), path, body, headers, method)
 
-    def api(self, method, channel, **fields):
+    def api(self, method: str, channel: str, **fields: Any) -> Any:
+        """The reply to a call for one room, whatever its status."""
         return json.loads(self.http(8000, f"/api/{method}", {"channel": channel, **fields})[1])
 
-    def publish(self, room, data, **fields):
+    def publish(self, room: str, data: str, **fields: Any) -> Any:
+        """Retries until the message is accepted."""
         return until(lambda: self.api("publish", room, data=data, idempotency_key=data, **fields).get("result"))
 
-    def history(self, room):
+    def history(self, room: str) -> tuple[str | None, list[tuple[int, Any]]]:
         """The epoch, and the offset and data of each message."""
         result = until(lambda: self.api("history", room, limit=100).get("result"))
         return result.get("epoch"), [(each["offset"], each["data"]) for each in result.get("publications", [])]
 
-    def redis(self, **options):
+    def redis(self, **options: Any) -> redis.Redis:
         return self.enter_context(redis.Redis(self.host, decode_responses=True, socket_timeout=30, **options))
 
-    def socket(self, path="/connection/websocket"):
+    def socket(self, path: str = "/connection/websocket") -> ClientConnection:
         return self.enter_context(connect(self.address + path, open_timeout=30))
 
-    def command(self, **command):
+    def command(self, **command: Any) -> Any:
         """The reply to one command of the Centrifugo protocol."""
         with self.socket() as socket:
             for each in [{"id": 1, "connect": {}}, {"id": 2, **command}]:
@@ -126,40 +132,41 @@ class Region(Starter):
                 reply = next(line for line in lines if "id" in line)
             return reply
 
-    def accepts(self, token):
+    def accepts(self, token: str) -> bool:
         with self.socket() as socket, suppress(ConnectionClosed):
             socket.send(json.dumps({"id": 1, "connect": {"token": token}}))
             return '"connect"' in socket.recv(30)
         return False
 
-    def status(self):
+    def status(self) -> str:
         return self.run("vencejo", "region", "status", check=False)
 
-    def says(self, text):
+    def says(self, text: str) -> None:
+        """Waits until the region's status contains the text."""
         until(lambda: text in self.status(), self.status)
 
-    def is_primary(self):
+    def is_primary(self) -> bool:
         return self.http(9000, "/health/primary")[0] == 200
 
-    def catch_up(self):
+    def catch_up(self) -> None:
         """Waits until this standby claims to have all that was written so far."""
         now = time.time() * 1000
 
-        def has_caught_up():
+        def has_caught_up() -> bool:
             progress = json.loads(self.run("vencejo", "region", "status", "--json", check=False))["progress"]
             return (progress["partitions"], progress["copying"]) == (5, 0) and progress["completeUntil"] > now
 
         until(has_caught_up, self.status)
 
-    def promote(self, *flags):
+    def promote(self, *flags: str) -> Any:
         return json.loads(self.run("vencejo", "promote", "--json", *flags))
 
-    def receive_webhooks(self):
+    def receive_webhooks(self) -> list[str]:
         """Returns a list that collects the bodies of this cluster's webhooks."""
         bodies = []
 
         class Handler(BaseHTTPRequestHandler):
-            def do_POST(self):
+            def do_POST(self) -> None:
                 bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
                 self.send_response_only(204)
                 self.end_headers()
