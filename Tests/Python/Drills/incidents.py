@@ -10,10 +10,10 @@ import ssl
 import threading
 import time
 from collections import namedtuple
-from collections.abc import Callable
 from pathlib import Path
 
 from lab import BACKEND, Client, Lab, namespace, until
+from provocations import after_steady_minutes, drop, fill_keys, random_names, redis
 
 Drill = namedtuple("Drill", "provoke cause also needs_prometheus")
 DRILLS = {}
@@ -29,18 +29,6 @@ def drill(name, cause, also=(), needs_prometheus=False):
     return lambda provoke: DRILLS.setdefault(name, Drill(provoke, cause, set(also), needs_prometheus)).provoke
 
 
-def redis(lab, *commands, connection=None):
-    """Sends inline commands and waits for a reply. The connection stays open."""
-    connection = connection or lab.enter_context(socket.create_connection(("127.0.0.1", 6379)))
-    connection.sendall("".join(command + "\r\n" for command in commands).encode())
-    connection.recv(1 << 20)
-    return connection
-
-
-def random_names(count):
-    return [os.urandom(6).hex() for _ in range(count)]
-
-
 @drill("NodeUnreachable", r"cannot reach n3.*127\.0\.0\.1:7966")
 def kill_a_node(lab):
     lab.cluster(3)
@@ -54,11 +42,6 @@ def kill_the_majority(lab):
     lab.cluster(3)
     lab.stop(2)
     lab.stop(3)
-
-
-def drop(lab: Lab, packets: str) -> None:
-    chain = "add table inet t; add chain inet t c { type filter hook input priority 0; }"
-    lab.run(f"nft '{chain}; add rule inet t c {packets} drop'")
 
 
 @drill("LinkDegraded", "routes through a third node")
@@ -637,11 +620,6 @@ def write_without_permission(lab: Lab) -> None:
     lab.every(0.5, lambda: redis(lab, "SET cart 1", connection=connection))
 
 
-def fill_keys(lab: Lab, kibibytes: int) -> None:
-    lab.cluster(1, {"keys.max_memory": "10MiB", "keys.partitions": 1})
-    redis(lab, *(f"SETRANGE {key} 102400 x" for key in random_names(kibibytes // 100)))
-
-
 @drill("KeysMemoryHigh", r"use [89]\d % of maxmemory")
 def fill_most_of_the_memory_for_keys(lab: Lab) -> None:
     fill_keys(lab, 9000)
@@ -682,11 +660,6 @@ def leak_subscriptions(lab):
 def starve_a_worker(lab):
     lab.cluster()
     redis(lab, "CLIENT SETNAME worker").sendall(b"BLPOP jobs 0\r\n")
-
-
-def after_steady_minutes(usual: str, changed: str) -> Callable[[], str]:
-    change = time.monotonic() + 200
-    return lambda: usual if time.monotonic() < change else changed
 
 
 @drill("TrafficFell", "(?s)subscribers have fallen from .* to 0.*lobby_v2.*no subscribers", ["ClusterTrafficFell"])
