@@ -387,7 +387,8 @@ def majority(starter):
     def is_in_force():
         with redis.Redis(starter.host, 6379) as keys:
             keys.set("c:1", 1)
-            return not starter.call_api("publish", channel="short:1", data=1)["result"].get("offset"), keys.ttl("c:1") > 0
+            offset = starter.call_api("publish", channel="short:1", data=1)["result"].get("offset")
+            return not offset, keys.ttl("c:1") > 0
 
     assert reload_node(0)["waiting_for_majority"] and is_in_force() == (False, False)
     assert not reload_node(1)["waiting_for_majority"]
